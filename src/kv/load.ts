@@ -53,7 +53,7 @@ export async function loadMembers(store: KvStore, state: StateRecord): Promise<L
 }
 
 /** @throws DamagedStoreError */
-export async function loadLeases(store: KvStore, state: StateRecord): Promise<readonly LeaseRecord[]> {
+export async function loadLeases(store: Pick<KvStore, 'scan'>, state: StateRecord): Promise<readonly LeaseRecord[]> {
   const leases: LeaseRecord[] = [];
   for await (const page of store.scan('lease')) {
     for (const [key, record] of page) leases.push(decodeLeaseRecord(key, record));
@@ -63,7 +63,7 @@ export async function loadLeases(store: KvStore, state: StateRecord): Promise<re
 }
 
 /** @throws DamagedStoreError */
-export async function loadAuth(store: KvStore, state: StateRecord): Promise<readonly AuthRecord[]> {
+export async function loadAuth(store: Pick<KvStore, 'scan'>, state: StateRecord): Promise<readonly AuthRecord[]> {
   const records: AuthRecord[] = [];
   for await (const page of store.scan('auth')) {
     for (const [key, record] of page) records.push(decodeAuthRecord(key, record));
@@ -82,7 +82,7 @@ export async function loadAlarms(store: KvStore, state: StateRecord): Promise<re
   return alarms;
 }
 
-function checkRecordCount(table: Table, found: number, expected: number): void {
+export function checkRecordCount(table: Table, found: number, expected: number): void {
   if (found === expected) return;
   throw new DamagedStoreError(table, 'all', `found ${found} records, expected ${expected}`);
 }

@@ -307,7 +307,7 @@ export interface DiskSpaceStatus {
   readonly isNeeded: boolean;
 }
 
-/** The data that a member had applied when the backup was opened, in the format of storage/snapshot-format.ts. */
+/** The data that a member had applied when the backup was opened, as the content of a backup file (backup.ts). */
 export interface Backup {
   /** The next chunk; null after the last. Rejects when the disk fails, the member stops or it installs a snapshot. */
   nextChunk(): Promise<Buffer | null>;

@@ -1,22 +1,21 @@
 import { AuthSettings, bytewise, encodeUser, Role, roleKey, SETTINGS_KEY, userKey } from '../kv/auth/auth-store.js';
 import { withChecksum } from '../kv/checksum.js';
 import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../kv/lease-table.js';
-import { FRESH_STATE, stateWrite } from '../kv/load.js';
+import { FRESH_STATE, type StateRecord } from '../kv/load.js';
 import type { Key } from '../kv/key.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
-import type { Revision } from '../kv/ports.js';
-import { encodeRecord, encodeRevision } from '../kv/revision-store.js';
+import type { KvWrite, Revision } from '../kv/ports.js';
+import { encodeRecord, encodeRevision, keyValueOf } from '../kv/revision-store.js';
 import { decodeKeyValue } from '../kv/wire/key-value.js';
 import { Role as EtcdRole, User as EtcdUser } from '../rpc/generated/authpb.js';
-import { MalformedMessageError, tagOf, VARINT, WireReader } from '../rpc/wire.js';
-import { type BackupPart, type BackupReading, damagedFile, openEtcdBackup } from '../storage/backup-files.js';
-import type { BboltFile } from '../storage/bbolt.js';
+import { BackupLease } from '../rpc/generated/raftkv.store.js';
+import { MalformedMessageError } from '../rpc/wire.js';
+import { checkHash } from '../storage/backup-files.js';
+import { BboltFile } from '../storage/bbolt.js';
 import { SnapshotStreamError } from '../storage/errors.js';
-import { tableKey } from '../storage/keyspace.js';
-import type { Pair } from '../storage/snapshot-format.js';
 
 /*
- * Converts a backup of etcd to the tables of kv/ports.ts. These are the buckets of etcd 3.4 to 3.7:
+ * Reads backups; backup.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4 to 3.7:
  *
  *   key        revision: main (8 bytes), `_`, sub (8), for a deletion also `t`   mvccpb.KeyValue; for a deletion only the key
  *   lease      id (8 bytes)                                                      leasepb.Lease
@@ -28,29 +27,57 @@ import type { Pair } from '../storage/snapshot-format.js';
  * The members, the alarms and the version of the cluster are not restored. Numbers are big-endian.
  */
 const REVISION_BYTES = 17;
+export const MAX_REVISION_BYTES = REVISION_BYTES + 1;
+const SEPARATOR = 0x5f;
 const SUB_AT = 9;
 const DELETION = 0x74;
 
-/** The log of the new cluster starts after this entry. The positions in the log of etcd have no meaning for it. */
-const FIRST_ENTRY = { index: 1, term: 1 };
+/** The log of the new cluster starts after this entry. The positions in the old log have no meaning for it. */
+export const FIRST_ENTRY = { index: 1, term: 1 };
 
-/** Reads a backup of etcd as if raftkv had written it. @throws SnapshotStreamError, or an error of the file system */
-export async function* readEtcdBackup(path: string, reading?: BackupReading): AsyncIterable<BackupPart> {
+export interface BackupReading {
+  /** Accepts a file without the SHA-256 at its end, or with a wrong one. */
+  readonly skipHashCheck?: boolean;
+}
+
+/** Verifies the SHA-256 of a backup, and keeps it open while `use` runs. @throws SnapshotStreamError, or an error of the file system */
+export async function withBackup<T>(
+  path: string,
+  { skipHashCheck }: BackupReading,
+  use: (backup: EtcdBackup) => T | Promise<T>,
+): Promise<T> {
+  let file: BboltFile | undefined;
   try {
-    const file = await openEtcdBackup(path, reading);
-    try {
-      yield* new EtcdBackup(file).parts();
-    } finally {
-      file.close();
-    }
-  } catch (thrown) {
-    if (thrown instanceof SnapshotStreamError) throw damagedFile(path, thrown);
-    if (!(thrown instanceof MalformedMessageError)) throw thrown;
-    throw damagedFile(path, new SnapshotStreamError(`a record is damaged: ${thrown.message}`, { cause: thrown }));
+    file = new BboltFile(path);
+    if (!skipHashCheck) await checkHash(path);
+    return await use(new EtcdBackup(file));
+  } catch (cause) {
+    if (!(cause instanceof SnapshotStreamError || cause instanceof MalformedMessageError)) throw cause;
+    throw new SnapshotStreamError(`${path}: ${cause.message}; take it again, or use another`, { cause });
+  } finally {
+    file?.close();
   }
 }
 
-class EtcdBackup {
+/** Verifies the SHA-256 of a backup, and returns its revision. */
+export function verifyBackup(path: string): Promise<number> {
+  return withBackup(path, {}, ({ revision }) => revision);
+}
+
+/** Verifies all records of a backup, and returns what `etcdutl snapshot status` prints. Needs memory for the names of all keys. */
+export function inspectBackup(path: string, reading: BackupReading = {}): Promise<BackupStatus> {
+  return withBackup(path, reading, (backup) => backup.status());
+}
+
+interface BackupStatus {
+  readonly hash: number;
+  readonly revision: number;
+  readonly totalKey: number;
+}
+
+/** Converts a backup to the tables of kv/ports.ts. It can be read once. */
+export class EtcdBackup {
+  readonly revision: number;
   readonly #file: BboltFile;
   readonly #leases = new Set<bigint>();
   readonly #counts = { revision: 0, lease: 0, auth: 0 };
@@ -59,36 +86,44 @@ class EtcdBackup {
 
   constructor(file: BboltFile) {
     this.#file = file;
+    if (!file.has('key')) throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
+    this.revision = Math.max(FIRST_REVISION, this.#compactRevision(), mainOrNever(file.last('key')?.[0]));
   }
 
-  *parts(): Iterable<BackupPart> {
-    if (!this.#file.has('key')) throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
-    const last = this.#file.last('key');
-    const compactRevision = this.#compactRevision();
-    const revision = Math.max(FIRST_REVISION, compactRevision, last === null ? 0 : revisionOf(last[0]).main);
-    const configuration = { voters: [], learners: [] };
-    const header = { clusterId: 0n, memberId: 0n, marker: { ...FIRST_ENTRY, configuration }, revision };
-    for (const pairs of this.#pairs()) yield { header, pairs };
-    const { key, value } = stateWrite({
+  status(): BackupStatus {
+    const keys = new Set<Key>();
+    for (const writes of this.writes()) {
+      for (const { table, value } of writes) {
+        if (table !== 'revision') continue;
+        const { key, version } = decodeKeyValue(keyValueOf(value!));
+        if (version === 0) keys.delete(key);
+        else keys.add(key);
+      }
+    }
+    return { hash: this.#file.hash(), revision: this.revision, totalKey: keys.size };
+  }
+
+  /** The state of a store with all of writes(). Call it after them. */
+  state(): StateRecord {
+    return {
       ...FRESH_STATE,
       appliedIndex: FIRST_ENTRY.index,
       appliedTerm: FIRST_ENTRY.term,
-      revision,
-      compactRevision,
-      // The member compacts again after its start: etcd may have been interrupted, and keeps some deletions that raftkv removes.
+      revision: this.revision,
+      compactRevision: this.#compactRevision(),
+      // The member compacts again after its start: the old one may have been interrupted, and etcd keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#counts.revision,
       leaseRecords: this.#counts.lease,
       authRecords: this.#counts.auth,
-    });
-    yield { header, pairs: [[tableKey('meta', key), value as Buffer]] };
+    };
   }
 
-  *#pairs(): Iterable<Pair[]> {
+  *writes(): Iterable<KvWrite[]> {
     // The leases come first, because the keys refer to them.
     for (const page of this.#file.pages('lease')) yield page.map(([key, value]) => this.#lease(key, value));
     for (const page of this.#file.pages('key')) yield page.flatMap(([key, value]) => this.#change(key, value));
-    for (const pairs of this.#withoutLease()) yield pairs;
+    yield* this.#withoutLease();
     yield [this.#settings()];
     for (const page of this.#file.pages('authUsers')) yield page.map(([name, value]) => this.#user(name, value));
     for (const page of this.#file.pages('authRoles')) yield page.map(([name, value]) => this.#role(name, value));
@@ -108,16 +143,16 @@ class EtcdBackup {
     return undefined;
   }
 
-  #lease(key: Buffer, value: Buffer): Pair {
-    const { id, ttlSeconds } = decodeLease(value);
+  #lease(key: Buffer, value: Buffer): KvWrite {
+    const { id, ttlSeconds } = BackupLease.decode(value);
     if (key.length !== 8 || key.readBigInt64BE() !== id) throw inconsistent('lease', key);
     this.#counts.lease++;
     this.#leases.add(id);
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex: FIRST_ENTRY.index });
-    return [tableKey('lease', encodeLeaseKey(id)), record];
+    return { table: 'lease', key: encodeLeaseKey(id), value: record };
   }
 
-  #change(revision: Buffer, value: Buffer): Pair[] {
+  #change(revision: Buffer, value: Buffer): KvWrite[] {
     // `etcdutl snapshot restore --bump-revision` writes such a record to increase the revision.
     if (value.length === 0) return [];
     const { main, sub, isDeletion } = revisionOf(revision);
@@ -129,14 +164,14 @@ class EtcdBackup {
     this.#counts.revision++;
     const version = isDeletion ? 0 : kv.version;
     const record = encodeRecord(kv.key, kv.createRevision, main, sub, version, kv.value, kv.lease);
-    return [[tableKey('revision', encodeRevision(main, sub)), record]];
+    return [{ table: 'revision', key: encodeRevision(main, sub), value: record }];
   }
 
   /**
    * Writes the remaining keys with a missing lease again, without it. Etcd keeps such keys too, and logs an error. A member of raftkv would
    * not start.
    */
-  *#withoutLease(): Iterable<Pair[]> {
+  *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
     for (const page of this.#file.pages('key')) {
       for (const [revision, value] of page) {
@@ -146,12 +181,12 @@ class EtcdBackup {
         const orphan = this.#orphans.get(kv.key);
         if (orphan?.main !== main || orphan.sub !== sub) continue;
         const record = encodeRecord(kv.key, kv.createRevision, main, sub, kv.version, kv.value, NO_LEASE);
-        yield [[tableKey('revision', encodeRevision(main, sub)), record]];
+        yield [{ table: 'revision', key: encodeRevision(main, sub), value: record }];
       }
     }
   }
 
-  #settings(): Pair {
+  #settings(): KvWrite {
     const isEnabled = this.#value('auth', 'authEnabled')?.[0] === 1;
     const revision = this.#value('auth', 'authRevision');
     const settings = {
@@ -162,7 +197,7 @@ class EtcdBackup {
   }
 
   /** The password keeps the hash of etcd, see api/auth/passwords.ts. */
-  #user(name: Buffer, value: Buffer): Pair {
+  #user(name: Buffer, value: Buffer): KvWrite {
     const { password, roles, options } = EtcdUser.decode(value);
     const user = {
       name: name.toString(),
@@ -173,7 +208,7 @@ class EtcdBackup {
     return this.#auth(userKey(user.name), encodeUser(user));
   }
 
-  #role(name: Buffer, value: Buffer): Pair {
+  #role(name: Buffer, value: Buffer): KvWrite {
     const permissions = EtcdRole.decode(value).keyPermission.map(({ permType: type, ...range }) => ({
       type,
       ...range,
@@ -181,14 +216,26 @@ class EtcdBackup {
     return this.#auth(roleKey(name.toString()), Role.encode({ name: name.toString(), permissions }));
   }
 
-  #auth(key: Buffer, content: Buffer): Pair {
+  #auth(key: Buffer, content: Buffer): KvWrite {
     this.#counts.auth++;
-    return [tableKey('auth', key), withChecksum(content, key)];
+    return { table: 'auth', key, value: withChecksum(content, key) };
   }
 }
 
+/** A key of the bucket `key`. */
+export function revisionKey(main: number, sub = 0, isDeletion = false): Buffer {
+  const key = Buffer.allocUnsafe(isDeletion ? MAX_REVISION_BYTES : REVISION_BYTES);
+  key.writeUInt32BE(Math.floor(main / 2 ** 32), 0);
+  key.writeUInt32BE(main % 2 ** 32, 4);
+  key[SUB_AT - 1] = SEPARATOR;
+  key.writeUInt32BE(0, SUB_AT);
+  key.writeUInt32BE(sub, SUB_AT + 4);
+  if (isDeletion) key[REVISION_BYTES] = DELETION;
+  return key;
+}
+
 function revisionOf(key: Buffer): Revision & { readonly isDeletion: boolean } {
-  const isDeletion = key.length === REVISION_BYTES + 1 && key[REVISION_BYTES] === DELETION;
+  const isDeletion = key.length === MAX_REVISION_BYTES && key[REVISION_BYTES] === DELETION;
   if (key.length !== REVISION_BYTES && !isDeletion) throw inconsistent('revision', key);
   const main = key.readBigUInt64BE();
   const sub = key.readBigUInt64BE(SUB_AT);
@@ -198,22 +245,6 @@ function revisionOf(key: Buffer): Revision & { readonly isDeletion: boolean } {
 
 function mainOrNever(revision: Buffer | undefined): number {
   return revision === undefined ? NEVER_COMPACTED : revisionOf(revision).main;
-}
-
-const LEASE_ID = tagOf(1, VARINT);
-const LEASE_TTL = tagOf(2, VARINT);
-
-/** Decodes a leasepb.Lease. */
-function decodeLease(bytes: Buffer) {
-  const reader = new WireReader(bytes);
-  const lease = { id: 0n, ttlSeconds: 0 };
-  while (!reader.atEnd()) {
-    const tag = reader.tag('Lease');
-    if (tag === LEASE_ID) lease.id = reader.int64();
-    else if (tag === LEASE_TTL) lease.ttlSeconds = reader.int53();
-    else reader.skip(tag);
-  }
-  return lease;
 }
 
 function inconsistent(kind: string, key: Buffer): SnapshotStreamError {

@@ -9,6 +9,8 @@ import { type MemberStore, openMemberStore } from '../storage/member-store.js';
 import type { RaftStoreOnDisk } from '../storage/raft-store.js';
 import type { KvStoreOnDisk } from '../storage/kv-store.js';
 import { SnapshotWriter } from '../storage/snapshot-stream.js';
+import type { Backup } from './api.js';
+import { backupChunks } from './backup.js';
 import type { MemberOptions } from './options.js';
 import { isDamage, type StateStore } from './replicated-state.js';
 
@@ -107,6 +109,15 @@ class StateStoreOnDisk implements StateStore {
     const { clusterId, memberId } = this.options;
     const stream = view.stream({ clusterId, memberId, marker, revision }, state ? totalRecords(state) : 0);
     return { marker, nextChunk: () => this.#detectDamage(() => stream.nextChunk()), close: () => stream.close() };
+  }
+
+  openBackup(recordBytes: number): Backup {
+    const view = this.store.view();
+    const chunks = backupChunks(view, recordBytes);
+    return {
+      nextChunk: () => this.#detectDamage(async () => (await chunks.next()).value ?? null),
+      close: () => chunks.return(undefined).then(() => view.close()),
+    };
   }
 
   async receiveSnapshot(): Promise<IncomingSnapshot> {

@@ -363,7 +363,7 @@ export class Member implements MemberApi {
 
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    return this.#state.openSnapshot((at) => this.#node.raft.log.configurationAt(at));
+    return this.#state.openBackup();
   }
 
   leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted> {

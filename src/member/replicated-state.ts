@@ -7,6 +7,7 @@ import { LimitedLog, type Logger } from '../lib/logger.js';
 import type { Configuration, Entry, LogIndex, MemberId, SnapshotMarker } from '../raft/messages.js';
 import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../raft/ports.js';
 import { DamageError } from '../storage/errors.js';
+import type { Backup } from './api.js';
 import { DEFAULT_SLOW_APPLY_MS } from './options.js';
 import type { PendingProposals } from './proposals.js';
 import { metricNameOf } from './request-durations.js';
@@ -212,6 +213,16 @@ export class ReplicatedState implements StateMachine {
     });
   }
 
+  openBackup(): Promise<Backup> {
+    return this.#inOrder(async () => {
+      while (this.#kv.isApplying) await this.#nextTurn();
+      // The flush takes the changes in this turn, so the store has exactly this size afterwards.
+      const { bytes } = this.#kv;
+      await this.#kv.flush({ sync: true });
+      return this.store.openBackup(bytes);
+    });
+  }
+
   receiveSnapshot(): Promise<IncomingSnapshot> {
     return this.store.receiveSnapshot();
   }
@@ -273,6 +284,8 @@ export interface StateStore {
   onDamage: (error: Error) => Error;
   /** Opens a snapshot of the flushed data. The snapshot contains its index. */
   openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot>;
+  /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
+  openBackup(recordBytes: number): Backup;
   receiveSnapshot(): Promise<IncomingSnapshot>;
   /** Replaces the store by the received one, and opens the state machine on it. */
   installSnapshot(): Promise<KvStateMachine>;

@@ -3,14 +3,14 @@ import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { identifyCluster, type InitialMember } from '../config/initial-cluster.js';
 import { checkWalDir, flagOf } from '../config/server-config.js';
-import { inspectBackup, inspectBackupWithKeys, restoreMember, type BackupSummary } from '../member/restore.js';
-import { statusHashOf } from '../storage/backup-files.js';
+import { type BackupReading, type EtcdBackup, withBackup } from '../member/etcd-backup.js';
+import { restoreMember } from '../member/restore.js';
 import { renameDurably } from '../storage/files.js';
 import { openDataDirectory } from '../storage/level-disk.js';
 
-export { inspectBackup, inspectBackupWithKeys, statusHashOf, type BackupSummary };
+export { inspectBackup, verifyBackup } from '../member/etcd-backup.js';
 
-export interface Restore {
+export interface Restore extends BackupReading {
   readonly backup: string;
   readonly dataDir: string;
   /** `--wal-dir` of the new member. Default: in `dataDir`. */
@@ -21,29 +21,20 @@ export interface Restore {
   readonly clusterToken: string;
   /** How much to increase the latest revision. Marks all earlier revisions as compacted. Default: 0. */
   readonly bumpRevision?: number;
-  /** Accept a file with a wrong or missing hash. */
-  readonly skipHashCheck?: boolean;
 }
 
 /** Leaves room for new revisions below 2^53. */
 const MAX_REVISION = 2 ** 52;
 
-/** Creates the data directory of a new member from a backup of raftkv or etcd. */
-export async function restoreBackup(restore: Restore): Promise<BackupSummary> {
-  const {
-    backup,
-    dataDir,
-    name,
-    members,
-    clusterToken,
-    walDir = null,
-    bumpRevision = 0,
-    skipHashCheck = false,
-  } = restore;
+/** Creates the data directory of a new member from a backup. Returns its revision. */
+export function restoreBackup(restore: Restore): Promise<number> {
+  return withBackup(restore.backup, restore, (backup) => createMember(backup, restore));
+}
+
+async function createMember(backup: EtcdBackup, restore: Restore): Promise<number> {
+  const { dataDir, name, members, clusterToken, walDir = null, bumpRevision = 0 } = restore;
   checkWalDir(dataDir, walDir, flagOf);
-  const reading = { skipHashCheck };
-  // Check the backup before anything is created.
-  checkRevision((await inspectBackup(backup, reading)).revision, bumpRevision);
+  checkRevision(backup.revision, bumpRevision);
   const cluster = identifyCluster(members, clusterToken);
   const own = cluster.members.find((member) => member.name === name);
   if (own === undefined) throw new TypeError(`${name} is not in members`);
@@ -51,7 +42,6 @@ export async function restoreBackup(restore: Restore): Promise<BackupSummary> {
     memberId: own.id,
     clusterId: cluster.clusterId,
     bumpRevision,
-    reading,
     members: cluster.members.map(({ id, peerURLs }) => {
       return { id, name: '', peerURLs, clientURLs: [], isLearner: false };
     }),
@@ -68,9 +58,8 @@ export async function restoreBackup(restore: Restore): Promise<BackupSummary> {
   try {
     const knownAs = { dataDir: path, logDir: logPath ?? path };
     const directory = await openDataDirectory(dataPart, { logDir: logPart, knownAs });
-    let summary: BackupSummary;
     try {
-      summary = await restoreMember(directory.disk, backup, options);
+      await restoreMember(directory.disk, backup, options);
     } finally {
       await directory.close();
     }
@@ -78,7 +67,7 @@ export async function restoreBackup(restore: Restore): Promise<BackupSummary> {
       await renameDurably(dirname(whole), basename(part), basename(whole));
       placed.push(whole);
     }
-    return summary;
+    return backup.revision + bumpRevision;
   } catch (thrown) {
     await removeParts();
     for (const whole of placed) await rm(whole, { recursive: true, force: true });

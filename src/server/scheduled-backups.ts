@@ -1,10 +1,10 @@
+import { stat } from 'node:fs/promises';
 import type { BackupPlan } from '../config/server-config.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
-import { sealed } from '../lib/sealed-stream.js';
 import type { Backup, MemberApi } from '../member/api.js';
-import { inspectBackup } from '../member/restore.js';
+import { verifyBackup } from '../member/etcd-backup.js';
 import { BackupDirectory } from '../storage/backup-files.js';
 
 /** Time before a failed backup is retried, unless the interval is shorter. */
@@ -96,12 +96,9 @@ export class ScheduledBackups {
     const begunAt = clock.now();
     const time = this.ports.wallClock();
     try {
-      let sizeBytes = 0;
-      const part = await this.#directory.write(
-        this.#counted(sealed(this.#chunks()), (bytes) => (sizeBytes += bytes)),
-        this.member.dbSizeBytes,
-      );
-      const { revision } = await inspectBackup(part);
+      const part = await this.#directory.write(this.#chunks(), this.member.dbSizeBytes);
+      const revision = await verifyBackup(part);
+      const { size: sizeBytes } = await stat(part);
       const kept = await this.#directory.keep({ time, revision });
       this.counts.completed++;
       this.counts.latestTime = time;
@@ -128,13 +125,6 @@ export class ScheduledBackups {
       }
     } finally {
       await backup.close();
-    }
-  }
-
-  async *#counted(pieces: AsyncIterable<Buffer>, count: (bytes: number) => void): AsyncGenerator<Buffer, void> {
-    for await (const piece of pieces) {
-      count(piece.length);
-      yield piece;
     }
   }
 }

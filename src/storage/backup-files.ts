@@ -2,12 +2,10 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { open, readdir, rename, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
-import { HASH_BYTES, PAGE_BYTES } from '../lib/sealed-stream.js';
-import { BboltFile } from './bbolt.js';
 import { NoRoomError, SnapshotStreamError } from './errors.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from './files.js';
-import { type Pair, type SnapshotHeader, SnapshotReader } from './snapshot-format.js';
 
 /** Free space that a backup leaves on the file system. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
@@ -116,99 +114,33 @@ function momentOf(member: string, name: string): BackupMoment | null {
   };
 }
 
-export interface BackupPart {
-  readonly header: SnapshotHeader;
-  readonly pairs: readonly Pair[];
-}
+/** A backup is a database, whose size is a multiple of this, and its SHA-256. */
+const BLOCK_BYTES = 512;
+const READ_BYTES = 1024 * 1024;
 
-export interface BackupReading {
-  /**
-   * Accepts a file without the SHA-256 at its end, or with a wrong one. The checksums of the snapshot itself are always verified.
-   */
-  readonly skipHashCheck?: boolean;
-}
-
-/**
- * Reads a backup: a snapshot (snapshot-format.ts) in the container of lib/sealed-stream.ts. It is verified only when the last block was read.
- *
- * @throws SnapshotStreamError, NewerFormatError, or an error of the file system
- */
-export async function* readBackup(path: string, reading: BackupReading = {}): AsyncIterable<BackupPart> {
-  try {
-    yield* read(path, reading);
-  } catch (error) {
-    throw error instanceof SnapshotStreamError ? damagedFile(path, error) : error;
-  }
-}
-
-export function damagedFile(path: string, cause: SnapshotStreamError): SnapshotStreamError {
-  return new SnapshotStreamError(`${path}: ${cause.message}; take it again, or use another`, { cause });
-}
-
-async function* read(path: string, { skipHashCheck = false }: BackupReading): AsyncIterable<BackupPart> {
-  const { size } = await stat(path);
-  const contentBytes = skipHashCheck && size % PAGE_BYTES === 0 ? size : size - HASH_BYTES;
-  if (contentBytes <= 0 || contentBytes % PAGE_BYTES !== 0) {
-    throw new SnapshotStreamError(`this is no complete backup: it has ${size} bytes`);
-  }
-  const reader = new SnapshotReader(PAGE_BYTES - 1);
+/** Appends the SHA-256 to a database. */
+export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
   const hash = createHash('sha256');
-  for await (const data of createReadStream(path, { end: contentBytes - 1 }) as AsyncIterable<Buffer>) {
-    hash.update(data);
-    for (const pairs of reader.read(data)) {
-      if (reader.header !== null) yield { header: reader.header, pairs };
-    }
+  for await (const chunk of chunks) {
+    hash.update(chunk);
+    yield chunk;
   }
-  reader.end();
-  if (skipHashCheck) return;
-  await checkHash(path, contentBytes, hash.digest());
+  yield hash.digest();
 }
 
-async function checkHash(path: string, contentBytes: number, digest: Buffer): Promise<void> {
-  const ending: Buffer[] = [];
-  for await (const data of createReadStream(path, { start: contentBytes }) as AsyncIterable<Buffer>) ending.push(data);
-  if (!digest.equals(Buffer.concat(ending))) {
+/** Verifies the SHA-256 at the end of a backup. @throws SnapshotStreamError, or an error of the file system */
+export async function checkHash(path: string): Promise<void> {
+  const { size } = await stat(path);
+  const contentBytes = size - (size % BLOCK_BYTES);
+  if (size === contentBytes) {
+    throw new SnapshotStreamError(
+      'it has no SHA-256 at its end; add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
+    );
+  }
+  const hash = createHash('sha256');
+  const content: AsyncIterable<Buffer> = createReadStream(path, { end: contentBytes - 1, highWaterMark: READ_BYTES });
+  for await (const data of content) hash.update(data);
+  if (!hash.digest().equals(await buffer(createReadStream(path, { start: contentBytes })))) {
     throw new SnapshotStreamError('the backup is damaged: its SHA-256 is wrong');
-  }
-}
-
-async function sha256Of(path: string, contentBytes: number): Promise<Buffer> {
-  const hash = createHash('sha256');
-  for await (const data of createReadStream(path, { end: contentBytes - 1 }) as AsyncIterable<Buffer>)
-    hash.update(data);
-  return hash.digest();
-}
-
-/** Whether it is a backup of etcd, or a copy of its database. */
-export function isEtcdBackup(path: string): boolean {
-  return BboltFile.isOne(path);
-}
-
-/** Verifies the SHA-256 of a backup of etcd, and opens it. @throws SnapshotStreamError, or an error of the file system */
-export async function openEtcdBackup(path: string, { skipHashCheck = false }: BackupReading = {}): Promise<BboltFile> {
-  const { size } = await stat(path);
-  const contentBytes = size - (size % PAGE_BYTES);
-  if (!skipHashCheck) {
-    if (size === contentBytes) {
-      throw new SnapshotStreamError(
-        'it has no SHA-256 at its end; add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
-      );
-    }
-    await checkHash(path, contentBytes, await sha256Of(path, contentBytes));
-  }
-  return new BboltFile(path);
-}
-
-/** The hash that `snapshot status` prints: for a backup of etcd the same as etcdutl, otherwise the first bytes of the SHA-256. */
-export async function statusHashOf(path: string): Promise<number> {
-  if (!isEtcdBackup(path)) {
-    const { size } = await stat(path);
-    return (await sha256Of(path, size - (size % PAGE_BYTES))).readUInt32BE(0);
-  }
-  const file = new BboltFile(path);
-  try {
-    return file.hash();
-  } finally {
-    file.close();
   }
 }

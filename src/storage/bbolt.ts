@@ -1,7 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { SnapshotStreamError } from './errors.js';
 import { crc32c } from './leveldb/format.js';
-import type { Pair } from './snapshot-format.js';
 
 /*
  * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta pages; the valid one with the
@@ -26,6 +25,7 @@ import type { Pair } from './snapshot-format.js';
 const PAGE_HEAD_BYTES = 16;
 const BRANCH = 1;
 const LEAF = 2;
+const META = 4;
 const ELEMENT_BYTES = 16;
 const BUCKET_HEAD_BYTES = 16;
 
@@ -41,6 +41,8 @@ const MAX_PAGE_BYTES = 65536;
 /** Far more than the tree of a file of any size has. Ends the search in a damaged file whose pages refer to each other. */
 const MAX_DEPTH = 64;
 
+export type Pair = readonly [key: Buffer, value: Buffer];
+
 interface Meta {
   readonly pageBytes: number;
   readonly root: number;
@@ -55,7 +57,7 @@ interface Page {
 
 /**
  * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter. Reads synchronously: pages are small, and
- * only commands that do nothing else read such files.
+ * only commands that do nothing else read more than a few.
  *
  * Everything throws SnapshotStreamError if the file is damaged.
  */
@@ -71,20 +73,6 @@ export class BboltFile {
     } catch (thrown) {
       this.close();
       throw thrown;
-    }
-  }
-
-  /** Whether the file begins as a bbolt file. */
-  static isOne(path: string): boolean {
-    const file = openSync(path, 'r');
-    try {
-      if (!fstatSync(file).isFile()) return false;
-      const start = Buffer.alloc(PAGE_HEAD_BYTES + 4);
-      return (
-        readSync(file, start, 0, start.length, 0) === start.length && start.readUInt32LE(PAGE_HEAD_BYTES) === MAGIC
-      );
-    } finally {
-      closeSync(file);
     }
   }
 
@@ -192,7 +180,7 @@ export class BboltFile {
       if (meta !== null && (at === 0 || at === meta.pageBytes)) metas.push(meta);
     }
     const [current] = metas.sort((a, b) => (a.transactionId > b.transactionId ? -1 : 1));
-    if (current === undefined) throw damaged('both of its meta pages are damaged');
+    if (current === undefined) throw new SnapshotStreamError('this is no backup: it has no meta page of bbolt');
     return current;
   }
 }
@@ -258,4 +246,131 @@ function tooDeep(): SnapshotStreamError {
 
 function damaged(found: string): SnapshotStreamError {
   return new SnapshotStreamError(`the bbolt database is damaged: ${found}`);
+}
+
+/** A bucket to write. The limits decide the size of the file, so they should be close. */
+export interface Bucket {
+  readonly maxPairs: number;
+  /** Of all keys and values. */
+  readonly maxBytes: number;
+  readonly maxKeyBytes: number;
+  /** The pairs in the order of their keys. */
+  readonly pages: AsyncIterable<Iterable<Pair>> | Iterable<Iterable<Pair>>;
+}
+
+const PAGE_BYTES = 4096;
+/** A leaf takes many pages, so that the unused rest of its last one does not matter. bbolt splits it when it changes it. */
+const MIN_LEAF_BYTES = 128 * 1024;
+/** One branch names all leaves of a bucket, and its number of elements has 16 bits. */
+const MAX_LEAVES = 60_000;
+
+/**
+ * Writes a bbolt file from its first byte to its last, and reads each pair once. The meta pages come first and must name the root, so the
+ * root is placed after the most pages that the buckets can need. The pages that remain before it are free.
+ */
+export async function* bboltChunks(buckets: Readonly<Record<string, Bucket>>): AsyncIterable<Buffer> {
+  const root = Object.values(buckets).reduce((sum, bucket) => sum + layoutOf(bucket).maxPages, 2);
+  yield Buffer.concat([encodeMeta(0, root), encodeMeta(1, root)]);
+  let next = 2;
+  const named: Pair[] = [];
+  for (const name of Object.keys(buckets).sort()) {
+    const children: Pair[] = [];
+    const head = Buffer.alloc(BUCKET_HEAD_BYTES);
+    const append = (kind: 'leaf' | 'branch', pairs: readonly Pair[]): Buffer => {
+      const page = encodePage(next, kind, pairs);
+      page.copy(head, 0, 0, 8); // the last page of a bucket is its root
+      next += page.length / PAGE_BYTES;
+      return page;
+    };
+    for await (const pairs of leavesOf(buckets[name]!)) {
+      yield append('leaf', pairs);
+      // Copies, because views would keep their pages in memory.
+      if (pairs[0]) children.push([Buffer.copyBytesFrom(pairs[0][0]), Buffer.copyBytesFrom(head, 0, 8)]);
+    }
+    if (children.length > 1) yield append('branch', children);
+    named.push([Buffer.from(name), head]);
+  }
+  if (next > root) throw new Error(`the buckets need ${next} pages, expected at most ${root}`);
+  for (; next < root; next++) yield Buffer.alloc(PAGE_BYTES);
+  yield encodePage(root, 'buckets', named);
+}
+
+function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): { leafBytes: number; maxPages: number } {
+  const bytes = maxPairs * ELEMENT_BYTES + maxBytes;
+  const leafBytes = Math.max(MIN_LEAF_BYTES, bytes / MAX_LEAVES);
+  const leaves = Math.floor(bytes / leafBytes) + 1;
+  const leafPages = Math.floor((bytes + leaves * PAGE_HEAD_BYTES) / PAGE_BYTES) + leaves;
+  const branchPages = Math.ceil((PAGE_HEAD_BYTES + leaves * (ELEMENT_BYTES + maxKeyBytes)) / PAGE_BYTES);
+  return { leafBytes, maxPages: leafPages + (leaves > 1 ? branchPages : 0) };
+}
+
+/** All leaves but the last have at least `leafBytes`. An empty bucket has one empty leaf. */
+async function* leavesOf(bucket: Bucket): AsyncIterable<Pair[]> {
+  const { leafBytes } = layoutOf(bucket);
+  let pairs: Pair[] = [];
+  let bytes = 0;
+  for await (const page of bucket.pages) {
+    for (const pair of page) {
+      if (bytes >= leafBytes) {
+        yield pairs;
+        pairs = [];
+        bytes = 0;
+      }
+      pairs.push(pair);
+      bytes += ELEMENT_BYTES + pair[0].length + pair[1].length;
+    }
+  }
+  yield pairs;
+}
+
+/** The values of a branch are the ids of pages. `buckets` is a leaf whose values are buckets. */
+function encodePage(id: number, kind: 'leaf' | 'branch' | 'buckets', pairs: readonly Pair[]): Buffer {
+  const isBranch = kind === 'branch';
+  let dataAt = PAGE_HEAD_BYTES + pairs.length * ELEMENT_BYTES;
+  const size = pairs.reduce((sum, [key, value]) => sum + key.length + (isBranch ? 0 : value.length), dataAt);
+  const page = emptyPage(id, isBranch ? BRANCH : LEAF, size);
+  page.writeUInt16LE(pairs.length, 10);
+  let at = PAGE_HEAD_BYTES;
+  for (const [key, value] of pairs) {
+    page.set(key, dataAt);
+    if (isBranch) {
+      page.writeUInt32LE(dataAt - at, at);
+      page.writeUInt32LE(key.length, at + 4);
+      page.set(value, at + 8);
+    } else {
+      page.writeUInt32LE(kind === 'buckets' ? 1 : 0, at);
+      page.writeUInt32LE(dataAt - at, at + 4);
+      page.writeUInt32LE(key.length, at + 8);
+      page.writeUInt32LE(value.length, at + 12);
+      page.set(value, dataAt + key.length);
+      dataAt += value.length;
+    }
+    dataAt += key.length;
+    at += ELEMENT_BYTES;
+  }
+  return page;
+}
+
+/** @param root the last page of the file */
+function encodeMeta(id: number, root: number): Buffer {
+  const page = emptyPage(id, META, PAGE_BYTES);
+  const meta = page.subarray(PAGE_HEAD_BYTES);
+  meta.writeUInt32LE(MAGIC, 0);
+  meta.writeUInt32LE(VERSION, 4);
+  meta.writeUInt32LE(PAGE_BYTES, 8);
+  meta.writeBigUInt64LE(BigInt(root), 16);
+  meta.writeBigInt64LE(-1n, 32); // no free list, as in etcd: bbolt finds the free pages itself
+  meta.writeBigUInt64LE(BigInt(root + 1), 40);
+  meta.writeBigUInt64LE(BigInt(id), 48);
+  meta.writeBigUInt64LE(fnv1a(meta.subarray(0, META_HASHED_BYTES)), META_HASHED_BYTES);
+  return page;
+}
+
+function emptyPage(id: number, kind: number, sizeBytes: number): Buffer {
+  const count = Math.ceil(sizeBytes / PAGE_BYTES);
+  const page = Buffer.alloc(count * PAGE_BYTES);
+  page.writeBigUInt64LE(BigInt(id), 0);
+  page.writeUInt16LE(kind, 8);
+  page.writeUInt32LE(count - 1, 12);
+  return page;
 }

@@ -14,8 +14,7 @@ import {
 import { type SnapshotHeader, type SnapshotStream, openSnapshotStream } from './snapshot-stream.js';
 
 /** A consistent view of the store. The caller closes it, or the stream that it has opened. */
-export interface KvView {
-  get(table: Table, key: Buffer): Buffer | undefined;
+export interface KvView extends Pick<KvStore, 'get' | 'scan'> {
   /**
    * All data as a snapshot (snapshot-stream.ts). Closing the stream closes the view.
    *
@@ -75,7 +74,12 @@ export class KvStoreOnDisk implements KvStore {
   }
 
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
-    yield* this.#scan(table, this.#database.snapshot());
+    const view = this.#database.snapshot();
+    try {
+      yield* this.#scan(table, view);
+    } finally {
+      await view.close();
+    }
   }
 
   /** Shows all completed writes, including those that are not synced. */
@@ -83,6 +87,7 @@ export class KvStoreOnDisk implements KvStore {
     const view = this.#database.snapshot();
     return {
       get: (table, key) => checkedGet(this.#path, view, table, key),
+      scan: (table) => this.#scan(table, view),
       stream: (header, records) => openSnapshotStream(this.#path, view, header, records),
       close: () => view.close(),
     };
@@ -117,12 +122,8 @@ export class KvStoreOnDisk implements KvStore {
   }
 
   async *#scan(table: Table, view: DatabaseView): AsyncIterable<(readonly [Buffer, Buffer])[]> {
-    try {
-      for await (const page of view.pages(tableRange(table))) {
-        yield page.map(([key, sealed]) => [key.subarray(PREFIX_BYTES), checked(this.#path, key, sealed)]);
-      }
-    } finally {
-      await view.close();
+    for await (const page of view.pages(tableRange(table))) {
+      yield page.map(([key, sealed]) => [key.subarray(PREFIX_BYTES), checked(this.#path, key, sealed)]);
     }
   }
 }

@@ -220,12 +220,4 @@ test('snapshots', { skip }, async () => {
   await compare('snapshot save', `snapshot save ${path} --endpoints=127.0.0.1:1,127.0.0.1:2`);
   const saved = await theirs.run(['snapshot', 'save', path], '');
   assert.equal(await ours.run(['snapshot', 'save', path], ''), saved);
-  await theirs.run(['put', 'k', 'v'], '');
-  await theirs.run(['snapshot', 'save', path], '');
-  // etcdutl reads only backups of etcd.
-  const line = ['snapshot', 'status', path, '-w', 'json'];
-  const [their, our] = [await run('etcdutl', line), await command(line)].map(
-    ({ stdout }) => JSON.parse(stdout) as { readonly hash: number; readonly revision: number },
-  );
-  assert.deepEqual([our?.hash, our?.revision], [their?.hash, their?.revision]);
 });

@@ -2,15 +2,16 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { after, test, type TestContext } from 'node:test';
 import { raftkv, run } from '../cli/raftkv.js';
 import { auth, methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { etcdReleases } from './etcd-releases.js';
-import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import { callOnce, cannotCompare, Cluster, type MemberProcess, type Program, TEST_TIMEOUT_MS } from './harness.js';
 import { assertMembersEqual, contentOf, Writers } from './writers.js';
 
 const options = { timeout: TEST_TIMEOUT_MS };
+const withEtcd = { ...options, skip: cannotCompare() };
 const home = mkdtempSync(join(tmpdir(), 'raftkv-backup-'));
 /** The latest backup that a test has taken. */
 const backup = join(home, 'backup.db');
@@ -30,42 +31,65 @@ function restoring(file: string, { args }: MemberProcess): string[] {
   return ['snapshot', 'restore', file, ...flags.flatMap((flag) => [flag, args[args.indexOf(flag) + 1] as string])];
 }
 
-async function restore(file: string, members: number, ...flags: readonly string[]): Promise<Cluster> {
-  const cluster = await Cluster.prepare({ program: 'raftkv', members });
+/** Starts a cluster from a backup. */
+async function restore(t: TestContext, program: Program, file: string, members: number, ...flags: string[]) {
+  const cluster = await Cluster.prepare({ program, members });
+  t.after(() => cluster.destroy());
   for (const member of cluster.members) {
-    const restored = await raftkv([...restoring(file, member), ...flags]);
+    const words = [...restoring(file, member), ...flags];
+    const restored = await (program === 'etcd' ? run('etcdutl', words) : raftkv(words));
     assert.equal(restored.code, 0, restored.stderr);
-    member.start();
   }
+  for (const member of cluster.members) member.start();
   await cluster.ready();
   return cluster;
 }
 
+/** Runs a program of etcd that must succeed, and returns its output. */
+async function printed(program: string, ...words: string[]): Promise<string> {
+  const { code, stdout, stderr } = await run(program, words);
+  assert.equal(code, 0, stderr);
+  return stdout;
+}
+
+const etcdctl = (cluster: Cluster, ...words: string[]) =>
+  printed('etcdctl', `--endpoints=${cluster.endpoints[0]}`, ...words);
+
 const ALL = { key: Buffer.of(0), range_end: Buffer.of(0) };
-const COMPACTED = 10n;
+const COMPACTED = 45n;
 const LAST = 63n;
 
-/** Writes keys with history and a lease, and a user with a role. */
-async function fill({ clientPort }: MemberProcess): Promise<void> {
+/** Starts a member with keys that have history, leases, and a user with a role. @param folder contains etcd */
+async function filled(t: TestContext, program: Program, folder = ''): Promise<Cluster> {
+  const cluster = await Cluster.prepare({ program, members: 1 });
+  t.after(() => cluster.destroy());
+  if (program === 'etcd') first(cluster).executable = join(folder, 'etcd');
+  first(cluster).start(['--bcrypt-cost=4']);
+  await cluster.ready();
+  const { clientPort } = first(cluster);
   for (let i = 0; i < 60; i++) {
     await callOnce(clientPort, methods.put, { key: `key ${i % 40}`, value: 'v'.repeat(1_000 * (i % 11)) });
   }
-  await callOnce(clientPort, methods.deleteRange, { key: 'key 7' });
-  await callOnce(clientPort, methods.leaseGrant, { ID: 77n, TTL: 3600n });
+  await callOnce(clientPort, methods.deleteRange, { key: 'key 7', range_end: 'key 9' });
+  for (const ID of [77n, 2n ** 62n + 1n]) await callOnce(clientPort, methods.leaseGrant, { ID, TTL: 3600n });
   await callOnce(clientPort, methods.put, { key: 'leased', lease: 77n });
   await callOnce(clientPort, methods.compact, { revision: COMPACTED, physical: true });
   await callOnce(clientPort, auth.userAdd, { name: 'alice', password: 'secret' });
   await callOnce(clientPort, auth.roleAdd, { name: 'reader' });
+  await callOnce(clientPort, auth.roleGrantPermission, { name: 'reader', perm: { key: 'l', range_end: 'm' } });
   await callOnce(clientPort, auth.userGrantRole, { user: 'alice', role: 'reader' });
+  return cluster;
 }
 
 /** Everything that clients can read. */
 async function readAll({ clientPort }: MemberProcess): Promise<readonly Decoded[]> {
   const replies = [
     ...(await Promise.all(
-      [COMPACTED, 40n, LAST].map((revision) => callOnce(clientPort, methods.range, { ...ALL, revision })),
+      [COMPACTED, 50n, LAST].map((revision) => callOnce(clientPort, methods.range, { ...ALL, revision })),
     )),
     await callOnce(clientPort, methods.leaseTimeToLive, { ID: 77n, keys: true }),
+    await callOnce(clientPort, methods.leaseTimeToLive, { ID: 2n ** 62n + 1n }),
+    await callOnce(clientPort, auth.roleGet, { role: 'reader' }),
     await callOnce(clientPort, auth.userGet, { name: 'alice' }),
   ];
   return replies.map((reply) => ({ ...reply, header: 0n, TTL: 0n }));
@@ -75,20 +99,13 @@ for (const [release, folder] of new Map([['', ''], ...etcdReleases()])) {
   const program = release === '' ? 'raftkv' : 'etcd';
 
   test(`restores a backup of ${program} ${release}`, options, async (t) => {
-    const source = await Cluster.prepare({ program, members: 1 });
-    t.after(() => source.destroy());
-    const member = first(source);
-    if (program === 'etcd') member.executable = join(folder, 'etcd');
-    member.start();
-    await source.ready();
-    await fill(member);
+    const member = first(await filled(t, program, folder));
     const expected = await readAll(member);
     const save = [`--endpoints=127.0.0.1:${member.clientPort}`, 'snapshot', 'save', backup];
     const saved = program === 'etcd' ? await run(join(folder, 'etcdctl'), save) : await raftkv(save);
     assert.equal(saved.code, 0, saved.stderr);
 
-    const restored = await restore(backup, 3);
-    t.after(() => restored.destroy());
+    const restored = await restore(t, 'raftkv', backup, program === 'raftkv' ? 3 : 1);
     assert.deepEqual(await readAll(first(restored)), expected);
     const { header } = await callOnce(first(restored).clientPort, methods.put, { key: 'new' });
     assert.equal((header as Decoded)['revision'], LAST + 1n);
@@ -96,15 +113,44 @@ for (const [release, folder] of new Map([['', ''], ...etcdReleases()])) {
   });
 }
 
+test('a cluster of etcd runs from a backup of raftkv, and raftkv from its backup', withEtcd, async (t) => {
+  const file = join(home, 'moved.db');
+  const [ours, theirs] = [await filled(t, 'raftkv'), await filled(t, 'etcd')];
+  const expected = await readAll(first(theirs));
+  await etcdctl(ours, 'user', 'add', 'root:top');
+  await etcdctl(ours, 'user', 'grant-role', 'root', 'root');
+  let cluster = ours;
+  for (const program of ['etcd', 'raftkv'] as const) {
+    await etcdctl(cluster, 'auth', 'enable');
+    await etcdctl(cluster, '--user=root:top', 'snapshot', 'save', file);
+    const status = (await printed('etcdutl', 'snapshot', 'status', file)).split(', ', 3);
+    assert.deepEqual((await raftkv(['snapshot', 'status', file])).stdout.split(', ', 3), status);
+    cluster = await restore(t, program, file, 3);
+    // After the restore, because this command changes the file.
+    const { hash } = await callOnce(first(theirs).clientPort, methods.hashKv, {});
+    assert.deepEqual((await printed('etcdutl', 'hashkv', file)).split(', ', 1).map(Number), [Number(hash)]);
+
+    assert.equal(await etcdctl(cluster, '--user=alice:secret', 'get', 'leased'), 'leased\n\n');
+    await assert.rejects(etcdctl(cluster, '--user=alice:secret', 'get', 'key 1'), /permission denied/);
+    await etcdctl(cluster, '--user=root:top', 'auth', 'disable');
+    assert.deepEqual(await readAll(first(cluster)), expected);
+    await assert.rejects(etcdctl(cluster, 'get', 'key 1', `--rev=${COMPACTED - 1n}`), /has been compacted/);
+    for (const one of [cluster, theirs]) await etcdctl(one, 'put', 'written by', program);
+  }
+});
+
 test('a restore with --bump-revision compacts all earlier revisions', options, async (t) => {
-  const bumped = await restore(backup, 1, '--bump-revision=1000000', '--mark-compacted');
-  t.after(() => bumped.destroy());
+  const bumped = await restore(t, 'raftkv', backup, 1, '--bump-revision=1000000', '--mark-compacted');
   const { clientPort } = first(bumped);
   const { header, kvs } = await callOnce(clientPort, methods.range, { key: 'leased' });
   assert.equal((header as Decoded)['revision'], LAST + 1_000_000n);
   assert.equal((kvs as Decoded[]).length, 1);
   const old = callOnce(clientPort, methods.range, { key: 'leased', revision: LAST + 1n });
   await assert.rejects(old, /required revision has been compacted/);
+  if (cannotCompare()) return;
+  const again = join(home, 'bumped.db');
+  await etcdctl(bumped, 'snapshot', 'save', again);
+  assert.match(await printed('etcdutl', 'snapshot', 'status', again), /^\w+, 1000063, /);
 });
 
 test('a restore rejects a damaged backup, leaves nothing, and can be repeated', options, async (t) => {
@@ -153,8 +199,7 @@ test('--backup-dir writes backups under load, keeps the latest, and continues af
   const files = readdirSync(folder).sort();
   assert.equal(files.length, 2, files.join());
   assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-r\d+\.db$/);
-  const restored = await restore(join(folder, files[1] as string), 1);
-  t.after(() => restored.destroy());
+  const restored = await restore(t, 'raftkv', join(folder, files[1] as string), 1);
   assert.equal((await contentOf(first(restored))).length, writers.acknowledged.size);
 
   // A restart does not change the interval.

@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
-import { inspectBackup, inspectBackupWithKeys, restoreBackup, statusHashOf } from '../../src/server/restore-backup.js';
+import { inspectBackup, restoreBackup } from '../../src/server/restore-backup.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
 import { freePort } from '../cluster/ports.js';
 
@@ -40,7 +40,7 @@ async function restored(content: Buffer, skipHashCheck = false) {
   rmSync(dataDir, { recursive: true });
   const members = [{ name: 'alone', peerURLs: ['http://localhost:2380'] }];
   const restore = { backup: fileWith(content), dataDir, name: 'alone', members, clusterToken: 'new', skipHashCheck };
-  assert.equal((await restoreBackup(restore)).revision, REVISION);
+  assert.equal(await restoreBackup(restore), REVISION);
   const url = `http://127.0.0.1:${await freePort()}`;
   const node = await startNode({ name: 'alone', dataDir, initialClusterToken: 'new', listenClientUrls: [url] });
   await node.ready();
@@ -98,10 +98,7 @@ test('a key stays without a lease if its lease does not exist', async () => {
 });
 
 test('reports the revision, the number of keys and the hash of etcdutl snapshot status', async () => {
-  const path = fileWith(backup);
-  const { revision, keys } = await inspectBackupWithKeys(path);
-  assert.deepEqual({ revision, keys }, { revision: REVISION, keys: 43 });
-  assert.equal((await statusHashOf(path)).toString(16), '6757ab0a');
+  assert.deepEqual(await inspectBackup(fileWith(backup)), { hash: 0x6757ab0a, revision: REVISION, totalKey: 43 });
 });
 
 test('accepts a copy of the database only without a check of its hash', async () => {
@@ -121,7 +118,7 @@ test('rejects damaged and incomplete backups of etcd, and other files', async ()
   );
   const other = Buffer.from(backup.toString('latin1').replaceAll('key', 'kez'), 'latin1');
   await assert.rejects(inspectBackup(fileWith(other), { skipHashCheck: true }), /a bbolt database, but not of etcd/);
-  await assert.rejects(inspectBackup(fileWith(Buffer.alloc(1024 + HASH_BYTES, 'x'))), /no snapshot of raftkv or etcd/);
+  await assert.rejects(inspectBackup(fileWith(Buffer.alloc(1024 + HASH_BYTES, 'x'))), /this is no backup/);
 });
 
 test('every damaged byte is rejected or harmless, also without the hash', async () => {

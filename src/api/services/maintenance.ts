@@ -23,7 +23,6 @@ import {
 } from '../../http2/handlers.js';
 import { type ResponseEncoder, responseStream, type SendResponse, unary } from './handler.js';
 import { type Alarm, AlarmAction, AlarmType, encodeAlarms } from '../../kv/alarms.js';
-import { sealed } from '../../lib/sealed-stream.js';
 
 const EMPTY = Buffer.alloc(0);
 
@@ -164,7 +163,7 @@ const CHUNK_BYTES = 32 * 1024;
 /** Snapshots that one member sends at a time. Each keeps data on disk that is deleted meanwhile. */
 const MAX_SNAPSHOTS = 8;
 
-/** Maintenance.Snapshot: sends all data of this member in the format of lib/sealed-stream.ts. */
+/** Maintenance.Snapshot: sends a backup of this member. */
 export function snapshotHandler(member: Pick<MemberApi, 'openBackup' | 'status'>, logger: Logger): StreamHandler {
   let open = 0;
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send) => {
@@ -181,7 +180,7 @@ export function snapshotHandler(member: Pick<MemberApi, 'openBackup' | 'status'>
 /** Closes the backup, whatever happens. */
 async function sendBackup(backup: Backup, version: string, send: SendResponse): Promise<void> {
   try {
-    for await (const bytes of sealed(chunksOf(backup))) {
+    for (let bytes = await backup.nextChunk(); bytes !== null; bytes = await backup.nextChunk()) {
       for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
         const blob = bytes.subarray(at, at + CHUNK_BYTES);
         if (!(await send(SnapshotResponse.encode({ blob, version })))) return;
@@ -190,8 +189,4 @@ async function sendBackup(backup: Backup, version: string, send: SendResponse): 
   } finally {
     await backup.close();
   }
-}
-
-async function* chunksOf(backup: Backup): AsyncGenerator<Buffer, void> {
-  for (let chunk = await backup.nextChunk(); chunk !== null; chunk = await backup.nextChunk()) yield chunk;
 }

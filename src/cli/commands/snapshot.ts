@@ -36,7 +36,7 @@ const save: Command = {
           for (let at = 0; at < response.blob.length;) at += writeSync(fd, response.blob, at);
         };
         await withClient(globals, (client) => client.receive(MaintenanceService.Snapshot, {}, onResponse));
-        await (await backups()).inspectBackup(partialPath);
+        await (await backups()).verifyBackup(partialPath);
       });
       await writeOut([`Snapshot saved at ${path}\n`, version === '' ? '' : `Server version ${version}\n`]);
     } catch (thrown) {
@@ -57,13 +57,13 @@ const status: Command = {
   hasTable: true,
   async run(call) {
     const [path = ''] = call.args;
-    const { inspectBackupWithKeys, statusHashOf } = await backups();
-    const { revision, keys } = await inspectBackupWithKeys(path, { skipHashCheck: call.isSet('skip-hash-check') });
-    const [hash, { size }] = [await statusHashOf(path), await stat(path)];
+    const { inspectBackup } = await backups();
+    const { hash, revision, totalKey } = await inspectBackup(path, { skipHashCheck: call.isSet('skip-hash-check') });
+    const { size } = await stat(path);
     if (call.globals.format === 'json')
-      await writeOut([`${JSON.stringify({ hash, revision, totalKey: keys, totalSize: size })}\n`]);
+      await writeOut([`${JSON.stringify({ hash, revision, totalKey, totalSize: size })}\n`]);
     else {
-      const row = [hash.toString(16), String(revision), String(keys), humanBytes(size)];
+      const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
       await writeOut(printRows(call.globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]));
     }
   },
@@ -111,7 +111,7 @@ const restore: Command = {
         throw new Failure(ExitCode.error, `${path} already exists; use another directory`);
     const { restoreBackup } = await backups();
     const options = { clusterToken: call.text('initial-cluster-token'), skipHashCheck: call.isSet('skip-hash-check') };
-    const { revision } = await restoreBackup({ backup, dataDir, walDir, name, members, bumpRevision, ...options });
+    const revision = await restoreBackup({ backup, dataDir, walDir, name, members, bumpRevision, ...options });
     note(`restored ${backup}, revision ${revision}, as member ${name} in ${dataDir}`);
   },
 };

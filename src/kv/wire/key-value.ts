@@ -99,6 +99,13 @@ export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   return { key, createRevision, modRevision, version, value, lease };
 }
 
+/** If an encoded KeyValue is a deletion: a view of it with the key alone, as etcd stores it. Otherwise null. */
+export function deletedKeyOf(kv: Buffer): Buffer | null {
+  const reader = new WireReader(kv);
+  reader.skip(reader.tag('KeyValue'));
+  return kv[reader.position] === MOD_REVISION ? kv.subarray(0, reader.position) : null;
+}
+
 /** Removes the value from an encoded KeyValue. The result can be a view. */
 export function keyValueWithoutValue(kv: Buffer): Buffer {
   const reader = new WireReader(kv);

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/handlers.js';
@@ -37,7 +36,7 @@ function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger)
   return { stream, listener };
 }
 
-test('sends chunks of up to 32 KiB, padding to a multiple of 512 bytes, and the SHA-256 hash', async () => {
+test('sends chunks of up to 32 KiB', async () => {
   const member = new FakeMember();
   member.backupChunks = [Buffer.alloc(70_000, 1), Buffer.from('end')];
   const { stream } = ask(member);
@@ -45,11 +44,7 @@ test('sends chunks of up to 32 KiB, padding to a multiple of 512 bytes, and the 
   assert.equal(stream.ended, null);
   const blobs = stream.sent.map(blobOf);
   assert.ok(blobs.every((blob) => blob.length <= 32 * 1024));
-  const hash = blobs.pop() as Buffer;
-  const content = Buffer.concat(blobs);
-  assert.equal(content.length, 70_144);
-  assert.deepEqual(content.subarray(0, 70_003), Buffer.concat(member.backupChunks));
-  assert.deepEqual(hash, createHash('sha256').update(content).digest());
+  assert.deepEqual(Buffer.concat(blobs), Buffer.concat(member.backupChunks));
   assert.equal(member.closedBackups, 1);
 });
 

@@ -1,0 +1,106 @@
+import { type AuthRecord, encodeUser, Role } from '../kv/auth/auth-store.js';
+import { encodeLeaseKey, type LeaseRecord } from '../kv/lease-table.js';
+import { checkRecordCount, FRESH_STATE, loadAuth, loadLeases, readState, type StateRecord } from '../kv/load.js';
+import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
+import type { KvStore } from '../kv/ports.js';
+import { decodeRevision, keyValueOf, REVISION_KEY_BYTES, verifyRecord } from '../kv/revision-store.js';
+import { deletedKeyOf } from '../kv/wire/key-value.js';
+import { BackupLease } from '../rpc/generated/raftkv.store.js';
+import { withHash } from '../storage/backup-files.js';
+import { bboltChunks, type Bucket, type Pair } from '../storage/bbolt.js';
+import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
+
+/** The key space at one moment. */
+type View = Pick<KvStore, 'get' | 'scan'>;
+
+/** A lease has a key of 8 bytes, and two numbers of up to 11. */
+const LEASE_KEY_BYTES = 8;
+const MAX_LEASE_BYTES = 30;
+
+/**
+ * The content of a backup file, in the format that etcd-backup.ts describes. It names no storage version, because etcd rejects versions
+ * above its own, and nothing in the file needs a recent one.
+ *
+ * @param recordBytes KvStateMachine.bytes at the moment of the view
+ * @throws DamagedStoreError
+ */
+export async function* backupChunks(view: View, recordBytes: number): AsyncGenerator<Buffer, undefined> {
+  const state = readState(view) ?? FRESH_STATE;
+  const leases = await loadLeases(view, state);
+  const buckets: Record<string, Bucket> = {
+    key: {
+      maxPairs: state.revisionRecords + 1,
+      maxBytes: recordBytes + state.revisionRecords * (MAX_REVISION_BYTES - REVISION_KEY_BYTES) + MAX_REVISION_BYTES,
+      maxKeyBytes: MAX_REVISION_BYTES,
+      pages: changePairs(view, state),
+    },
+    lease: {
+      maxPairs: leases.length,
+      maxBytes: leases.length * MAX_LEASE_BYTES,
+      maxKeyBytes: LEASE_KEY_BYTES,
+      pages: [leasePairs(leases)],
+    },
+    ...authBuckets(await loadAuth(view, state)),
+    meta: bucketOf(compactionPairs(state)),
+  };
+  for (const name of ['alarm', 'cluster', 'members', 'members_removed']) buckets[name] = bucketOf([]);
+  yield* withHash(bboltChunks(buckets));
+}
+
+async function* changePairs(view: View, state: StateRecord): AsyncIterable<Pair[]> {
+  let count = 0;
+  let last = FIRST_REVISION;
+  for await (const page of view.scan('revision')) {
+    count += page.length;
+    yield page.map(([key, record]) => {
+      const { main, sub } = decodeRevision(key);
+      verifyRecord(record, main, sub);
+      last = main;
+      const kv = keyValueOf(record);
+      const deleted = deletedKeyOf(kv);
+      return [revisionKey(main, sub, deleted !== null), deleted ?? kv];
+    });
+  }
+  checkRecordCount('revision', count, state.revisionRecords);
+  // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup from its last record.
+  if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
+}
+
+function* leasePairs(leases: readonly LeaseRecord[]): Iterable<Pair> {
+  for (const lease of leases) yield [encodeLeaseKey(lease.id), BackupLease.encode(lease)];
+}
+
+/** Users and roles are stored with the field numbers of etcd. */
+function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
+  const settings: Pair[] = [];
+  const users: Pair[] = [];
+  const roles: Pair[] = [];
+  for (const record of records) {
+    if (record.kind === 'user') users.push([Buffer.from(record.user.name), encodeUser(record.user)]);
+    else if (record.kind === 'role') roles.push([Buffer.from(record.role.name), Role.encode(record.role)]);
+    else {
+      const revision = Buffer.alloc(8);
+      revision.writeBigUInt64BE(BigInt(record.settings.revision));
+      settings.push([Buffer.from('authEnabled'), Buffer.of(record.settings.isEnabled ? 1 : 0)]);
+      settings.push([Buffer.from('authRevision'), revision]);
+    }
+  }
+  return { auth: bucketOf(settings), authUsers: bucketOf(users), authRoles: bucketOf(roles) };
+}
+
+/** If the two differ, etcd completes the compaction at its start. */
+function compactionPairs(state: StateRecord): Pair[] {
+  const revisions = { finishedCompactRev: state.finishedCompactRevision, scheduledCompactRev: state.compactRevision };
+  return Object.entries(revisions)
+    .filter(([, revision]) => revision !== NEVER_COMPACTED)
+    .map(([name, revision]) => [Buffer.from(name), revisionKey(revision)]);
+}
+
+function bucketOf(pairs: readonly Pair[]): Bucket {
+  return {
+    maxPairs: pairs.length,
+    maxBytes: pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0),
+    maxKeyBytes: pairs.reduce((max, [key]) => Math.max(max, key.length), 0),
+    pages: [pairs],
+  };
+}
