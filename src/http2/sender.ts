@@ -68,8 +68,12 @@ export class Sender {
     return new Outgoing(this.#initialWindow);
   }
 
-  /** Writes the message, or queues it. Large ones are not copied. */
-  send(call: SendingCall, message: Uint8Array): void {
+  /**
+   * Writes the message, or queues it. Large ones are not copied.
+   *
+   * @param isExcess the message counts in `excessBytes` even if it is the largest
+   */
+  send(call: SendingCall, message: Uint8Array, isExcess = false): void {
     const { outgoing } = call;
     const size = PREFIX_BYTES + message.length;
     const fitsNow = outgoing.bytes === 0 && size <= MAX_FRAME_BYTES && size <= this.#window && size <= outgoing.window;
@@ -78,7 +82,8 @@ export class Sender {
       return;
     }
     outgoing.push(message);
-    this.#largestBytes = this.queuedBytes === 0 ? size : Math.max(this.#largestBytes, size);
+    if (this.queuedBytes === 0) this.#largestBytes = 0;
+    if (!isExcess) this.#largestBytes = Math.max(this.#largestBytes, size);
     this.#countQueued(call, size);
     this.#pump(call, Infinity);
   }

@@ -14,7 +14,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   #request: Buffer | null = null;
   #requestBytes = 0;
   #onCancel: (() => void) | null = null;
-  /** The size of the reply for which there was no room. */
+  /** The size of the reply for which a read has asked for room. */
   #wantedBytes = 0;
   #stopWaiting: (() => void) | null = null;
 
@@ -92,10 +92,11 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
     if (this.isOver) return;
     this.setOver(failure?.code ?? Status.OK);
     this.#onCancel = null;
-    const { sender } = this.connection;
+    const { sender, server } = this.connection;
     if (!failure) {
       this.meter.onSent(response.length);
-      sender.send(this, response);
+      // A write cannot wait for room as a read does. Without room, its reply counts against the memory of its client.
+      sender.send(this, response, this.#wantedBytes === 0 && server.replies.isFull);
     }
     sender.end(this, failure);
     this.connection.onSent();
