@@ -56,9 +56,10 @@ export async function readGlobals(textOf: FindText): Promise<Globals> {
   if (!FORMATS.includes(format))
     throw new Failure(ExitCode.unsupported, `unsupported output format "${format}"; use one of ${FORMATS.join(', ')}`);
   const domain = textOf('discovery-srv');
+  const discovered = domain === '' ? [] : await discover(domain, textOf);
   const token = textOf('auth-jwt-token');
   return {
-    endpoints: domain === '' ? listOf(textOf('endpoints')) : await discover(domain, textOf),
+    endpoints: discovered.length > 0 ? discovered : listOf(textOf('endpoints')),
     dialTimeoutMs: durationOf('--dial-timeout', textOf('dial-timeout')),
     commandTimeoutMs: durationOf('--command-timeout', textOf('command-timeout')),
     format,
