@@ -364,6 +364,10 @@ export class Raft {
       index > this.commitIndex,
       () => `entry ${index} conflicts with the leader's, but everything through ${this.commitIndex} is committed`,
     );
+    this.ports.logger.warn(
+      { fromIndex: index, lastIndex: this.log.lastIndex },
+      'deleting log entries that conflict with those of the leader',
+    );
     this.log.truncateFrom(index);
     this.disk.onTruncated(index);
   }

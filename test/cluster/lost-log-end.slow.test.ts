@@ -25,7 +25,7 @@ function cutNewestLog(member: MemberProcess): void {
 }
 
 test('a follower whose disk lost acknowledged log entries recovers them, and counts again', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const leader = await cluster.leader();
   const [member, third] = (await cluster.followers()) as [MemberProcess, MemberProcess];
   const put = (key: string) => callOnce(leader.clientPort, methods.put, { key, value: 'v'.repeat(100) });
@@ -54,3 +54,34 @@ test('a follower whose disk lost acknowledged log entries recovers them, and cou
   await cluster.ready();
   await assertMembersEqual(cluster);
 });
+
+test(
+  'if the others continue without entries that a disk has lost, the member that has them logs it',
+  options,
+  async () => {
+    cluster = await Cluster.start({ program: 'raftkv', members: 3 });
+    const late = await cluster.leader();
+    const [losing, behind] = (await cluster.followers()) as [MemberProcess, MemberProcess];
+    const older = ({ name }: MemberProcess) => join(cluster.directory, `older-${name}`);
+    await behind.kill();
+    for (const member of [losing, late]) cpSync(member.dataDir, older(member), { recursive: true });
+    await callOnce(late.clientPort, methods.put, { key: 'lost' });
+    await Promise.all([losing.kill(), late.kill()]);
+    // No member had flushed the key, and one disk has not kept its log entry.
+    for (const [member, part] of [
+      [late, 'kv'],
+      [losing, 'kv'],
+      [losing, 'raft'],
+    ] as const) {
+      rmSync(join(member.dataDir, part), { recursive: true });
+      cpSync(join(older(member), part), join(member.dataDir, part), { recursive: true });
+    }
+
+    for (const member of [losing, behind]) member.start();
+    await cluster.ready();
+    late.start();
+    await cluster.ready();
+    await late.logs(/deleting log entries that conflict with those of the leader/);
+    await assertMembersEqual(cluster);
+  },
+);
