@@ -1,6 +1,6 @@
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 
-const POLL_MS = 5;
+const MAX_POLL_MS = 25;
 /** Long enough for any machine. A test that needs this long has failed. */
 const TIMEOUT_MS = 60_000;
 
@@ -14,6 +14,6 @@ export async function until(what: string, condition: () => boolean | Promise<boo
   for (let tries = 0; !(await condition()); tries++) {
     if (performance.now() > deadline) throw new Error(`gave up waiting until ${what}`);
     // Most conditions hold after a few turns of the event loop.
-    await (tries < 20 ? setImmediate() : sleep(POLL_MS));
+    await (tries < 20 ? setImmediate() : sleep(Math.min(tries - 20, MAX_POLL_MS)));
   }
 }

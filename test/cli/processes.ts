@@ -1,4 +1,5 @@
 import { spawn, type ChildProcess } from 'node:child_process';
+import { until } from '../until.js';
 import { executable } from './raftkv.js';
 
 export interface RunningOptions {
@@ -16,7 +17,7 @@ export class Running {
   readonly ended: Promise<number | NodeJS.Signals>;
   stdout = '';
   stderr = '';
-  #onOutput: () => void = () => undefined;
+  #hasEnded = false;
 
   constructor(
     args: readonly string[],
@@ -29,12 +30,12 @@ export class Running {
       env: { ...Object.fromEntries(inherited), ...environment },
       stdio: [stdin, stdout, 'pipe'],
     });
-    this.#child.stdout?.on('data', (chunk: Buffer) => this.#append('stdout', chunk));
-    this.#child.stderr?.on('data', (chunk: Buffer) => this.#append('stderr', chunk));
+    this.#child.stdout?.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
+    this.#child.stderr?.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
     this.ended = new Promise((resolve) => {
       this.#child.once('close', (code, signal) => {
         resolve(code ?? signal ?? -1);
-        this.#onOutput();
+        this.#hasEnded = true;
       });
     });
   }
@@ -43,29 +44,14 @@ export class Running {
     return this.#child.pid ?? 0;
   }
 
-  #append(stream: 'stdout' | 'stderr', chunk: Buffer): void {
-    this[stream] += chunk.toString();
-    this.#onOutput();
-  }
-
-  /** Resolves when it has said this. Rejects with everything it said when it ends without, or goes on for a minute. */
+  /** Resolves when its output matches. Rejects with the output if it ends before, or if that takes too long. */
   async said(expected: RegExp): Promise<RegExpExecArray> {
-    let isOver = false;
-    const patience = setTimeout(() => {
-      isOver = true;
-      this.#onOutput();
-    }, 60_000);
-    try {
-      for (;;) {
-        const found = expected.exec(this.stdout + this.stderr);
-        if (found !== null) return found;
-        isOver ||= this.#child.exitCode !== null || this.#child.signalCode !== null;
-        if (isOver) throw new Error(`did not say ${String(expected)}, but:\n${this.stdout}${this.stderr}`);
-        await new Promise<void>((resolve) => (this.#onOutput = resolve));
-      }
-    } finally {
-      clearTimeout(patience);
-    }
+    const find = () => expected.exec(this.stdout + this.stderr);
+    const fail = (cause?: unknown): never => {
+      throw new Error(`did not print ${String(expected)}, but:\n${this.stdout}${this.stderr}`, { cause });
+    };
+    await until('the process prints it or ends', () => this.#hasEnded || find() !== null).catch(fail);
+    return find() ?? fail();
   }
 
   /** Closes a pipe that it writes to. */

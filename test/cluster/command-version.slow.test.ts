@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { COMMAND_VERSION } from '../../src/kv/commands.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, electionTimeoutMs, isInstalled, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
@@ -25,7 +24,9 @@ async function commandVersionAt(member: MemberProcess): Promise<number> {
 }
 
 async function untilAll(version: number): Promise<void> {
-  while ((await Promise.all(cluster.members.map(commandVersionAt))).some((found) => found !== version)) await sleep(20);
+  for (const member of cluster.members) {
+    await member.until(`uses version ${version}`, async () => (await commandVersionAt(member)) === version);
+  }
 }
 
 test(

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { methods } from '../wire/etcd-messages.js';
 import { assertMembersEqual } from './writers.js';
 import { callOnce, Cluster, isInstalled, MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
@@ -35,7 +34,7 @@ function copyOf(member: MemberProcess, ports = { client: member.clientPort, peer
 }
 
 test('a copy of a data directory that is in use stops without voting', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const leader = await cluster.leader();
   const [member] = (await cluster.followers()) as [MemberProcess];
   await member.terminate();
@@ -58,7 +57,7 @@ test('a copy of a data directory that is in use stops without voting', options, 
 });
 
 test('after a copy of a data directory has started, the original does not start again', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const [member] = (await cluster.followers()) as [MemberProcess];
   await member.kill();
   copy = copyOf(member);
@@ -77,7 +76,7 @@ test(
   'a member with an older copy of its data elects no leader with a peer that knows its later start',
   options,
   async () => {
-    cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+    cluster = await Cluster.start({ program: 'raftkv', members: 3 });
     const leader = await cluster.leader();
     const [witness, restored] = (await cluster.followers()) as [MemberProcess, MemberProcess];
     const put = (value: string) => callOnce(leader.clientPort, methods.put, { key: 'a', value });
@@ -87,6 +86,7 @@ test(
     cpSync(restored.dataDir, older, { recursive: true });
     restored.start();
     await cluster.memberReady(restored);
+    await cluster.memberReady(witness); // has applied the new start
     await witness.terminate(); // writes everything that it has applied to disk
     await put('new'); // on the disks of the leader and of the restored member
     await Promise.all([leader.kill(), restored.kill()]);
@@ -94,14 +94,17 @@ test(
     rmSync(restored.dataDir, { recursive: true });
     cpSync(older, restored.dataDir, { recursive: true });
     restored.start();
-    while (!restored.log.includes('campaigning')) await sleep(20);
+    await restored.logs(/campaigning/);
     witness.start();
     const read = async (member: MemberProcess): Promise<string | null> => {
       const reply = await callOnce(member.clientPort, methods.range, { key: 'a' }, 1_000).catch(() => null);
       const [kv] = (reply?.['kvs'] ?? []) as { readonly value: Buffer }[];
       return kv ? kv.value.toString() : null;
     };
-    while (restored.isRunning) assert.equal(await read(witness), null, 'an acknowledged write is lost');
+    await witness.until('has refused the restored member', async () => {
+      assert.equal(await read(witness), null, 'an acknowledged write is lost');
+      return !restored.isRunning;
+    });
     assert.equal(await restored.ended(), RUNS_NO_MORE);
     assert.match(restored.log, /MEMBER_DATA_COPIED/);
     assert.match(witness.log, /refused a member, because a later start of it is known/);

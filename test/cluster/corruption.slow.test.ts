@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { decodeRecord, decodeRevision, encodeRecord } from '../../src/kv/revision-store.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
@@ -96,7 +95,7 @@ test('--initial-corrupt-check stops a member with altered data', raftkvOnly, asy
   member.start();
   await cluster.memberReady(member);
   const leader = await cluster.leader();
-  while ((await alarms(leader)).length === 0) await sleep(50);
+  await leader.until('raises an alarm', async () => (await alarms(leader)).length > 0);
   assert.deepEqual(
     (await alarms(leader)).map((alarm) => [alarm['memberID'], alarm['alarm']]),
     [[await idOf(member), CORRUPT]],

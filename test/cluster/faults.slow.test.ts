@@ -30,7 +30,7 @@ let cluster: Cluster;
 let client: Coordinator;
 let npm: Etcd3;
 let writers: Writers;
-let workloads: readonly Workload[];
+let workloads: readonly Workload[] = [];
 const lock = new Ownership();
 const office = new Ownership();
 /** By client, the changes that its watch has received, as `revision key`. */
@@ -65,6 +65,7 @@ before(async () => {
 });
 
 after(async () => {
+  await Promise.allSettled(workloads.map((workload) => workload.stop())); // the tests report their failures
   for (const end of endings) void end();
   npm?.close();
   await client?.close();
@@ -92,13 +93,10 @@ const call = (method: (typeof methods)[keyof typeof methods], fields: Fields) =>
 /** In the order of their last changes. */
 async function keysUnder(prefix: string) {
   const { kvs = [] } = await call(methods.range, { key: prefix, range_end: `${prefix.slice(0, -1)}0`, sort_target: 3 });
-  return (kvs as Decoded[]).map(({ key, value, version, mod_revision: revision }) => ({
-    ...{
-      key: (key as Buffer).toString(),
-      value: (value as Buffer).toString(),
-      version: Number(version),
-      revision: Number(revision),
-    },
+  return (kvs as Decoded[]).map(({ key, version, mod_revision: revision }) => ({
+    key: (key as Buffer).toString(),
+    version: Number(version),
+    revision: Number(revision),
   }));
 }
 
@@ -259,6 +257,8 @@ test('etcdctl and raftkv get a lock, and are elected, in the order of their requ
 test('no lease was lost that its client renewed', options, async () => {
   const keys = await keysUnder('leases/');
   assert.deepEqual(keys.map(({ key, version }) => `${key} ${version}`).sort(), [
-    ...['leases/etcdctl 1', 'leases/npm 1', 'leases/raftkv 1'],
+    'leases/etcdctl 1',
+    'leases/npm 1',
+    'leases/raftkv 1',
   ]);
 });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { callOnce, Cluster, type MemberProcess, electionTimeoutMs, TEST_TIMEOUT_MS } from './harness.js';
@@ -32,13 +31,6 @@ async function countAt(member: MemberProcess, prefix: string): Promise<unknown> 
   return (await callOnce(member.clientPort, methods.range, range))['count'] ?? 0n;
 }
 
-async function untilLogged(member: MemberProcess, expected: RegExp): Promise<void> {
-  while (!expected.test(member.log)) {
-    assert.ok(member.isRunning, member.log);
-    await sleep(20);
-  }
-}
-
 test('--force-new-cluster makes a cluster of one member, which its old peers cannot join', options, async () => {
   cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs });
   const [first, second, third] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
@@ -48,7 +40,7 @@ test('--force-new-cluster makes a cluster of one member, which its old peers can
 
   first.start(['--force-new-cluster']);
   await cluster.memberReady(first);
-  await untilLogged(first, /created a new cluster with this member only/);
+  await first.logs(/created a new cluster with this member only/);
   const forced = await clusterIdOf(first);
   assert.notEqual(forced, before);
   assert.deepEqual(await namesAt(first), ['m1']);
@@ -64,14 +56,14 @@ test('--force-new-cluster makes a cluster of one member, which its old peers can
   await put(second, 'theirs/1');
   assert.equal(await countAt(second, 'new/'), 0n);
   assert.equal(await countAt(first, 'theirs/'), 0n);
-  await untilLogged(first, /cluster ID mismatch/);
+  await first.logs(/cluster ID mismatch/);
   for (const member of [second, third]) await member.kill();
 
   // The flag has no effect at the second start.
   await first.terminate();
   first.start(['--force-new-cluster']);
   await cluster.memberReady(first);
-  await untilLogged(first, /was already executed at an earlier start and has no effect/);
+  await first.logs(/was already executed at an earlier start and has no effect/);
   assert.equal(await clusterIdOf(first), forced);
   await first.kill();
   // With the flags of the old cluster.
@@ -84,7 +76,7 @@ test('--force-new-cluster makes a cluster of one member, which its old peers can
   const added = await cluster.add('m4', first);
   added.start();
   await cluster.memberReady(added);
-  while ((await namesAt(added)).includes('')) await sleep(20);
+  await added.until('has published its name', async () => !(await namesAt(added)).includes(''));
   assert.deepEqual((await namesAt(added)).sort(), ['m1', 'm4']);
   assert.equal(await countAt(added, 'old/'), BigInt(KEYS));
 });

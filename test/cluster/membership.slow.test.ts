@@ -2,14 +2,13 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { afterEach, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../until.js';
 import { methods, type Method } from '../wire/etcd-messages.js';
 import { CONNECTION_LOST } from '../wire/grpc-connection.js';
 import type { Decoded, Fields } from '../wire/protobuf.js';
 import { assertMembersEqual, assertNothingLost, Writers } from './writers.js';
-import { CallError, callOnce, Cluster, isInstalled, type MemberProcess } from './harness.js';
+import { CallError, callOnce, Cluster, isInstalled, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 
-const TEST_TIMEOUT_MS = 400_000;
 const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'build it first: npm run build' };
 const noEtcdctl = spawnSync('etcdctl', ['version'], { stdio: 'ignore' }).status !== 0 && 'etcdctl is not installed';
 const FAILED_PRECONDITION = 9;
@@ -18,7 +17,6 @@ const LEARNER_NOT_READY = 'etcdserver: can only promote a learner member which i
 const UNHEALTHY = 'etcdserver: unhealthy cluster';
 const NOT_STARTED = 'etcdserver: re-configuration failed due to not enough started members';
 const RUNS_NO_MORE = 3;
-const DEADLINE_MS = 120_000;
 
 let cluster: Cluster;
 const removed: MemberProcess[] = [];
@@ -44,20 +42,43 @@ async function idOf(member: MemberProcess): Promise<bigint> {
   return (status['header'] as Decoded)['member_id'] as bigint;
 }
 
-/** Repeats a call until the leader is connected to all members and the names are known. */
-async function onceHealthy<T>(attempt: () => Promise<T>): Promise<T> {
-  const deadline = performance.now() + DEADLINE_MS;
-  for (;;) {
+/** Repeats a call while it fails with a temporary error. */
+async function retry<T>(what: string, attempt: () => Promise<T>, isTemporary: (error: Error) => boolean): Promise<T> {
+  let result: T | undefined;
+  await until(what, async () => {
     try {
-      return await attempt();
+      result = await attempt();
+      return true;
     } catch (error) {
-      const { message } = error as Error;
-      const isPassing = [UNHEALTHY, LEARNER_NOT_READY, NOT_STARTED].includes(message);
-      if (!isPassing || performance.now() > deadline) throw error;
-      await sleep(20);
+      if (isTemporary(error as Error)) return false;
+      throw error;
     }
-  }
+  });
+  return result as T;
 }
+
+const onceHealthy = <T>(attempt: () => Promise<T>) =>
+  retry('the leader accepts the change', attempt, ({ message }) =>
+    [UNHEALTHY, LEARNER_NOT_READY, NOT_STARTED].includes(message),
+  );
+
+/** A starting member first checks whether its port is free, which resets a connection. */
+const firstReply = (member: MemberProcess, method: Method, fields: Fields) =>
+  retry(
+    `${member.name} listens`,
+    () => callOnce(member.clientPort, method, fields),
+    (error: NodeJS.ErrnoException) =>
+      error instanceof CallError
+        ? error.status === CONNECTION_LOST
+        : error.code === 'ECONNREFUSED' || error.code === 'ECONNRESET',
+  );
+
+/** Waits until the member's own data contain the value. */
+const untilStored = (member: MemberProcess, key: string, value: string) =>
+  member.until(`has the value ${value}`, async () => {
+    const { kvs = [] } = await firstReply(member, methods.range, { key, serializable: true });
+    return (kvs as { value: Buffer }[])[0]?.value.toString() === value;
+  });
 
 async function grow(name: string, by: MemberProcess): Promise<void> {
   const added = await onceHealthy(() => cluster.add(name, by));
@@ -76,7 +97,7 @@ async function shrink(member: MemberProcess, by: MemberProcess): Promise<void> {
 }
 
 test('a cluster grows from one member to five and back under load without losing a write', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   const writers = new Writers(cluster, 4);
   await writers.progress(50);
   for (const name of ['m2', 'm3', 'm4', 'm5']) {
@@ -102,7 +123,7 @@ test('a cluster grows from one member to five and back under load without losing
 });
 
 test('a learner receives all entries, does not vote, and is promoted when it has caught up', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   const [first] = cluster.members as [MemberProcess];
   for (let key = 0; key < 20; key++) {
     await callOnce(first.clientPort, methods.put, { key: `k${key}`, value: 'v' });
@@ -116,8 +137,7 @@ test('a learner receives all entries, does not vote, and is promoted when it has
   await callOnce(first.clientPort, methods.put, { key: 'alone', value: 'it does not count' });
 
   learner.start();
-  const local = { key: 'alone', serializable: true };
-  while ((await read(learner, local)) !== 'it does not count') await sleep(20);
+  await untilStored(learner, 'alone', 'it does not count');
   assert.equal((await callOnce(learner.clientPort, methods.status, {}))['isLearner'], true);
   await assert.rejects(callOnce(learner.clientPort, methods.put, { key: 'a', value: 'b' }), {
     status: FAILED_PRECONDITION,
@@ -129,22 +149,12 @@ test('a learner receives all entries, does not vote, and is promoted when it has
   await assertMembersEqual(cluster);
 });
 
-async function read(member: MemberProcess, range: object): Promise<string | null> {
-  try {
-    const reply = await callOnce(member.clientPort, methods.range, range as Record<string, string>);
-    const [kv] = (reply['kvs'] ?? []) as Decoded[];
-    return kv ? (kv['value'] as Buffer).toString() : null;
-  } catch {
-    return null; // it does not listen yet
-  }
-}
-
 test('a new member that is killed before it has received the data joins after its restart', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   // A voter: without it, the cluster has no majority.
   const joining = await cluster.add('m2', cluster.member('m1'));
   joining.start();
-  while (!joining.log.includes('receiving snapshot')) await sleep(1);
+  await joining.logs(/receiving snapshot/);
   await joining.kill();
   joining.start();
   await cluster.memberReady(joining);
@@ -153,7 +163,7 @@ test('a new member that is killed before it has received the data joins after it
 });
 
 test('a member that has lost its data does not start again under its old id', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const [member] = (await cluster.followers()) as [MemberProcess];
   await callOnce(member.clientPort, methods.put, { key: 'a', value: 'b' });
   const ID = await idOf(member);
@@ -176,7 +186,7 @@ test('a member that has lost its data does not start again under its old id', op
 });
 
 test('rejects adding or promoting a member right after another one has died', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 1_000 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   const [first] = cluster.members as [MemberProcess];
   const put = (value: string) => callOnce(first.clientPort, methods.put, { key: 'k', value });
   const learner = await cluster.add('m2', first, true);
@@ -184,12 +194,9 @@ test('rejects adding or promoting a member right after another one has died', op
   const promote = () => callOnce(first.clientPort, methods.memberPromote, { ID });
   for (let n = 1; n <= 50; n++) await put(String(n)); // compared with these, the last few entries do not matter for being in sync
   learner.start();
-  const untilRead = async (value: string) => {
-    while ((await read(learner, { key: 'k', serializable: true })) !== value) await sleep(20);
-  };
-  await untilRead('50');
+  await untilStored(learner, 'k', '50');
   await put('51');
-  await untilRead('51'); // sent when the leader knew that the learner had all earlier entries
+  await untilStored(learner, 'k', '51'); // sent when the leader knew that the learner had all earlier entries
   await learner.kill();
   await assert.rejects(promote(), { status: UNAVAILABLE, message: UNHEALTHY });
   await put('without the learner');
@@ -204,7 +211,7 @@ test('rejects adding or promoting a member right after another one has died', op
 });
 
 test('a joining member serves clients once it has the data and its name is published', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   const joining = await cluster.add('m2', cluster.member('m1'));
   joining.start();
   const first = await firstReply(joining, methods.memberList, { linearizable: false });
@@ -213,33 +220,17 @@ test('a joining member serves clients once it has the data and its name is publi
 });
 
 test('a restarted member without a quorum serves status and serializable reads', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const [member] = cluster.members as [MemberProcess];
   await callOnce(member.clientPort, methods.put, { key: 'a', value: 'b' });
   await Promise.all(cluster.members.map((one) => one.terminate()));
   member.start();
   assert.equal((await firstReply(member, methods.status, {}))['leader'] ?? 0n, 0n);
-  assert.equal(await read(member, { key: 'a', serializable: true }), 'b');
+  await untilStored(member, 'a', 'b');
 });
 
-/**
- * Repeats a call until the member listens. A starting member first checks whether the port is free, which resets a
- * connection.
- */
-async function firstReply(member: MemberProcess, method: Method, fields: Fields): Promise<Decoded> {
-  for (;;) {
-    try {
-      return await callOnce(member.clientPort, method, fields, DEADLINE_MS);
-    } catch (error) {
-      const isReset = error instanceof CallError && error.status === CONNECTION_LOST;
-      if (!isReset && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED') throw error;
-      await sleep(1);
-    }
-  }
-}
-
 test('a member that joins the wrong cluster explains the difference', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
   const [first] = cluster.members as [MemberProcess];
   const learner = await cluster.add('m2', first, true);
   const ID = (await listed(first)).find(({ isLearner }) => isLearner)?.ID as bigint;
@@ -253,7 +244,7 @@ test('a member that joins the wrong cluster explains the difference', options, a
 });
 
 test('peers find a member at its new peer URL', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 2, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 2 });
   const [member] = (await cluster.followers()) as [MemberProcess];
   const leader = await cluster.leader();
   const ID = await idOf(member);
@@ -281,7 +272,7 @@ test(
   'etcdctl adds, lists, updates, promotes and removes members',
   { ...options, skip: options.skip || noEtcdctl },
   async () => {
-    cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 300 });
+    cluster = await Cluster.start({ program: 'raftkv', members: 1 });
     const endpoints = cluster.endpoints.join();
     const etcdctl = (...args: string[]) => {
       const env = { ...process.env, ETCDCTL_API: '3' };
@@ -305,7 +296,7 @@ test(
 );
 
 test('a member that was removed while it was down stops when it starts', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 300 });
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   const [gone] = (await cluster.followers()) as [MemberProcess];
   const ID = await idOf(gone);
   await gone.terminate();

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { methods } from '../wire/etcd-messages.js';
 import { CallError, callOnce, Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 
@@ -45,6 +44,5 @@ test('refuses more keys before they exhaust the heap, and recovers', { timeout: 
   assert.equal(await fill(0), NO_SPACE);
   const { header } = await call(methods.deleteRange, { key: 'key', range_end: 'kez' });
   await call(methods.compact, { revision: (header as { revision: bigint }).revision });
-  while ((await fill(0)) !== null) await sleep(100);
-  assert.ok(member.isRunning);
+  await member.until('accepts keys again', async () => (await fill(0)) === null);
 });

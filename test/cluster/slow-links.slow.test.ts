@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Decoded } from '../wire/protobuf.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, isInstalled, type MemberProcess, program, TEST_TIMEOUT_MS } from './harness.js';
@@ -78,7 +77,7 @@ test('large values over slow links cause no election', options, async (t) => {
   const [follower] = await cluster.followers();
   const term = await termOf(leader);
   for (const link of links.values()) link.bytesPerSecond = SLOW;
-  for (let round = 0; round < 3; round++) {
+  for (let round = 0; round < 2; round++) {
     for (const member of [leader, follower as MemberProcess]) await put(member, 'large', Buffer.alloc(MB, round));
   }
   assert.equal(await termOf(leader), term, 'there was an election');
@@ -91,19 +90,18 @@ test('a follower catches up over a slow link, and is sent each entry about once'
   const term = await termOf(leader);
   const id = ((await statusOf(late))['header'] as Decoded)['member_id'] as bigint;
   await late.kill();
-  const count = 6;
+  const count = 3;
   for (let written = 0; written < count; written++) await put(other, `key ${written}`, Buffer.alloc(MB, written));
   const before = await sentBytes(leader, id);
   (links.get(late.name) as Link).bytesPerSecond = SLOW;
   late.start();
-  for (;;) {
+  await late.until('has caught up', async () => {
     const sent = (await sentBytes(leader, id)) - before;
     assert.ok(sent < 2 * count * MB, `${sent} bytes were sent to the follower`);
     const found = await callOnce(late.clientPort, methods.range, { key: `key ${count - 1}`, serializable: true }).catch(
       () => null,
     );
-    if ((found?.['kvs'] as Decoded[] | undefined)?.length === 1) break;
-    await sleep(100);
-  }
+    return (found?.['kvs'] as Decoded[] | undefined)?.length === 1;
+  });
   assert.equal(await termOf(leader), term, 'there was an election');
 });

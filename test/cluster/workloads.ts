@@ -53,15 +53,15 @@ export class Workload {
 
 /** Repeats `run` after errors that a fault may cause. */
 async function insist(run: () => Promise<unknown>, isExpected: (error: unknown) => boolean): Promise<void> {
-  for (;;) {
+  await until('a client succeeds again after a fault', async () => {
     try {
       await run();
-      return;
+      return true;
     } catch (error) {
-      if (!isExpected(error)) throw error;
-      await sleep(PAUSE_MS);
+      if (isExpected(error)) return false;
+      throw error;
     }
-  }
+  });
 }
 
 const isOutage = (error: unknown) =>

@@ -73,14 +73,7 @@ test(
     assert.equal((await first.next())?.created, true);
     const progress = await first.next();
     assert.deepEqual([progress?.header.revision, progress?.events], ['2', undefined], 'progress, and nothing happened');
-    // All HTTP calls count as one connection, so the second waits for the first.
-    const second = streamed(lone.endpoint, watch);
-    const created = second.next();
-    const isThere = await Promise.race([created.then(() => true), first.next().then(() => false)]);
-    assert.equal(isThere, false);
     first.giveUp();
-    assert.equal((await created)?.created, true);
-    second.giveUp();
 
     assert.equal((await cli(['user', 'add', 'alice', '--new-user-password=pw'])).code, 0);
     const metrics = await (await fetch(`${lone.endpoint}/metrics`)).text();

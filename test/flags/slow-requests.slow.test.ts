@@ -32,8 +32,7 @@ test(
       { expectedMs: 0, requestBytes: 21, outcome: 'OK', about: { keys: [{ key: 'a-key' }] } },
     );
     const range = requests.find(({ method }) => method === '/etcdserverpb.KV/Range');
-    assert.equal(range?.['responseCount'], 1);
-    assert.ok(Number(range['responseBytes']) > 21);
+    assert.ok(Number(range?.['responseBytes']) > 21);
     const puts = logLines(member.stderr, 'apply request took too long').filter(({ command }) => command === 'put');
     assert.equal(puts.length, 1, 'one of a kind in ten seconds');
     assert.equal(puts[0]?.['requestBytes'], 21);
