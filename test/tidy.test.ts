@@ -51,7 +51,7 @@ const PORTS_ONLY: readonly (readonly [string, string, RegExp])[] = [
   ['storage', 'raft', /^raft\/(ports|messages|entry-codec|errors)\.js$/],
   ['storage', 'kv', /^kv\/ports\.js$/],
   ['http2', 'member', /^member\/api\.js$/],
-  ['http2', 'kv', /^kv\/auth\//],
+  ['http2', 'kv', /^kv\/(auth\/|key\.js$)/],
   ['transport', 'raft', /^raft\/(ports|messages|entry-codec|errors)\.js$/],
 ];
 

@@ -9,9 +9,7 @@ import { EtcdError } from '../rpc/status.js';
  * NOT_FOUND, FAILED_PRECONDITION, OUT_OF_RANGE, PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write with
  * an unknown outcome must never end with one of them.
  */
-const STATUSES: Readonly<
-  Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST' | 'KV_TOO_MANY_KEYS'> | MemberErrorCode, CallStatus>
-> = {
+const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | MemberErrorCode, CallStatus>> = {
   KV_EMPTY_KEY: { code: Status.INVALID_ARGUMENT, message: EtcdError.emptyKey },
   KV_KEY_NOT_FOUND: etcd(Status.INVALID_ARGUMENT, 'key not found'),
   KV_VALUE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'value is provided'),
@@ -114,7 +112,6 @@ export function statusOf(thrown: Error, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;
   const error = refusalOf(thrown) ?? thrown;
   if (error instanceof KvError) {
-    if (error.code === 'KV_TOO_MANY_KEYS') return etcd(Status.INVALID_ARGUMENT, error.message);
     if (error.code !== 'KV_MALFORMED_REQUEST') return STATUSES[error.code];
     return { code: Status.INTERNAL, message: error.message };
   }

@@ -71,7 +71,7 @@ function emptyValue<T>(kv: KeyValue, encoding: Encoding): T {
 }
 
 /** A key or a range of keys. */
-export interface KeyRange {
+export interface KeySelector {
   readonly key: Bytes;
   /** Absent: only `key`. */
   readonly rangeEnd?: Bytes;
@@ -80,7 +80,7 @@ export interface KeyRange {
 export { prefixRange };
 
 /** Converts `key` or `{ prefix }`. */
-export function rangeOf(keys: Key | { readonly prefix: Key }): KeyRange {
+export function rangeOf(keys: Key | { readonly prefix: Key }): KeySelector {
   return typeof keys === 'object' && 'prefix' in keys ? prefixRange(keys.prefix) : { key: keys };
 }
 

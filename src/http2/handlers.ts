@@ -1,5 +1,6 @@
 import type { PeerCertificate } from 'node:tls';
-import type { Credentials, NamedRange } from '../kv/auth/permissions.js';
+import type { Credentials } from '../kv/auth/permissions.js';
+import type { KeyRange } from '../kv/key.js';
 import type { CallContext as MemberCallContext } from '../member/api.js';
 import { EtcdError, Status, STATUS_NAMES } from '../rpc/status.js';
 
@@ -38,7 +39,7 @@ export interface CallContext extends MemberCallContext {
    */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
-  onDenied?: (status: CallStatus, range: NamedRange) => void;
+  onDenied?: (status: CallStatus, range: KeyRange) => void;
 }
 
 /** The context of a call with one request and one response. */

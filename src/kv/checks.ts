@@ -9,7 +9,8 @@ import {
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
-import { compareKeys, FROM_KEY, type Key, keyAfter } from './key.js';
+import { compareKeys, FROM_KEY, type Key } from './key.js';
+import { KeySet } from './key-set.js';
 
 const { default: BTree } = sortedBtree;
 
@@ -110,19 +111,18 @@ const STOP = { break: 1 };
  *
  * A request can contain a hundred thousand nested transactions. So merging always copies the smaller set into the larger one.
  */
-export class BranchChanges {
+class BranchChanges {
   #puts = new BTree<Key, true>(undefined, compareKeys);
-  readonly #deletes = new KeyIntervals();
+  readonly #deletes = new KeySet();
 
   /** Ignores deletions without an end, as etcd does. */
   delete(request: DeleteRangeRequest): void {
-    if (request.rangeEnd === FROM_KEY) return;
-    this.#deletes.add(request.key, request.rangeEnd === '' ? keyAfter(request.key) : request.rangeEnd);
+    if (request.rangeEnd !== FROM_KEY) this.#deletes.add(request);
   }
 
   /** @throws KvError KV_DUPLICATE_KEY */
   put(key: Key): void {
-    if (this.#puts.has(key) || this.#deletes.covers(key)) throw duplicateKey();
+    if (this.#puts.has(key) || this.#deletes.covers({ key, rangeEnd: '' })) throw duplicateKey();
     this.#puts.set(key, true);
   }
 
@@ -158,55 +158,12 @@ export class BranchChanges {
 
   #deletesPutOf(nested: BranchChanges): boolean {
     const puts = nested.#puts;
-    if (puts.size <= this.#deletes.size) return puts.keysArray().some((key) => this.#deletes.covers(key));
+    if (puts.size <= this.#deletes.size)
+      return puts.keysArray().some((key) => this.#deletes.covers({ key, rangeEnd: '' }));
     return this.#deletes.some((from, end) => puts.forRange(from, end, false, () => STOP) > 0);
   }
 }
 
 function duplicateKey(): KvError {
   return new KvError('KV_DUPLICATE_KEY', 'one branch of the transaction puts a key twice, or puts and deletes it');
-}
-
-/** A set of keys. Overlapping and adjacent intervals are merged. */
-export class KeyIntervals {
-  /** The exclusive end of each interval, by its start. */
-  #ends = new BTree<Key, Key>(undefined, compareKeys);
-
-  /** The number of merged intervals. */
-  get size(): number {
-    return this.#ends.size;
-  }
-
-  covers(key: Key): boolean {
-    const interval = this.#ends.getPairOrNextLower(key);
-    return interval !== undefined && key < interval[1];
-  }
-
-  /** Whether any of the intervals satisfies the predicate. */
-  some(predicate: (from: Key, end: Key) => boolean): boolean {
-    return this.#ends.toArray().some(([from, end]) => predicate(from, end));
-  }
-
-  /** An `end` at or before `from` adds nothing. */
-  add(from: Key, end: Key): void {
-    if (end <= from) return;
-    let first = from;
-    let last = end;
-    const before = this.#ends.getPairOrNextLower(from);
-    if (before !== undefined && before[1] >= from) first = before[0];
-    for (;;) {
-      const next = this.#ends.getPairOrNextHigher(first);
-      if (next === undefined || next[0] > last) break;
-      if (next[1] > last) last = next[1];
-      this.#ends.delete(next[0]);
-    }
-    this.#ends.set(first, last);
-  }
-
-  /** Adds all keys of `other`, which must not be used afterwards. */
-  addAll(other: KeyIntervals): void {
-    const [larger, smaller] = this.size < other.size ? [other.#ends, this.#ends] : [this.#ends, other.#ends];
-    this.#ends = larger;
-    for (const [from, end] of smaller.toArray()) this.add(from, end);
-  }
 }

@@ -17,10 +17,13 @@ export class Compaction {
   #target = NEVER_COMPACTED;
   /** Where the scan continues; null: no scan is running. */
   #next: Key | null = null;
+  #flushed: number;
+  readonly #waiters: { readonly revision: number; readonly callback: () => void }[] = [];
 
   constructor(mvcc: Mvcc, finished: number) {
     this.#mvcc = mvcc;
     this.#finished = finished;
+    this.#flushed = finished;
   }
 
   get finished(): number {
@@ -29,6 +32,23 @@ export class Compaction {
 
   get hasWork(): boolean {
     return this.#finished < this.#mvcc.compactRevision;
+  }
+
+  /** The revision of the last compaction that is complete in the store. */
+  get flushed(): number {
+    return this.#flushed;
+  }
+
+  /** Calls back when the compaction at `revision` is complete in the store: immediately, or at the end of a flush. */
+  whenFlushed(revision: number, callback: () => void): void {
+    if (revision <= this.#flushed) callback();
+    else this.#waiters.push({ revision, callback });
+  }
+
+  /** Called after a flush, with the value that `finished` had at its start. */
+  onFlushed(finished: number): void {
+    this.#flushed = Math.max(this.#flushed, finished);
+    for (const { revision, callback } of this.#waiters.splice(0)) this.whenFlushed(revision, callback);
   }
 
   /** Scans up to `maxKeys` keys, and removes up to as many changes. Does nothing while an open read needs them. */

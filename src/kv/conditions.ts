@@ -7,45 +7,31 @@ import { EMPTY } from '../rpc/message.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import { endOf, type Key } from './key.js';
 import type { Mvcc } from './mvcc.js';
-import type { StepBudget, Steps, TxnLimit } from './results.js';
+import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue } from './wire/key-value.js';
 
 /**
  * Whether a condition is true for every key of its range that exists at revision `at`. If there is none, it is compared with 0, as in
  * etcd. Stops at the first key for which it is false.
  */
-export function* isConditionTrue(
-  mvcc: Mvcc,
-  compare: Compare,
-  at: number,
-  limit: TxnLimit,
-  budget: StepBudget,
-): Steps<boolean> {
-  limit.check();
+export function* isConditionTrue(mvcc: Mvcc, compare: Compare, at: number, budget: StepBudget): Steps<boolean> {
   let isAnyLive = false;
   let isTrueForAll = true;
-  const visit = (history: KeyHistory): void => {
-    const position = history.positionAt(at);
-    const isLive = position >= 0 && history.version(position) > 0;
-    if (isLive) {
-      isAnyLive = true;
-      isTrueForAll = matches(compare, compareStored(mvcc, compare, history, position, budget));
-    }
-    // Compaction removes other deleted keys, and not at the same time on all members.
-    if (isLive || history.main(history.newest) >= mvcc.compactRevision) limit.visit(1);
+  const visit = (_key: Key, history: KeyHistory): boolean => {
     budget.spend(0);
+    const position = history.livePositionAt(at);
+    if (position < 0) return false;
+    isAnyLive = true;
+    isTrueForAll = matches(compare, compareStored(mvcc, compare, history, position, budget));
+    return !isTrueForAll;
   };
   if (compare.rangeEnd === '') {
     const history = mvcc.index.find(compare.key);
-    if (history !== undefined) visit(history);
-    if (budget.isOver) yield;
+    if (history !== undefined) visit(compare.key, history);
   } else {
-    const visitUntilFalse = (_key: Key, history: KeyHistory): boolean => {
-      visit(history);
-      return !isTrueForAll;
-    };
-    yield* visitInSteps(mvcc.index, compare.key, endOf(compare.key, compare.rangeEnd), visitUntilFalse, budget);
+    yield* visitInSteps(mvcc.index, compare.key, endOf(compare.key, compare.rangeEnd), visit, budget);
   }
+  if (budget.isOver) yield;
   if (isAnyLive) return isTrueForAll;
   // A key that does not exist has no value, so a condition on the value is false.
   return compare.target !== CompareTarget.VALUE && matches(compare, compareAbsent(compare));

@@ -18,7 +18,6 @@ export type KvErrorCode =
   | 'KV_VALUE_PROVIDED'
   | 'KV_LEASE_PROVIDED'
   | 'KV_TOO_MANY_OPERATIONS'
-  | 'KV_TOO_MANY_KEYS'
   | 'KV_DUPLICATE_KEY'
   | 'KV_INVALID_SORT_OPTION'
   | 'KV_COMPACTED'
@@ -88,14 +87,6 @@ export function leaseTtlTooLarge(ttlSeconds: number): KvError {
 
 export function replyTooLarge(limitBytes: number): KvError {
   return new KvError('KV_REPLY_TOO_LARGE', `the response would be larger than ${limitBytes} bytes`);
-}
-
-/** Sent to the client, because etcd has no text for it. */
-export function tooManyKeys(visited: number, limit: number): KvError {
-  return new KvError(
-    'KV_TOO_MANY_KEYS',
-    `too many keys in txn request: its first conditions and ranges visit ${visited} keys, at most ${limit} are allowed`,
-  );
 }
 
 /** A command that this member, or another one, does not understand. It changes nothing on any member. */

@@ -15,12 +15,11 @@ import type { AuthStore } from './auth/auth-store.js';
 import { executeAuth } from './auth/execute-auth.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
 import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
-import { compareKeys, type Key } from './key.js';
+import { compareKeys } from './key.js';
 import type { Lease } from './lease-table.js';
 import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
-import { SteppedSort } from './range-order.js';
-import { type StepBudget, type Steps, TxnLimit } from './results.js';
+import { sortInSteps, type StepBudget, type Steps } from './steps.js';
 import { checkLease, deleteRange, put, runTxn } from './txn.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
@@ -45,12 +44,23 @@ export function execute(
   alarms.admit(kind);
   const permissions = callerPermissions(auth, command.caller, mvcc.leases);
   switch (kind) {
-    case CommandKind.put:
-      return executePut(mvcc, permissions, request, budget);
-    case CommandKind.deleteRange:
-      return executeDeleteRange(mvcc, permissions, request, budget);
-    case CommandKind.txn:
-      return executeTxn(mvcc, permissions, alarms, request, budget);
+    case CommandKind.put: {
+      const decoded = PutRequest.decode(request);
+      permissions?.checkPut(decoded);
+      checkLease(mvcc.leases, decoded.lease);
+      return put(mvcc, decoded, budget);
+    }
+    case CommandKind.deleteRange: {
+      const decoded = DeleteRangeRequest.decode(request);
+      permissions?.checkDeleteRange(decoded);
+      return deleteRange(mvcc, decoded, budget);
+    }
+    case CommandKind.txn: {
+      const decoded = TxnRequest.decode(request);
+      alarms.admitTxn(decoded);
+      permissions?.checkTxn(decoded);
+      return runTxn(mvcc, decoded, budget);
+    }
     case CommandKind.compact:
       permissions?.checkRoot();
       return executeCompact(mvcc, request);
@@ -78,38 +88,6 @@ export function execute(
   }
 }
 
-function executePut(mvcc: Mvcc, permissions: CallerPermissions | null, request: Buffer, budget: StepBudget): Buffer {
-  const decoded = PutRequest.decode(request);
-  permissions?.checkPut(decoded);
-  checkLease(mvcc.leases, decoded.lease);
-  return put(mvcc, decoded, budget);
-}
-
-function executeDeleteRange(
-  mvcc: Mvcc,
-  permissions: CallerPermissions | null,
-  request: Buffer,
-  budget: StepBudget,
-): Steps<Buffer> {
-  const decoded = DeleteRangeRequest.decode(request);
-  permissions?.checkDeleteRange(decoded);
-  return deleteRange(mvcc, decoded, budget);
-}
-
-function executeTxn(
-  mvcc: Mvcc,
-  permissions: CallerPermissions | null,
-  alarms: AlarmTable,
-  request: Buffer,
-  budget: StepBudget,
-): Steps<Buffer> {
-  const decoded = TxnRequest.decode(request);
-  alarms.admitTxn(decoded);
-  permissions?.checkTxn(decoded);
-  // The member that proposed it has checked the number of keys. By now there can be more, but a committed transaction is not rejected for it.
-  return runTxn(mvcc, decoded, new TxnLimit(Infinity), budget);
-}
-
 /** Sets the compact revision. `compaction.ts` removes the revisions below it later. */
 function executeCompact(mvcc: Mvcc, request: Buffer): Buffer {
   const { revision } = CompactionRequest.decode(request);
@@ -133,7 +111,7 @@ export interface Position {
  *
  * @throws KvError KV_LEASE_NOT_FOUND for id 0, KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS
  */
-export function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): Buffer {
+function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): Buffer {
   const { ID: id, TTL: ttlSeconds } = LeaseGrantRequest.decode(request);
   if (id === 0n) throw leaseNotFound(id);
   if (ttlSeconds > MAX_LEASE_TTL_SECONDS) throw leaseTtlTooLarge(ttlSeconds);
@@ -143,7 +121,7 @@ export function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): 
 }
 
 /** @throws KvError KV_LEASE_NOT_FOUND, or a permission error if the caller may not write all keys of the lease */
-export function executeRevoke(
+function executeRevoke(
   mvcc: Mvcc,
   permissions: CallerPermissions | null,
   request: Buffer,
@@ -157,12 +135,7 @@ export function executeRevoke(
 }
 
 /** Has no effect if the term has changed since the leader found the lease expired, or if the id now belongs to a newer lease. */
-export function executeExpire(
-  mvcc: Mvcc,
-  request: Buffer,
-  { term }: Position,
-  budget: StepBudget,
-): Buffer | Steps<Buffer> {
+function executeExpire(mvcc: Mvcc, request: Buffer, { term }: Position, budget: StepBudget): Buffer | Steps<Buffer> {
   const expiry = LeaseExpire.decode(request);
   const lease = mvcc.leases.find(expiry.id);
   if (expiry.term !== term || lease?.grantIndex !== expiry.grantIndex) return EMPTY_BODY;
@@ -171,12 +144,7 @@ export function executeExpire(
 
 /** Deletes the keys of the lease in key order at one revision, and then the lease. */
 function* removeLease(mvcc: Mvcc, lease: Lease, budget: StepBudget): Steps<Buffer> {
-  const keys = [...lease.keys];
-  const sort = new SteppedSort(keys.length, (a, b) => compareKeys(keys[a] as Key, keys[b] as Key));
-  let sorted: Uint32Array | null;
-  while ((sorted = sort.step(budget.keysLeft)) === null) yield;
-  for (const place of sorted) {
-    const key = keys[place] as Key;
+  for (const key of yield* sortInSteps([...lease.keys], compareKeys, budget)) {
     const history = mvcc.findLive(key);
     if (history === undefined) throw new Error('a key is attached to a lease but does not exist');
     mvcc.delete(key, history);

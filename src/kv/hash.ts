@@ -5,7 +5,7 @@ import { type Key, keyAfter } from './key.js';
 import type { LeaseTable } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { encodeRevision } from './revision-store.js';
-import { StepBudget } from './results.js';
+import { StepBudget } from './steps.js';
 
 /** The result of HashKV. Members with the same revision and compact revision must have the same hash. */
 export interface KeySpaceHash {

@@ -1,12 +1,12 @@
 import sortedBtree from 'sorted-btree';
 import { compareKeys, type Key, keyAfter } from './key.js';
-import type { StepBudget, Steps } from './results.js';
+import type { StepBudget, Steps } from './steps.js';
 
 const { default: BTree } = sortedBtree;
 type SortedBTree<K, V> = InstanceType<typeof BTree<K, V>>;
 
 /** Keys per node of the tree. The fastest value in a measurement with a million keys. */
-export const FAN_OUT = 64;
+const FAN_OUT = 64;
 
 /** Memory of a key besides its bytes. */
 const KEY_BYTES = 120;
@@ -201,6 +201,12 @@ export class KeyHistory {
       else high = middle;
     }
     return low - 1;
+  }
+
+  /** Like positionAt(), but -1 also if the key is deleted at `revision`. */
+  livePositionAt(revision: number): number {
+    const position = this.positionAt(revision);
+    return position >= 0 && this.version(position) > 0 ? position : -1;
   }
 
   append(main: number, sub: number, create: number, version: number, bytes: number): void {

@@ -4,6 +4,12 @@
  */
 export type Key = string;
 
+/** One key, or a range, as `key` and `range_end` of etcd's requests describe it. */
+export interface KeyRange {
+  readonly key: Key;
+  readonly rangeEnd: Key;
+}
+
 export function keyOf(bytes: Uint8Array): Key {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
 }

@@ -1,4 +1,3 @@
-import type { LeasePermissionCache } from './auth/permissions.js';
 import { CHECKSUM_BYTES, contentOf, withChecksum } from './checksum.js';
 import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
 import type { Key } from './key.js';
@@ -56,8 +55,6 @@ export interface Lease extends LeaseRecord {
   readonly keys: ReadonlySet<Key>;
   /** When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's Lessor sets and reads it. */
   expiresAt: number;
-  /** Created by the first permission check that needs it. */
-  permissionCache?: LeasePermissionCache;
 }
 
 interface MutableLease extends Lease {
@@ -208,7 +205,6 @@ export class LeaseTable {
   #attach(key: Key, lease: MutableLease): void {
     this.#leaseOf.set(key, lease);
     lease.keys.add(key);
-    lease.permissionCache?.onAttached(key);
   }
 }
 

@@ -35,15 +35,6 @@ export function membersText(
   return lines.sort().join('\n');
 }
 
-/** Published by each member when it starts. */
-export interface MemberAttributes {
-  readonly id: bigint;
-  readonly name: string;
-  readonly clientURLs: readonly string[];
-  readonly commandVersion: number;
-  readonly start?: Start | undefined;
-}
-
 /* In the table `member`: under the id (8 bytes, big-endian) a checksum and a raftkv.store.Member. */
 export const MEMBER_KEY_BYTES = 8;
 
@@ -243,7 +234,13 @@ export class MemberTable {
    * Does nothing if the member is not in the table, for example because it was removed, or if it has published a later start. This decides
    * between two copies of a data directory, even if they never reach the same member: the one that publishes first stays.
    */
-  publish({ id, name, clientURLs, commandVersion, start = { number: 0, id: 0n } }: MemberAttributes): void {
+  publish({
+    id,
+    name,
+    clientURLs,
+    commandVersion,
+    start = { number: 0, id: 0n },
+  }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(start, known.start)) return;
     this.set({ ...known, name, clientURLs, commandVersion, start });

@@ -1,7 +1,9 @@
+import { refusalOf } from './errors.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';
 import type { Key } from './key.js';
 import type { LeaseTable } from './lease-table.js';
-import type { StepBudget, Steps } from './results.js';
+import type { ApplyOutcome } from './results.js';
+import type { StepBudget, Steps } from './steps.js';
 import { decodeRecord, encodeDeletion, encodeRecord, type RevisionStore, storedBytes } from './revision-store.js';
 
 /** The revision of an empty store. */
@@ -105,6 +107,20 @@ export class Mvcc {
   /** The encoded KeyValue after the change at `position`. */
   read(history: KeyHistory, position: number): Buffer {
     return this.records.read(history.main(position), history.sub(position));
+  }
+
+  /** Runs the steps of a command. Undoes its changes if it is rejected. */
+  *commitOrRollBack(steps: Steps<Buffer>, budget: StepBudget): Steps<ApplyOutcome> {
+    try {
+      const body = yield* steps;
+      this.commit();
+      return { revision: this.#revision, body };
+    } catch (error) {
+      const refusal = refusalOf(error);
+      if (refusal === null) throw error;
+      yield* this.rollback(budget);
+      return refusal;
+    }
   }
 
   commit(): void {

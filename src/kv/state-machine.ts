@@ -7,7 +7,7 @@ import { type CallerPermissions, callerPermissions } from './auth/caller-permiss
 import { ChangeLog } from './change-log.js';
 import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
-import { type KvError, refusalOf } from './errors.js';
+import { refusalOf } from './errors.js';
 import { execute } from './execute.js';
 import { HashRead, type KeySpaceHash, hashIndex, hashLeases } from './hash.js';
 import { LeaseTable } from './lease-table.js';
@@ -27,9 +27,10 @@ import { Member } from '../rpc/generated/raftkv.store.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
-import { type ApplyOutcome, type KvResult, StepBudget, type Steps } from './results.js';
+import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
-import { canVisitTooManyKeys, openReadOnlyTxn, openTxnCheck } from './txn.js';
+import { StepBudget, type Steps } from './steps.js';
+import { openReadOnlyTxn } from './txn.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 
 export interface KvStateMachineOptions {
@@ -39,12 +40,6 @@ export interface KvStateMachineOptions {
    * Called when a read or a write of the store has failed. Returns the error to be thrown instead. May call close().
    */
   readonly onDamage?: (error: Error) => Error;
-}
-
-interface Applying {
-  readonly steps: Steps<ApplyOutcome>;
-  readonly index: number;
-  readonly term: number;
 }
 
 const CACHE_BYTES = 64 * 1024 * 1024;
@@ -67,14 +62,11 @@ export class KvStateMachine {
   #appliedTerm: number;
   /** The state of the last flush, which may still be under way. */
   #takenState: StateRecord;
-  /** The last compaction that is complete in the store. */
-  #flushedCompaction: number;
-  #compactionWaiters: { readonly revision: number; readonly callback: () => void }[] = [];
   readonly #onDamage: (error: Error) => Error;
   /** The current step of the command that is being applied. */
   readonly #budget = new StepBudget(0);
   /** The command that is applied in several steps; null: none. */
-  #applying: Applying | null = null;
+  #applying: Steps<ApplyOutcome> | null = null;
   /** Set when the state machine has failed or is closed. Then nothing may be written to the store. */
   #failure: Error | null = null;
 
@@ -115,7 +107,6 @@ export class KvStateMachine {
     this.#appliedIndex = state.appliedIndex;
     this.#appliedTerm = state.appliedTerm;
     this.#takenState = state;
-    this.#flushedCompaction = state.finishedCompactRevision;
   }
 
   /** The index of the last applied log entry; 0: none. */
@@ -228,19 +219,11 @@ export class KvStateMachine {
   /**
    * Applies the committed entry at `index`, which must be the one after appliedIndex.
    *
-   * @returns the result, or a KvError when nothing has changed
+   * For a command that visits or changes more than `maxKeys` keys, this is only the first step. It returns null then, and the caller must
+   * call continueApply(), once in each turn of the event loop, until it returns the outcome. Meanwhile reads see the state before the
+   * command, and the caller must not call flush().
+   *
    * @throws Error when the state of this member is damaged. The member must stop
-   */
-  apply(index: number, term: number, command: Command): ApplyOutcome {
-    let outcome = this.beginApply(index, term, command, Infinity);
-    while (outcome === null) outcome = this.continueApply(Infinity);
-    return outcome;
-  }
-
-  /**
-   * Like apply(), but for a command that visits or changes more than `maxKeys` keys, only the first step. It returns null then, and the
-   * caller must call continueApply(), once in each turn of the event loop, until it returns the outcome. Meanwhile reads see the state
-   * before the command. The caller must not call flush().
    */
   beginApply(index: number, term: number, command: Command, maxKeys: number): ApplyOutcome | null {
     this.#expectNext(index);
@@ -251,7 +234,11 @@ export class KvStateMachine {
       body = execute(command, { index, term }, this.#mvcc, this.#members, this.#auth, this.#alarms, budget);
     } catch (error) {
       // Nothing has changed: only the steps of a command can fail after a change.
-      const refusal = this.#refusalOf(error);
+      const refusal = refusalOf(error);
+      if (refusal === null) {
+        this.#failure ??= asError(error);
+        throw error;
+      }
       this.#advance(index, term);
       return refusal;
     }
@@ -260,30 +247,15 @@ export class KvStateMachine {
       this.#advance(index, term);
       return { revision: this.#mvcc.revision, body };
     }
-    this.#applying = { steps: this.#complete(body), index, term };
-    return this.#stepApply(this.#applying);
+    this.#applying = this.#complete(body, index, term);
+    return this.continueApply(maxKeys);
   }
 
   continueApply(maxKeys: number): ApplyOutcome | null {
     this.#expectSound();
     if (this.#applying === null) throw new Error('no command is being applied');
     this.#budget.renew(maxKeys);
-    return this.#stepApply(this.#applying);
-  }
-
-  #stepApply({ steps, index, term }: Applying): ApplyOutcome | null {
-    try {
-      const { done, value } = steps.next();
-      if (done !== true) return null;
-      this.#applying = null;
-      this.#advance(index, term);
-      return value;
-    } catch (error) {
-      // Some of its changes remain. flush() must fail now, and not wait for the rest.
-      this.#applying = null;
-      this.#failure ??= asError(error);
-      throw error;
-    }
+    return this.#applying.next().value ?? null;
   }
 
   /** Whether a command is applied in several steps, and not complete. */
@@ -291,20 +263,7 @@ export class KvStateMachine {
     return this.#applying !== null;
   }
 
-  /** Returns a RangeResponse. For large ranges use openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
-  range(request: RangeRequest): KvResult {
-    const read = this.openRange(request);
-    for (;;) {
-      const result = read.step(Infinity);
-      if (result !== null) return result;
-    }
-  }
-
-  /**
-   * Reads a range in steps: call step(), once in each turn of the event loop, until it returns the result; or call close().
-   *
-   * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
-   */
+  /** Reads a range in steps, one in each turn of the event loop. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
   openRange(request: RangeRequest): SteppedRange {
     this.#expectSound();
     return openRange(this.#mvcc, request);
@@ -316,21 +275,10 @@ export class KvStateMachine {
     return readRangePart(this.#mvcc, request);
   }
 
-  /** Executes a read-only transaction in steps, as openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION, KV_REPLY_TOO_LARGE */
+  /** Executes a read-only transaction in steps, as openRange(). */
   openTxn(request: TxnRequest): SteppedRange {
     this.#expectSound();
     return openReadOnlyTxn(this.#mvcc, request);
-  }
-
-  /** Whether a transaction is so large that it must be checked with openTxnCheck() before it is proposed. */
-  canVisitTooManyKeys(request: TxnRequest): boolean {
-    return canVisitTooManyKeys(this.#mvcc, request);
-  }
-
-  /** Checks in steps whether a transaction visits too many keys. The result is empty. @throws KvError KV_TOO_MANY_KEYS, also in a step */
-  openTxnCheck(request: TxnRequest): SteppedRange {
-    this.#expectSound();
-    return openTxnCheck(this.#mvcc, request);
   }
 
   /** @param revision 0: the current one. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
@@ -373,26 +321,8 @@ export class KvStateMachine {
     return this.#compaction.hasWork;
   }
 
-  get isCompacting(): boolean {
-    return this.#compaction.hasWork;
-  }
-
-  /** A compaction is complete in memory, but not flushed yet. */
-  get hasUnflushedCompaction(): boolean {
-    return this.#compaction.finished > this.#flushedCompaction;
-  }
-
-  /** The revision of the last compaction that is complete in the store. */
-  get removedThrough(): number {
-    return this.#flushedCompaction;
-  }
-
-  /**
-   * Calls back when the compaction at `revision` is complete in the store: immediately, or at the end of a flush. Never after close().
-   */
-  onCompacted(revision: number, callback: () => void): void {
-    if (revision <= this.#flushedCompaction) callback();
-    else this.#compactionWaiters.push({ revision, callback });
+  get compaction(): Pick<Compaction, 'hasWork' | 'finished' | 'flushed' | 'whenFlushed'> {
+    return this.#compaction;
   }
 
   /**
@@ -423,35 +353,28 @@ export class KvStateMachine {
       throw this.#onDamage(asError(error));
     }
     this.#mvcc.records.flushed(batch);
-    this.#settleCompactions(state.finishedCompactRevision);
+    this.#compaction.onFlushed(state.finishedCompactRevision);
   }
 
   /** Discards all changes that are not flushed. @param reason the error of all later calls */
   close(reason?: Error): void {
     this.#failure = reason ?? this.#failure ?? new Error('the state machine is closed');
     this.#applying = null;
-    this.#compactionWaiters = [];
     this.#mvcc.records.clearCache();
   }
 
-  *#complete(steps: Steps<Buffer>): Steps<ApplyOutcome> {
+  *#complete(steps: Steps<Buffer>, index: number, term: number): Steps<ApplyOutcome> {
     try {
-      const body = yield* steps;
-      this.#mvcc.commit();
-      return { revision: this.#mvcc.revision, body };
+      const outcome = yield* this.#mvcc.commitOrRollBack(steps, this.#budget);
+      this.#advance(index, term);
+      return outcome;
     } catch (error) {
-      const refusal = this.#refusalOf(error);
-      yield* this.#mvcc.rollback(this.#budget);
-      return refusal;
+      // Some of its changes remain, so nothing may be flushed any more.
+      this.#failure ??= asError(error);
+      throw error;
+    } finally {
+      this.#applying = null;
     }
-  }
-
-  /** Throws if the error does not mean that the command was rejected, but that this member has failed. */
-  #refusalOf(error: unknown): KvError {
-    const refusal = refusalOf(error);
-    if (refusal !== null) return refusal;
-    this.#failure ??= asError(error);
-    throw error;
   }
 
   #currentState(): StateRecord {
@@ -468,14 +391,6 @@ export class KvStateMachine {
       alarmRecords: this.#alarms.size,
       commandVersion: this.#members.commandVersion,
     };
-  }
-
-  #settleCompactions(flushed: number): void {
-    this.#flushedCompaction = Math.max(this.#flushedCompaction, flushed);
-    const due = this.#compactionWaiters.filter((waiter) => waiter.revision <= this.#flushedCompaction);
-    if (due.length === 0) return;
-    this.#compactionWaiters = this.#compactionWaiters.filter((waiter) => waiter.revision > this.#flushedCompaction);
-    for (const waiter of due) waiter.callback();
   }
 
   #expectNext(index: number): void {

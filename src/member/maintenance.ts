@@ -178,7 +178,7 @@ export function untilCompacted(member: Member, revision: number): Promise<void> 
     const onTimeout = () =>
       reject(new MemberError('MEMBER_TIMEOUT', 'the history is compacted, but not yet removed from the store'));
     member.waiters.add({ index: Infinity, deadline, resume: onTimeout });
-    member.state.kv.onCompacted(revision, resolve);
+    member.state.kv.compaction.whenFlushed(revision, resolve);
   });
 }
 
@@ -208,10 +208,10 @@ export async function runFlusher(member: Member): Promise<void> {
     if (member.isStopped) return;
     if (member.state.isInstalling) continue;
     const hasHistoryLeft = compactionStep(member);
-    const { pendingBytes } = member.state.kv;
+    const { pendingBytes, compaction } = member.state.kv;
     const isDue = pendingBytes > 0 && clock.now() - flushedAt >= flushIntervalMs;
     // A compaction that removes nothing is also flushed, since its callers wait for that.
-    const isCompacting = hasHistoryLeft || member.state.kv.hasUnflushedCompaction;
+    const isCompacting = hasHistoryLeft || compaction.finished > compaction.flushed;
     if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacting) continue;
     await member.state.flush();
     flushedAt = clock.now();
@@ -220,7 +220,7 @@ export async function runFlusher(member: Member): Promise<void> {
 
 /** @returns whether work remains */
 function compactionStep({ clock, state, maintenance, options }: Member): boolean {
-  if (!state.kv.isCompacting) return false;
+  if (!state.kv.compaction.hasWork) return false;
   const begunAt = clock.now();
   const hasHistoryLeft = state.kv.compactionStep(options.tuning?.compactionStepKeys ?? COMPACTION_STEP_KEYS);
   maintenance.meters.onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);

@@ -332,7 +332,7 @@ export class Member implements MemberApi {
     const txn = this.#decode(() => TxnRequest.decode(request), done);
     if (txn === undefined) return;
     if (isReadOnlyTxn(txn)) this.#queries.txn(txn, call, done);
-    else this.#queries.checkTxn(txn, call, done, () => this.propose(CommandKind.txn, request, call, done));
+    else this.propose(CommandKind.txn, request, call, done);
   }
 
   /** Returns undefined if the request is malformed, after calling `done` with the error. */

@@ -92,10 +92,10 @@ export class NoSpaceAlarm {
 
   /** Compacted history still uses space on disk until the store is defragmented. */
   async #reclaim(): Promise<void> {
-    const { removedThrough, bytes } = this.member.state.kv;
-    if (removedThrough <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
+    const { compaction, bytes } = this.member.state.kv;
+    if (compaction.flushed <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
     await this.defragment();
-    this.#reclaimedThrough = removedThrough;
+    this.#reclaimedThrough = compaction.flushed;
   }
 
   /**

@@ -123,19 +123,6 @@ export class Queries {
     this.#confirmed(isSerializableTxn(txn), call, this.durations.timed('ReadonlyTxn', done), open);
   }
 
-  /** Calls `propose`, unless the transaction visits too many keys. */
-  checkTxn(txn: TxnRequest, call: CallContext, done: Done<KvResult>, propose: () => void): void {
-    if (!this.state.kv.canVisitTooManyKeys(txn)) return propose();
-    this.#begin(
-      call.flowControl ?? UNLIMITED,
-      (error) => (error ? done(error) : propose()),
-      (kv) => {
-        kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
-        return kv.openTxnCheck(txn);
-      },
-    );
-  }
-
   #confirmed(isSerializable: boolean, call: CallContext, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
     if (isSerializable) return this.#begin(flow, done, open);

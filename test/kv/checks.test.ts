@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
-import { checkDeleteRange, checkPut, checkRange, checkTxn, KeyIntervals } from '../../src/kv/checks.js';
+import { checkDeleteRange, checkPut, checkRange, checkTxn } from '../../src/kv/checks.js';
 import { KvError } from '../../src/kv/errors.js';
 import {
   DeleteRangeRequest,
@@ -10,26 +9,11 @@ import {
   type RequestOp,
   type TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { isReadOnlyTxn, isSerializableTxn } from '../../src/kv/txn.js';
+import { del, get, nested, put, txnOf } from './support.js';
 
 const MAX_OPS = 128;
 
-function put(key: string, more: Partial<PutRequest> = {}): RequestOp {
-  return { request: { case: 'requestPut', value: PutRequest.decode(PutRequest.encode({ key, ...more })) } };
-}
-function del(key: string, rangeEnd = ''): RequestOp {
-  return {
-    request: {
-      case: 'requestDeleteRange',
-      value: DeleteRangeRequest.decode(DeleteRangeRequest.encode({ key, rangeEnd })),
-    },
-  };
-}
-function get(key: string): RequestOp {
-  return { request: { case: 'requestRange', value: RangeRequest.decode(RangeRequest.encode({ key })) } };
-}
-function nested(success: readonly RequestOp[], failure: readonly RequestOp[] = []): RequestOp {
-  return { request: { case: 'requestTxn', value: { compare: [], success, failure } } };
-}
 function branch(...success: readonly RequestOp[]): TxnRequest {
   return { compare: [], success, failure: [] };
 }
@@ -134,27 +118,13 @@ test('checks the number of operations first, then their keys, then duplicates', 
   assert.equal(txnVerdict(branch({ request: undefined }, put(''))), 'KV_KEY_NOT_FOUND');
 });
 
-test('a set of intervals covers the same keys as its intervals', () => {
-  const key = fc.string({ unit: fc.constantFrom('a', 'b', 'c'), maxLength: 2 });
-  const intervals = fc.array(fc.tuple(key, key), { maxLength: 8 });
-  fc.assert(
-    fc.property(intervals, intervals, key, (first, second, probe) => {
-      const [one, other] = [first, second].map((drawn) => {
-        const set = new KeyIntervals();
-        for (const [from, end] of drawn) set.add(from, end);
-        return set;
-      }) as [KeyIntervals, KeyIntervals];
-      one.addAll(other);
-      const covers = [...first, ...second].some(([from, end]) => probe >= from && probe < end);
-      assert.equal(one.covers(probe), covers);
-      // Intervals must be neither adjacent nor overlapping.
-      const ends: string[] = [];
-      one.some((from, end) => {
-        ends.push(from, end);
-        return false;
-      });
-      assert.deepEqual(ends, [...new Set(ends)].sort());
-    }),
-    { numRuns: 1000 },
-  );
+test('a transaction is read-only if it contains only ranges, and serializable if all of them are', () => {
+  const judged = (txn: Partial<TxnRequest>) => [isReadOnlyTxn(txnOf(txn)), isSerializableTxn(txnOf(txn))];
+  const success = [get('a', { serializable: true })];
+  assert.deepEqual(judged({}), [true, true]);
+  assert.deepEqual(judged({ success: [get('a')] }), [true, false]);
+  assert.deepEqual(judged({ success, failure: success }), [true, true]);
+  assert.deepEqual(judged({ success, failure: [get('a')] }), [true, false]);
+  assert.deepEqual(judged({ success, failure: [put('a')] }), [false, false]);
+  assert.deepEqual(judged({ success: [nested(success)] }), [false, false]);
 });

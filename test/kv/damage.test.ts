@@ -172,11 +172,11 @@ test('a read detects damage that appeared after the start', async () => {
   store.damage('revision', key, value);
   const request = RangeRequest.decode(RangeRequest.encode({ key: 'a', revision: 5 }));
   assert.throws(
-    () => machine.range(request),
+    () => machine.openRange(request).step(Infinity),
     /^DamagedStoreError: table revision, key 5\.0: the checksum does not match/,
   );
   store.damage('revision', key, null);
-  assert.throws(() => machine.range(request), /key 5\.0: the record is missing/);
+  assert.throws(() => machine.openRange(request).step(Infinity), /key 5\.0: the record is missing/);
 });
 
 test('a command that reads a damaged record stops the member and is not applied', async () => {

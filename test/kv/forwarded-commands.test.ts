@@ -33,7 +33,7 @@ test('forwarded commands with random bytes are either rejected or applicable', a
       } catch (error) {
         return error instanceof MalformedMessageError;
       }
-      machine.apply(++index, 1, decodeCommand(payload));
+      machine.beginApply(++index, 1, decodeCommand(payload), Infinity);
       applied++;
       return true;
     }),
@@ -52,10 +52,11 @@ test('a forwarded command without a user does not administer users and roles whi
     isForwarded = true,
   ) => {
     const payload = encodeCommand(CommandKind.auth, 1, 1, encodeAuthCommand(operation, request), caller);
-    const outcome = machine.apply(
+    const outcome = machine.beginApply(
       ++index,
       1,
       decodeCommand(isForwarded ? admitForwardedCommand(payload, 1n) : payload),
+      Infinity,
     );
     return outcome instanceof KvError ? outcome.code : 'done';
   };
@@ -96,7 +97,7 @@ test('no committed command stops a member', async () => {
   fc.assert(
     fc.property(committed, (payload) => {
       try {
-        machine.apply(++index, 1, decodeCommand(payload));
+        machine.beginApply(++index, 1, decodeCommand(payload), Infinity);
       } catch (error) {
         assert.ok(error instanceof KvError && error.code === 'KV_NOT_CAPABLE', String(error));
         machine.applyNoop(index, 1);

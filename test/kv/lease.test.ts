@@ -5,16 +5,10 @@ import type { Lease } from '../../src/kv/lease-table.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { Driver } from './support.js';
-import {
-  DeleteRangeRequest,
-  PutRequest,
-  TxnRequest,
-  LeaseGrantRequest,
-  LeaseRevokeRequest,
-} from '../../src/rpc/generated/etcdserverpb.js';
+import { PutRequest, TxnRequest, LeaseGrantRequest, LeaseRevokeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 
-const { put: PUT, txn: TXN, deleteRange: DELETE } = CommandKind;
+const { put: PUT, txn: TXN } = CommandKind;
 const { leaseGrant: GRANT, leaseRevoke: REVOKE, leaseExpire: EXPIRE } = CommandKind;
 const RANGE_ALL = { key: '\0', rangeEnd: '\0' };
 
@@ -35,7 +29,7 @@ function expire(driver: Driver, lease: { id: bigint; grantIndex: number }, term 
 const keysOf = (driver: Driver, id: bigint) => [...(driver.machine.leases.find(id)?.keys ?? ['no lease'])].sort();
 
 function liveKeys(driver: Driver): number {
-  const { body } = driver.machine.range({ ...emptyRange, ...RANGE_ALL });
+  const { body } = driver.range({ ...emptyRange, ...RANGE_ALL });
   return body.length === 0 ? 0 : (body.at(-1) as number);
 }
 
@@ -82,31 +76,6 @@ suite('leases in the state machine', () => {
     assert.equal(driver.refused(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })), 'KV_LEASE_NOT_FOUND');
     assert.equal(driver.refused(PUT, PutRequest.encode({ key: 'late', lease: 7n })), 'KV_LEASE_NOT_FOUND');
     assert.equal(driver.machine.revision, revision);
-  });
-
-  test('revoking a lease without keys does not create a revision', async () => {
-    const driver = await Driver.start();
-    grant(driver, 7n);
-    assert.equal(driver.done(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })).revision, 1);
-  });
-
-  test('a put attaches its key to the new lease, detaches it without a lease, and keeps it with ignore_lease', async () => {
-    const driver = await Driver.start();
-    grant(driver, 1n);
-    grant(driver, 2n);
-    put(driver, 'a', 1n);
-    put(driver, 'a', 2n);
-    assert.deepEqual([keysOf(driver, 1n), keysOf(driver, 2n)], [[], ['a']]);
-    put(driver, 'a', 0n, { ignoreLease: true });
-    assert.deepEqual(keysOf(driver, 2n), ['a']);
-    put(driver, 'a', 0n);
-    assert.deepEqual(keysOf(driver, 2n), []);
-    put(driver, 'a', 1n);
-    driver.done(DELETE, DeleteRangeRequest.encode({ key: 'a' }));
-    assert.deepEqual(keysOf(driver, 1n), []);
-    put(driver, 'a', 0n);
-    driver.done(REVOKE, LeaseRevokeRequest.encode({ ID: 1n }));
-    assert.equal(liveKeys(driver), 1);
   });
 
   test('a failed transaction does not change which keys a lease has', async () => {

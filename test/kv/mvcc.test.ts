@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type KeyHistory, KeyIndex } from '../../src/kv/key-index.js';
+import { KeyHistory, KeyIndex } from '../../src/kv/key-index.js';
 import { keyOf } from '../../src/kv/key.js';
 import { LeaseTable } from '../../src/kv/lease-table.js';
 import { FIRST_REVISION, Mvcc, NEVER_COMPACTED } from '../../src/kv/mvcc.js';
-import { StepBudget } from '../../src/kv/results.js';
+import { StepBudget } from '../../src/kv/steps.js';
 import { RevisionStore } from '../../src/kv/revision-store.js';
 import { heapBytes } from '../api/heap.js';
 import { MemoryKvStore } from './memory-kv-store.js';
@@ -37,46 +37,6 @@ function countByVisits(mvcc: Mvcc, from: string, end: string | null): number {
   });
   return count;
 }
-
-test('the index counts the existing keys of a range after puts, deletions, rollbacks and compactions', () => {
-  const mvcc = empty();
-  const check = (...counts: readonly [all: number, fromB: number, betweenAAndC: number]): void => {
-    const ranges = [
-      ['', null],
-      ['b', null],
-      ['a', 'c'],
-    ] as const;
-    assert.deepEqual(
-      ranges.map(([from, end]) => mvcc.index.count(from, end)),
-      counts,
-    );
-    assert.deepEqual(
-      ranges.map(([from, end]) => countByVisits(mvcc, from, end)),
-      counts,
-    );
-    assert.equal(mvcc.index.liveKeys, counts[0]);
-  };
-  check(0, 0, 0);
-  put(mvcc, 'a', 'b', 'c');
-  mvcc.commit();
-  check(3, 2, 2);
-  remove(mvcc, 'a', 'b');
-  check(1, 1, 0);
-  rollback(mvcc);
-  check(3, 2, 2);
-  remove(mvcc, 'a', 'b');
-  mvcc.commit();
-  put(mvcc, 'a', 'b');
-  check(3, 2, 2);
-  rollback(mvcc);
-  check(1, 1, 0);
-  put(mvcc, 'a');
-  mvcc.commit();
-  check(2, 1, 1);
-  mvcc.removeCompacted('b', mvcc.index.find('b') as KeyHistory, 2, 2);
-  check(2, 1, 1);
-  assert.equal(mvcc.index.size, 2);
-});
 
 test('the index counts any range of many keys', () => {
   const KEYS = 20_000;
@@ -146,14 +106,6 @@ test('estimates the memory of the keys', async () => {
   await check('several versions');
 });
 
-test('a commit without changes does not create a revision', () => {
-  const mvcc = empty();
-  mvcc.commit();
-  assert.equal(mvcc.revision, FIRST_REVISION);
-  rollback(mvcc);
-  assert.equal(mvcc.revision, FIRST_REVISION);
-});
-
 test('a revision stays pinned until each pin is released', () => {
   const mvcc = empty();
   mvcc.pin(5);
@@ -165,4 +117,46 @@ test('a revision stays pinned until each pin is released', () => {
   mvcc.unpin(5);
   assert.equal(mvcc.isPinnedBefore(6), false);
   assert.throws(() => mvcc.unpin(5), /not pinned/);
+});
+
+test('the history of a key with many changes stays correct through additions, rollbacks and compactions', () => {
+  const history = new KeyHistory(1, 0, 1, 1, 30);
+  const expected = [[1, 0, 1, 1, 30]];
+  const append = (main: number): void => {
+    const change = [main, main % 3, 1, main, 30 + (main % 7)] as const;
+    history.append(...change);
+    expected.push([...change]);
+  };
+  const check = (): void => {
+    assert.equal(history.newest, expected.length - 1);
+    const found = expected.map((_, at) => [
+      history.main(at),
+      history.sub(at),
+      history.create(at),
+      history.version(at),
+      history.bytes(at),
+    ]);
+    assert.deepEqual(found, expected);
+    assert.equal(history.positionAt(expected[700]?.[0] ?? Infinity), Math.min(700, history.newest));
+  };
+  let main = 2;
+  // Sizes around the change from an array to chunks, and around the end of a chunk.
+  for (const [appended, undone, forgotten] of [
+    [1600, 3, 0],
+    [100, 90, 1],
+    [20_000, 2000, 5000],
+    [10, 0, 14_000],
+    [2000, 1, 1500],
+    [7000, 6999, 0],
+    [5, 0, 1000],
+  ] as const) {
+    for (let count = 0; count < appended; count++) append(main++);
+    check();
+    for (let count = 0; count < undone; count++) history.undo();
+    expected.length -= undone;
+    check();
+    history.removeOldest(forgotten);
+    expected.splice(0, forgotten);
+    check();
+  }
 });

@@ -47,13 +47,10 @@ export class ReferenceModel {
   revision = 1;
   compactRevision = -1;
   #changes: Change[] = [];
-  /** Whether a command runs. Reads with keys_only return no leases. */
-  #isCommand = false;
   /** The TTL of each lease in seconds, by id. */
   readonly leases = new Map<bigint, number>();
 
   range(request: RangeRequest): Answer {
-    this.#isCommand = false;
     return this.#answer(() => this.#range(request));
   }
 
@@ -68,9 +65,7 @@ export class ReferenceModel {
     return this.#answer(() => this.#deleteRange(request));
   }
 
-  /** @param isCommand false for a read-only transaction that is not in the log */
-  txn(request: TxnRequest, isCommand = true): Answer {
-    this.#isCommand = isCommand;
+  txn(request: TxnRequest): Answer {
     return this.#answer(() => {
       const path = this.#choose(request);
       this.#checkOperations(request, [...path]);
@@ -211,13 +206,13 @@ export class ReferenceModel {
     if (request.minModRevision !== 0) kvs = kvs.filter((kv) => kv.mod >= request.minModRevision);
     if (request.maxCreateRevision !== 0) kvs = kvs.filter((kv) => kv.create <= request.maxCreateRevision);
     if (request.minCreateRevision !== 0) kvs = kvs.filter((kv) => kv.create >= request.minCreateRevision);
-    if (target !== undefined && [0, 1, 2].includes(request.sortOrder)) {
+    if (target !== undefined) {
       const sign = request.sortOrder === 2 ? -1 : 1;
       kvs = [...kvs].sort((a, b) => sign * order(a[target], b[target]));
     }
     const more = request.limit > 0 && kvs.length > request.limit;
     if (more) kvs = kvs.slice(0, request.limit);
-    const hasLeases = this.#isCommand || request.sortTarget === SortTarget.VALUE;
+    const hasLeases = request.sortTarget === SortTarget.VALUE;
     const keyOnly = (kv: Kv): Kv => ({ ...kv, value: Buffer.alloc(0), lease: hasLeases ? kv.lease : 0n });
     const kvMessages = kvs.map((kv) => kvMessage(request.keysOnly ? keyOnly(kv) : kv));
     return rangeResponse(kvMessages, more, all.length);

@@ -3,15 +3,8 @@ import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvError } from '../../src/kv/errors.js';
 import { MAX_TXN_REPLY_BYTES } from '../../src/kv/results.js';
-import { deletionIn, encodeAsTxn } from '../../src/kv/wire/responses.js';
-import { Driver, readThrough } from './support.js';
-import {
-  DeleteRangeRequest,
-  PutRequest,
-  RangeRequest,
-  TxnRequest,
-  type RequestOp,
-} from '../../src/rpc/generated/etcdserverpb.js';
+import { Driver, get, nested, put, readThrough } from './support.js';
+import { DeleteRangeRequest, PutRequest, TxnRequest, type RequestOp } from '../../src/rpc/generated/etcdserverpb.js';
 
 const MIB = 1024 * 1024;
 const KEYS = 4;
@@ -19,18 +12,12 @@ const ALL = { key: 'k', rangeEnd: 'l' };
 /** How many ranges over all keys fit into the limit. */
 const TIMES = Math.floor(MAX_TXN_REPLY_BYTES / (KEYS * (MIB + 32)));
 
-const range: RequestOp = { request: { case: 'requestRange', value: RangeRequest.decode(RangeRequest.encode(ALL)) } };
-const put: RequestOp = {
-  request: {
-    case: 'requestPut',
-    value: { key: 'x', value: Buffer.from('y'), lease: 0n, prevKv: false, ignoreValue: false, ignoreLease: false },
-  },
-};
+const range = get('k', ALL);
 const times = (count: number): RequestOp[] => Array.from({ length: count }, () => range);
 
-async function filled(): Promise<Driver> {
+async function filled(keys = KEYS): Promise<Driver> {
   const driver = await Driver.start();
-  for (let i = 0; i < KEYS; i++) {
+  for (let i = 0; i < keys; i++) {
     driver.done(CommandKind.put, PutRequest.encode({ key: `k${i}`, value: Buffer.alloc(MIB, i) }));
   }
   return driver;
@@ -39,17 +26,14 @@ async function filled(): Promise<Driver> {
 test('a transaction with a too large response changes nothing, and later commands work', async () => {
   const driver = await filled();
   const { revision } = driver.machine;
-  const nested: RequestOp = {
-    request: { case: 'requestTxn', value: { compare: [], success: times(TIMES), failure: [] } },
-  };
   for (const success of [
-    [put, ...times(TIMES + 1)],
-    [put, nested, range],
+    [put('x'), ...times(TIMES + 1)],
+    [put('x'), nested(times(TIMES)), range],
   ]) {
     assert.equal(driver.refused(CommandKind.txn, TxnRequest.encode({ success })), 'KV_REPLY_TOO_LARGE');
   }
   assert.equal(driver.machine.revision, revision);
-  assert.equal(driver.machine.range(RangeRequest.decode(RangeRequest.encode({ key: 'x' }))).body.length, 0);
+  assert.equal(driver.range({ key: 'x' }).body.length, 0);
   assert.equal(driver.put('k0', 'small'), revision + 1);
 });
 
@@ -69,13 +53,9 @@ test('the limit also applies to read-only transactions; smaller ones succeed', a
   assert.ok(read(2).body.length > 2 * KEYS * MIB);
 });
 
-test('a deletion with prev_kv returns the same as a transaction', async () => {
-  for (const request of [
-    DeleteRangeRequest.encode({ ...ALL, prevKv: true }),
-    DeleteRangeRequest.encode({ key: 'x', rangeEnd: '\0', prevKv: true }),
-  ]) {
-    const alone = (await filled()).done(CommandKind.deleteRange, request);
-    const { revision, body } = (await filled()).done(CommandKind.txn, encodeAsTxn(request));
-    assert.deepEqual({ revision, body: deletionIn(body) }, alone);
-  }
+test('the limit also applies to a deletion with prev_kv', async () => {
+  const driver = await filled(MAX_TXN_REPLY_BYTES / MIB);
+  const request = DeleteRangeRequest.encode({ ...ALL, prevKv: true });
+  assert.equal(driver.refused(CommandKind.deleteRange, request), 'KV_REPLY_TOO_LARGE');
+  assert.equal(driver.machine.liveKeys, MAX_TXN_REPLY_BYTES / MIB);
 });

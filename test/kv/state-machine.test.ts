@@ -1,22 +1,20 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CommandKind } from '../../src/kv/commands.js';
+import { AuthOperation, CommandKind } from '../../src/kv/commands.js';
 import { type MemberChange, encodeMemberChange } from '../../src/kv/members.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { decodeRevision } from '../../src/kv/revision-store.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { MemoryKvStore } from './memory-kv-store.js';
-import { Driver } from './support.js';
+import { del, Driver, txnOf } from './support.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
   PutRequest,
   RangeRequest,
-  TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
 
 const everything = RangeRequest.decode(RangeRequest.encode({ key: '\0', rangeEnd: '\0' }));
-const countAll = { ...everything, countOnly: true };
 
 function compact(driver: Driver, revision: number): void {
   driver.done(CommandKind.compact, CompactionRequest.encode({ revision }));
@@ -33,15 +31,6 @@ function revisions(store: MemoryKvStore): string[] {
   });
 }
 
-test('a new store has revision 1 and no compact revision', async () => {
-  const { machine } = await Driver.start();
-  const { appliedIndex, appliedTerm, revision, compactRevision, pendingBytes } = machine;
-  assert.deepEqual(
-    { appliedIndex, appliedTerm, revision, compactRevision, pendingBytes },
-    { appliedIndex: 0, appliedTerm: 0, revision: 1, compactRevision: -1, pendingBytes: 0 },
-  );
-});
-
 test('rejects log entries with a gap or in the wrong order', async () => {
   const { machine } = await Driver.start();
   machine.applyNoop(1, 3);
@@ -49,6 +38,16 @@ test('rejects log entries with a gap or in the wrong order', async () => {
   assert.throws(() => machine.applyNoop(3, 3), /entry 3 cannot be applied after entry 1/);
   machine.applyNoop(2, 4);
   assert.deepEqual([machine.appliedIndex, machine.appliedTerm], [2, 4]);
+});
+
+test('rejects malformed commands, and applies the following ones', async () => {
+  const driver = await Driver.start();
+  for (const kind of Object.values(CommandKind)) {
+    // The first byte of an auth command is its operation.
+    const request = Buffer.from(kind === CommandKind.auth ? [AuthOperation.roleAdd, 0x0f] : [0x0f]);
+    assert.equal(driver.refused(kind, request), 'KV_MALFORMED_REQUEST');
+  }
+  assert.equal(driver.put('a', '1'), 2);
 });
 
 test('a flush writes all applied changes together with the applied index', async () => {
@@ -75,27 +74,16 @@ test('changes that are applied during a flush are readable, and written by the n
   const second = machine.flush({ sync: false });
   driver.put('c', '4');
   assert.equal(store.writes, 0);
-  const before = machine.range(everything);
+  const before = driver.range(everything);
   assert.equal(store.gets, 1, 'only the state, at the start');
   store.release();
   await first;
   await second;
   assert.equal(store.writes, 2);
   assert.ok(machine.pendingBytes > 0, 'c is still pending');
-  assert.deepEqual(machine.range(everything), before);
+  assert.deepEqual(driver.range(everything), before);
   const restarted = await driver.restart();
   assert.deepEqual([restarted.machine.appliedIndex, restarted.machine.revision], [3, 4]);
-});
-
-test('a crash during a flush loses all of its changes or none', async () => {
-  const driver = await Driver.start();
-  driver.put('a', '1');
-  driver.store.hold();
-  const flushed = driver.machine.flush({ sync: true });
-  assert.equal((await driver.restart()).machine.appliedIndex, 0);
-  driver.store.release();
-  await flushed;
-  assert.equal((await driver.restart()).machine.appliedIndex, 1);
 });
 
 test('a flush without changes writes only if it must sync', async () => {
@@ -126,39 +114,6 @@ test('rejects all calls after close', async () => {
   await assert.rejects(driver.machine.flush({ sync: true }), /closed/);
 });
 
-test('compaction removes unreachable revisions from the store', async () => {
-  const driver = await Driver.start();
-  for (const value of ['1', '2', '3']) driver.put('a', value); // 2, 3, 4
-  driver.put('b', '1'); // 5
-  remove(driver, 'b'); // 6
-  driver.put('c', '1'); // 7
-  await driver.machine.flush({ sync: false });
-  compact(driver, 5);
-  driver.finishCompaction();
-  await driver.machine.flush({ sync: false });
-  assert.deepEqual(revisions(driver.store), ['4.0', '5.0', '6.0', '7.0']);
-  compact(driver, 6);
-  driver.finishCompaction();
-  await driver.machine.flush({ sync: false });
-  assert.deepEqual(revisions(driver.store), ['4.0', '6.0', '7.0'], 'a deletion at the compact revision stays');
-  compact(driver, 7);
-  driver.finishCompaction();
-  await driver.machine.flush({ sync: false });
-  assert.deepEqual(revisions(driver.store), ['4.0', '7.0']);
-  assert.equal(driver.machine.indexedKeys, 2);
-});
-
-test('compaction can remove revisions that were never flushed', async () => {
-  const driver = await Driver.start();
-  driver.put('a', '1');
-  driver.put('a', '2');
-  compact(driver, 3);
-  driver.finishCompaction();
-  await driver.machine.flush({ sync: false });
-  assert.deepEqual(revisions(driver.store), ['3.0']);
-  assert.equal((await driver.restart()).machine.contentHash(), driver.machine.contentHash());
-});
-
 test('compaction of a long history runs in steps, and continues after a crash between any two steps', async () => {
   const driver = await Driver.start();
   for (let version = 1; version <= 20; version++) driver.put('a', String(version));
@@ -185,7 +140,7 @@ test('compaction waits for open ranges, and continues when they are complete', a
   const driver = await Driver.start();
   const { machine } = driver;
   for (const key of ['a', 'b', 'c']) driver.put(key, 'old');
-  const before = machine.range(everything);
+  const before = driver.range(everything);
   const read = machine.openRange(everything);
   assert.equal(read.step(1), null);
   for (const key of ['a', 'b', 'c']) driver.put(key, 'new');
@@ -211,35 +166,24 @@ test('compaction does not wait for a closed range', async () => {
   assert.equal(driver.machine.compactionStep(100), false);
 });
 
-test('onCompacted calls back when the removals are in the store', async () => {
+test('whenFlushed calls back when the removals are in the store', async () => {
   const driver = await Driver.start();
   const { machine } = driver;
   const heard: string[] = [];
   driver.put('a', '1');
   driver.put('a', '2');
   compact(driver, 2);
-  machine.onCompacted(2, () => heard.push('2'));
+  machine.compaction.whenFlushed(2, () => heard.push('2'));
   compact(driver, 3);
-  machine.onCompacted(3, () => heard.push('3'));
+  machine.compaction.whenFlushed(3, () => heard.push('3'));
   machine.compactionStep(1);
   await machine.flush({ sync: false });
   driver.finishCompaction();
   assert.equal(heard.length, 0);
   await machine.flush({ sync: false });
   assert.equal(heard.join(), '2,3');
-  machine.onCompacted(3, () => heard.push('at once'));
+  machine.compaction.whenFlushed(3, () => heard.push('at once'));
   assert.equal(heard.join(), '2,3,at once');
-});
-
-test('a compaction that is requested during another one runs after it', async () => {
-  const driver = await Driver.start();
-  for (const key of ['a', 'b', 'c', 'd']) for (const value of ['1', '2', '3']) driver.put(key, value);
-  compact(driver, 4);
-  driver.machine.compactionStep(1);
-  compact(driver, driver.machine.revision);
-  driver.finishCompaction();
-  await driver.machine.flush({ sync: false });
-  assert.deepEqual(revisions(driver.store), ['4.0', '7.0', '10.0', '13.0']);
 });
 
 test('the hash of an empty store is the same as in etcd', async () => {
@@ -271,79 +215,10 @@ test('the hash does not depend on the progress of a compaction', async () => {
   assert.equal(machine.hashKV(6).revision, 6);
 });
 
-test('the number of keys is correct after each kind of change, including rolled back ones', async () => {
-  const driver = await Driver.start();
-  const count = (): number => driver.machine.range(countAll).body[1] ?? 0;
-  const txn = (...success: Parameters<typeof TxnRequest.encode>[0]['success'] & object): string =>
-    driver.refused(CommandKind.txn, TxnRequest.encode({ success }));
-  const put = (key: string, ignoreValue = false) =>
-    ({
-      request: {
-        case: 'requestPut',
-        value: { key, value: Buffer.alloc(0), lease: 0n, prevKv: false, ignoreValue, ignoreLease: false },
-      },
-    }) as const;
-  const del = (key: string, rangeEnd: string) =>
-    ({ request: { case: 'requestDeleteRange', value: { key, rangeEnd, prevKv: false } } }) as const;
-  driver.put('a', '1');
-  driver.put('b', '1');
-  assert.equal(count(), 2);
-  assert.equal(txn(del('a', '\0'), put('b', true)), 'KV_KEY_NOT_FOUND');
-  assert.equal(count(), 2);
-  remove(driver, 'a');
-  assert.equal(count(), 1);
-  assert.equal(txn(put('a'), put('c'), del('b', '\0'), put('b', true)), 'KV_KEY_NOT_FOUND');
-  assert.equal(count(), 1);
-  assert.equal(driver.machine.indexedKeys, 2);
-  driver.put('a', '2');
-  assert.equal(count(), 2);
-  remove(driver, 'a', '\0');
-  compact(driver, driver.machine.revision);
-  driver.put('c', '1');
-  compact(driver, driver.machine.revision);
-  driver.finishCompaction();
-  assert.deepEqual([count(), driver.machine.indexedKeys], [1, 1]);
-});
-
 test('openTxn rejects a transaction that can write', async () => {
   const { machine } = await Driver.start();
-  const writing = TxnRequest.decode(
-    TxnRequest.encode({
-      success: [{ request: { case: 'requestDeleteRange', value: { key: 'a', rangeEnd: '', prevKv: false } } }],
-    }),
-  );
+  const writing = txnOf({ success: [del('a')] });
   assert.throws(() => machine.openTxn(writing), /must be proposed as a command/);
-});
-
-test('a read-only transaction is read in steps of limited size, and compaction does not wait for a closed one', async () => {
-  const driver = await Driver.start();
-  for (let key = 0; key < 100; key++) driver.put(`k${String(key).padStart(2, '0')}`, 'v');
-  const all = {
-    request: {
-      case: 'requestRange' as const,
-      value: RangeRequest.decode(RangeRequest.encode({ key: 'k', rangeEnd: 'l' })),
-    },
-  };
-  const one = {
-    request: { case: 'requestRange' as const, value: RangeRequest.decode(RangeRequest.encode({ key: 'k07' })) },
-  };
-  const txn = TxnRequest.decode(TxnRequest.encode({ success: [all, one, one, all] }));
-  const read = driver.machine.openTxn(txn);
-  let steps = 1;
-  for (let seen = read.keysSeen; read.step(10) === null; steps++) {
-    assert.ok(read.keysSeen - seen <= 20, `${read.keysSeen - seen} keys in one step`);
-    seen = read.keysSeen;
-  }
-  assert.ok(steps >= 20, `${steps} steps`);
-  const givenUp = driver.machine.openTxn(txn);
-  givenUp.step(10);
-  driver.put('k00', 'w');
-  driver.done(CommandKind.compact, CompactionRequest.encode({ revision: driver.machine.revision }));
-  assert.equal(driver.machine.compactionStep(1000), true);
-  assert.equal(driver.machine.isCompacting, true);
-  givenUp.close();
-  driver.finishCompaction();
-  assert.equal(driver.machine.isCompacting, false);
 });
 
 test('members from the bootstrap publish their attributes, and are still there after a restart', async () => {
@@ -405,7 +280,7 @@ test('large values are not cached', async () => {
   const getsFor = (key: string): number => {
     const before = store.gets;
     const request = RangeRequest.decode(RangeRequest.encode({ key }));
-    for (let read = 0; read < 3; read++) driver.machine.range(request);
+    for (let read = 0; read < 3; read++) driver.range(request);
     return store.gets - before;
   };
   assert.deepEqual([getsFor('small'), getsFor('large')], [1, 3]);

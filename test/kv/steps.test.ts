@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { Driver, readThrough } from './support.js';
+import { sortInSteps, StepBudget } from '../../src/kv/steps.js';
+import { del, Driver, get, put, rangeOf, txnOf } from './support.js';
 import {
   CompactionRequest,
   PutRequest,
-  RangeRequest,
+  Compare_CompareResult as CompareResult,
+  DeleteRangeRequest,
+  LeaseGrantRequest,
+  LeaseRevokeRequest,
+  TxnRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../../src/rpc/generated/etcdserverpb.js';
@@ -20,8 +25,7 @@ function stepsOf(read: { step(most: number): unknown }, most: number): number {
   return steps;
 }
 
-const rangeOf = (request: Partial<RangeRequest>) =>
-  RangeRequest.decode(RangeRequest.encode({ key: 'k', rangeEnd: 'l', ...request }));
+const ALL = { key: 'k', rangeEnd: 'l' };
 
 test('hashes a key with many versions in steps while a compaction removes older ones', async () => {
   const driver = await Driver.start();
@@ -38,7 +42,7 @@ test('hashes a key with many versions in steps while a compaction removes older 
     machine.compactionStep(7);
     driver.put('k', 'new');
   }
-  assert.equal(machine.isCompacting, false);
+  assert.equal(machine.compaction.hasWork, false);
   assert.deepEqual(hash, whole);
 });
 
@@ -49,24 +53,51 @@ test('hashing and sorting a few large values takes several steps', async () => {
   }
   const byValue = { sortTarget: SortTarget.VALUE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
   assert.ok(stepsOf(driver.machine.openHash(0), MANY) >= 3);
-  assert.ok(stepsOf(driver.machine.openRange(rangeOf(byValue)), MANY) >= 3);
+  assert.ok(stepsOf(driver.machine.openRange(rangeOf({ ...ALL, ...byValue })), MANY) >= 3);
 });
 
-test('a range with a limit returns the first keys of the complete sorted range', async () => {
+/** 100 keys with lease 7. */
+async function filled(): Promise<Driver> {
   const driver = await Driver.start();
-  // Many are equal in each sort order. They must stay in key order.
-  for (let n = 0; n < 300; n++) driver.put(`k${(n * 7) % 100}`, String((n * 13) % 11));
-  const { machine } = driver;
-  for (const sortTarget of [SortTarget.VERSION, SortTarget.CREATE, SortTarget.MOD, SortTarget.VALUE]) {
-    for (const sortOrder of [SortOrder.ASCEND, SortOrder.DESCEND]) {
-      const order = { sortTarget, sortOrder, keysOnly: true };
-      const whole = machine.range(rangeOf(order)).body;
-      for (const limit of [1, 7, 40, 99]) {
-        const first = readThrough(machine.openRange(rangeOf({ ...order, limit })), 10).body;
-        const kvs = first.subarray(0, first.length - 4); // without the fields more and count
-        assert.ok(Buffer.from(kvs).equals(whole.subarray(0, kvs.length)), `${limit} by ${sortTarget}`);
-        assert.deepEqual([...first.subarray(-4)], [0x18, 1, 0x20, 100]);
-      }
-    }
+  driver.done(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: 7n, TTL: 60 }));
+  for (let n = 0; n < 100; n++) driver.done(CommandKind.put, PutRequest.encode({ key: `k${n}`, lease: 7n }));
+  return driver;
+}
+
+test('deletions, conditions and rollbacks of many keys take several steps', async () => {
+  const exist = { ...ALL, result: CompareResult.GREATER };
+  for (const [kind, request, minSteps, keysLeft] of [
+    [CommandKind.deleteRange, DeleteRangeRequest.encode(ALL), 10, 0],
+    [CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 7n }), 10, 0],
+    [CommandKind.txn, TxnRequest.encode({ compare: [exist, exist], success: [del('k', 'l')] }), 30, 0],
+    // The key exists when the puts are checked, but not any more when it is put.
+    [CommandKind.txn, TxnRequest.encode({ success: [del('k', 'l'), put('k1', { ignoreValue: true })] }), 20, 100],
+  ] as const) {
+    const driver = await filled();
+    let steps = 1;
+    driver.stepKeys = 10;
+    driver.betweenSteps = () => steps++;
+    driver.apply(kind, request);
+    assert.ok(steps >= minSteps, `${steps} steps`);
+    assert.equal(driver.machine.liveKeys, keysLeft);
   }
+});
+
+test('reads take steps for the keys that they return, but not for those that they only count', async () => {
+  const { machine } = await filled();
+  assert.ok(stepsOf(machine.openTxn(txnOf({ success: [get('k', ALL), get('k', ALL)] })), 10) >= 20);
+  assert.equal(stepsOf(machine.openRange(rangeOf({ ...ALL, limit: 5 })), 10), 1);
+  assert.equal(stepsOf(machine.openRange(rangeOf({ ...ALL, countOnly: true })), 10), 1);
+});
+
+test('sorts a long list in steps, and keeps the order of equal items', () => {
+  const items = Array.from({ length: 20_001 }, (_, n) => n);
+  const compare = (a: number, b: number) => ((a * 7919) % 101) - ((b * 7919) % 101);
+  const budget = new StepBudget(MANY);
+  const sort = sortInSteps([...items], compare, budget);
+  let steps = 1;
+  let step;
+  for (; (step = sort.next()).done !== true; steps++) budget.renew(MANY);
+  assert.deepEqual(step.value, items.sort(compare));
+  assert.ok(steps >= 10, `${steps} steps`);
 });

@@ -8,6 +8,7 @@ import { KvError } from '../../src/kv/errors.js';
 import type { SteppedRange } from '../../src/kv/range.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { KvStateMachine, type KvStateMachineOptions } from '../../src/kv/state-machine.js';
+import { PutRequest, RangeRequest, type RequestOp, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
 const protoFolder = resolve(fileURLToPath(import.meta.url), '../../../proto');
@@ -66,7 +67,11 @@ export class Driver {
   }
 
   put(key: string, value: string): number {
-    return this.done(Kind.put, putRequest(key, value)).revision;
+    return this.done(Kind.put, PutRequest.encode({ key, value: Buffer.from(value, 'latin1') })).revision;
+  }
+
+  range(request: Partial<RangeRequest>): KvResult {
+    return readThrough(this.machine.openRange(rangeOf(request)));
   }
 
   /** Opens the store again after a crash. Changes that were not flushed are lost. */
@@ -88,13 +93,23 @@ export function readThrough(read: SteppedRange, maxKeys = Infinity): KvResult {
   }
 }
 
-function putRequest(key: string, value: string): Buffer {
-  const keyBytes = Buffer.from(key, 'latin1');
-  const valueBytes = Buffer.from(value, 'latin1');
-  return Buffer.concat([
-    Buffer.from([0x0a, keyBytes.length]),
-    keyBytes,
-    Buffer.from([0x12, valueBytes.length]),
-    valueBytes,
-  ]);
+/* Requests with the default values of all other fields. */
+export const rangeOf = (fields: Partial<RangeRequest>) => RangeRequest.decode(RangeRequest.encode(fields));
+export const txnOf = (fields: Partial<TxnRequest>) => TxnRequest.decode(TxnRequest.encode(fields));
+
+/* Operations of transactions. */
+export function put(key: string, more: Partial<PutRequest> = {}): RequestOp {
+  return { request: { case: 'requestPut', value: PutRequest.decode(PutRequest.encode({ key, ...more })) } };
+}
+
+export function del(key: string, rangeEnd = '', prevKv = false): RequestOp {
+  return { request: { case: 'requestDeleteRange', value: { key, rangeEnd, prevKv } } };
+}
+
+export function get(key: string, more: Partial<RangeRequest> = {}): RequestOp {
+  return { request: { case: 'requestRange', value: rangeOf({ key, ...more }) } };
+}
+
+export function nested(success: readonly RequestOp[], failure: readonly RequestOp[] = []): RequestOp {
+  return { request: { case: 'requestTxn', value: { compare: [], success, failure } } };
 }

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
+import fc from 'fast-check';
 import { PutRequest, RangeRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { txnRequest } from '../kv/generators.js';
 import { randomMessage } from './random-message.js';
 
 const MESSAGES_PER_TYPE = 15;
@@ -84,3 +86,18 @@ function delimited(field: number, content: Buffer): Buffer<ArrayBuffer> {
   assert.ok(content.length < 2 ** 14);
   return Buffer.concat([Buffer.from([field * 8 + 2, (content.length & 0x7f) | 0x80, content.length >> 7]), content]);
 }
+
+test('damaged requests either decode or throw a MalformedMessageError, which does not stop a member', () => {
+  const manyGroups = Buffer.alloc(1_000_000, 0x7b); // field 15, group begins
+  assert.throws(() => RangeRequest.decode(manyGroups), MalformedMessageError);
+  const damaged = fc.property(txnRequest, fc.nat(), fc.uint8Array({ maxLength: 3 }), (txn, at, damage) => {
+    const encoded = TxnRequest.encode(txn);
+    Buffer.from(damage).copy(encoded, at % (encoded.length + 1));
+    try {
+      TxnRequest.decode(encoded);
+    } catch (error) {
+      assert.ok(error instanceof MalformedMessageError, String(error));
+    }
+  });
+  fc.assert(damaged, { numRuns: 500 });
+});

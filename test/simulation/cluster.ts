@@ -325,9 +325,9 @@ export class Cluster {
     for (const [machine, { member }] of this.#processes) {
       this.#applyCheck.compare(member, machine.name);
       this.view.probes.onEnd(member);
-      const { appliedIndex, bytes, isCompacting } = member.state.kv;
+      const { appliedIndex, bytes, compaction } = member.state.kv;
       const expected = bytesAt.get(appliedIndex) ?? bytes;
-      if (isCompacting) continue;
+      if (compaction.hasWork) continue;
       bytesAt.set(appliedIndex, expected);
       assertInvariant(
         bytes === expected,

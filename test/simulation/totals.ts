@@ -124,7 +124,7 @@ export class Probes {
     const { raft } = member.node;
     const { kv } = member.state;
     if (raft.pendingInstall) this.reach('a crash interrupts the installation of a snapshot');
-    if (kv.isCompacting) this.reach('a crash interrupts the removal of compacted history');
+    if (kv.compaction.hasWork) this.reach('a crash interrupts the removal of compacted history');
     if (kv.pendingBytes > 0) this.reach('a crash leaves applied entries that were not flushed');
     if (raft.disk.savedIndex < raft.log.lastIndex) this.reach('a crash loses unsynced log entries');
     this.onEnd(member);

@@ -8,7 +8,6 @@ import {
   RangeRequest,
   TxnRequest,
 } from '../../rpc/generated/etcdserverpb.js';
-import { deletionIn, encodeAsTxn } from '../../kv/wire/responses.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Done, KvResult, MemberApi } from '../../member/api.js';
@@ -59,15 +58,6 @@ export function kvService(
   const propose = (kind: CommandKind) => (request: Buffer, context: CallContext, done: Done<KvResult>) =>
     member.propose(kind, request, context, done);
 
-  const deleteRange = (request: Buffer, context: CallContext, done: Done<KvResult>): void => {
-    const { prevKv, rangeEnd } = DeleteRangeRequest.decode(request);
-    if (!prevKv || rangeEnd === '') return member.propose(CommandKind.deleteRange, request, context, done);
-    member.propose(CommandKind.txn, encodeAsTxn(request), context, (error, result) => {
-      if (result) done(null, { revision: result.revision, body: deletionIn(result.body) });
-      else done(error);
-    });
-  };
-
   return {
     unary: new Map([
       [
@@ -80,7 +70,7 @@ export function kvService(
       [KVService.Put.path, method((request) => checkPut(PutRequest.decode(request)), propose(CommandKind.put))],
       [
         KVService.DeleteRange.path,
-        method((request) => checkDeleteRange(DeleteRangeRequest.decode(request)), deleteRange),
+        method((request) => checkDeleteRange(DeleteRangeRequest.decode(request)), propose(CommandKind.deleteRange)),
       ],
       [
         KVService.Txn.path,

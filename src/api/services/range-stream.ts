@@ -1,5 +1,5 @@
 import { checkRange } from '../../kv/checks.js';
-import { hasFilters } from '../../kv/range-order.js';
+import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
 import type { Logger } from '../../lib/logger.js';
 import { type KvResult, type MemberApi, promised } from '../../member/api.js';

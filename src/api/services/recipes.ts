@@ -2,7 +2,7 @@ import { ChannelError } from '../../client/channel.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Txn, TxnResponse } from '../../client/types.js';
 import { enqueue, exclusive, keyIn, type QueueStore, waitForOwnership } from '../../coordination/recipes/lock-queue.js';
-import type { KeyRange } from '../../coordination/values.js';
+import type { KeySelector } from '../../coordination/values.js';
 import {
   type CallContext,
   type CallStatus,
@@ -82,7 +82,7 @@ export class RecipeStore implements QueueStore {
     return this.call(KVService.Txn, { compare, success: [{ request }] });
   }
 
-  untilDeleted(range: KeyRange, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void> {
+  untilDeleted(range: KeySelector, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void> {
     return this.untilEvent(range, startRevision, ({ isDelete, key }) => isDelete && isLast(bytesOf(key)));
   }
 
@@ -92,7 +92,7 @@ export class RecipeStore implements QueueStore {
    * and the new owner of a lock would no longer share a write to the disk.
    */
   untilEvent(
-    { key, rangeEnd = '' }: KeyRange,
+    { key, rangeEnd = '' }: KeySelector,
     startRevision: number,
     isLast: (event: WatchEvent) => boolean,
   ): Promise<void> {

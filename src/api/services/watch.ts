@@ -14,7 +14,8 @@ import {
 import type { ResponseEncoder } from './handler.js';
 import { EventResponses, type EventStyle } from './watch-responses.js';
 import { KvError } from '../../kv/errors.js';
-import { asOfNow, type Credentials, type NamedRange } from '../../kv/auth/permissions.js';
+import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
+import type { KeyRange } from '../../kv/key.js';
 import { FROM_KEY } from '../../kv/key.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
 import { asError } from '../../lib/errors.js';
@@ -212,7 +213,7 @@ export class WatchStream implements StreamListener {
   }
 
   /** The status if the caller may not read the range; null: it may. */
-  #denialOf(range: NamedRange, by: Credentials | null): CallStatus | null {
+  #denialOf(range: KeyRange, by: Credentials | null): CallStatus | null {
     const { member, logger } = this.context;
     try {
       member.auth.permissionsOf(by)?.checkRead(range);
@@ -349,7 +350,7 @@ export class StreamWatch implements WatchListener, EventStyle {
     readonly watchId: bigint,
     request: WatchCreateRequest,
     /** The range that it watches. */
-    readonly range: NamedRange,
+    readonly range: KeyRange,
     /** The user that created the watch. */
     readonly by: Credentials | null,
   ) {

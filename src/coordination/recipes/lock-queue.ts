@@ -1,7 +1,7 @@
 import { kvsOf, opGet, opPut } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Bytes, GetOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
-import { isCreatedAt, type KeyRange, prefixRange } from '../values.js';
+import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
  * etcd's recipe for locks and elections: each client creates a key with its lease below a common prefix. The keys form a
@@ -22,7 +22,7 @@ export interface QueueStore {
    * Resolves after a deletion in `range` for which `isLast` returns true, from `startRevision` on. Also resolves when the
    * start revision was compacted.
    */
-  untilDeleted(range: KeyRange, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void>;
+  untilDeleted(range: KeySelector, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void>;
 }
 
 /** Determines which keys a client waits for. */

@@ -5,7 +5,7 @@ import { EtcdError } from '../../rpc/status.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import type { Call, Encoding, Entry, Key, WatchEvent, WatchOptions } from '../types.js';
-import { type KeyRange, prefixRange, toEntry } from '../values.js';
+import { type KeySelector, prefixRange, toEntry } from '../values.js';
 
 export function watch<T>(
   context: Context,
@@ -58,7 +58,7 @@ export interface ChangesOptions {
 export async function* changes(
   { client }: Context,
   operation: Operation,
-  { key, rangeEnd }: KeyRange,
+  { key, rangeEnd }: KeySelector,
   { from, prevKv = false, onWatcher }: ChangesOptions,
 ): AsyncGenerator<Step, void, void> {
   for (let start = from; ; start = 'snapshot') {
@@ -96,7 +96,7 @@ function compactRevisionOf(thrown: unknown): number | null {
 export async function untilEvent(
   { client }: Context,
   { signal }: Operation,
-  { key, rangeEnd }: KeyRange,
+  { key, rangeEnd }: KeySelector,
   options: RawWatchOptions,
   isWanted: (event: RawEvent) => boolean = () => true,
 ): Promise<boolean> {
@@ -124,7 +124,7 @@ export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number
 export async function waitUntil<T>(
   context: Context,
   options: WaitOptions,
-  awaited: { readonly what: string; readonly range: KeyRange; readonly filter: RawWatchOptions },
+  awaited: { readonly what: string; readonly range: KeySelector; readonly filter: RawWatchOptions },
   read: (operation: Operation) => Promise<ReadResult<T>>,
 ): Promise<T> {
   const { waitMs = Infinity, timeoutMs = context.defaultTimeoutMs, signal } = options;

@@ -3,7 +3,8 @@ import { MalformedMessageError } from '../../rpc/wire.js';
 import { contentOf, withChecksum } from '../checksum.js';
 import { DamagedStoreError } from '../errors.js';
 import type { KvWrite } from '../ports.js';
-import { KeyRanges, type NamedRange } from './permissions.js';
+import type { KeyRange } from '../key.js';
+import { KeySet } from '../key-set.js';
 
 /** The name of the administrator, and of the role that permits everything. */
 export const ROOT = 'root';
@@ -25,8 +26,8 @@ export interface AuthListener {
 const WRITE_BYTES = 128;
 
 interface UserRanges {
-  readonly read: KeyRanges;
-  readonly write: KeyRanges;
+  readonly read: KeySet;
+  readonly write: KeySet;
 }
 
 /** Users, roles and their permissions. Only commands change them. Changes take effect immediately and cannot be rolled back. */
@@ -90,11 +91,11 @@ export class AuthStore {
     return this.#users.get(user)?.roles.includes(role) === true;
   }
 
-  mayRead(user: string, range: NamedRange): boolean {
+  mayRead(user: string, range: KeyRange): boolean {
     return this.hasRole(user, ROOT) || this.#rangesOf(user)?.read.covers(range) === true;
   }
 
-  mayWrite(user: string, range: NamedRange): boolean {
+  mayWrite(user: string, range: KeyRange): boolean {
     return this.hasRole(user, ROOT) || this.#rangesOf(user)?.write.covers(range) === true;
   }
 
@@ -154,7 +155,7 @@ export class AuthStore {
     if (user === undefined) return undefined;
     const permissions = user.roles.flatMap((role) => this.#roles.get(role)?.permissions ?? []);
     const rangesOf = (type: number) =>
-      new KeyRanges(permissions.filter((it) => it.type === type || it.type === PermissionType.readWrite));
+      new KeySet(permissions.filter((it) => it.type === type || it.type === PermissionType.readWrite));
     const ranges = { read: rangesOf(PermissionType.read), write: rangesOf(PermissionType.write) };
     this.#ranges.set(name, ranges);
     return ranges;

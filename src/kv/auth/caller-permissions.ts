@@ -1,18 +1,9 @@
-import type { Key } from '../key.js';
-import type { DeleteRangeRequest, PutRequest, RequestOp, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { KeyRange } from '../key.js';
+import { type LeaseTable, NO_LEASE } from '../lease-table.js';
+import type { DeleteRangeRequest, PutRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type AuthView, ROOT } from './auth-store.js';
-import { type Credentials, LeasePermissionCache, type NamedRange, TRUSTED } from './permissions.js';
+import { type Credentials, TRUSTED } from './permissions.js';
 import { oldAuthRevision, permissionDenied, userEmpty } from '../errors.js';
-
-/** Finds the keys that are attached to a lease. */
-export interface LeasedKeys {
-  find(lease: bigint): { readonly keys: ReadonlySet<Key>; permissionCache?: LeasePermissionCache } | undefined;
-}
-
-const NO_LEASE = 0n;
-
-/** For leases with at most this many keys, checking each key is faster than the cache. */
-const MAX_UNCACHED_KEYS = 32;
 
 /**
  * Checks what one caller may do while authentication is enabled. Each method throws KvError KV_USER_EMPTY, KV_AUTH_OLD_REVISION or
@@ -23,7 +14,7 @@ export class CallerPermissions {
     private readonly view: AuthView,
     /** Null: the caller is not authenticated. */
     private readonly caller: Credentials | null,
-    private readonly leases: LeasedKeys,
+    private readonly leases: Pick<LeaseTable, 'find'>,
   ) {}
 
   /** Requires an existing user, with any permissions. */
@@ -36,11 +27,11 @@ export class CallerPermissions {
     if (!this.view.hasRole(this.#userName(), ROOT)) throw permissionDenied();
   }
 
-  checkRead(range: NamedRange): void {
+  checkRead(range: KeyRange): void {
     if (!this.view.mayRead(this.#currentUserName(), range)) throw permissionDenied();
   }
 
-  checkWrite(range: NamedRange): void {
+  checkWrite(range: KeyRange): void {
     if (!this.view.mayWrite(this.#currentUserName(), range)) throw permissionDenied();
   }
 
@@ -57,10 +48,11 @@ export class CallerPermissions {
   }
 
   /** Checks both branches and all nested transactions, because the selected branch reveals the result of the conditions. */
-  checkTxn({ compare, success, failure }: TxnRequest): void {
-    for (const condition of compare) this.checkRead(condition);
-    for (const operation of success) this.#checkOperation(operation);
-    for (const operation of failure) this.#checkOperation(operation);
+  checkTxn(txn: TxnRequest): void {
+    // Thousands of puts can name the same lease. Its keys are checked once.
+    const leases = new Set<bigint>();
+    this.#checkKeys(txn, leases);
+    for (const lease of leases) this.checkWriteLease(lease);
   }
 
   /** Requires read permission for all keys of the lease. */
@@ -77,23 +69,22 @@ export class CallerPermissions {
     const lease = this.leases.find(id);
     if (lease === undefined || lease.keys.size === 0) return;
     const user = this.#currentUserName();
-    const isAllowed = (key: Key): boolean => this.view[permission](user, { key, rangeEnd: '' });
-    const isAllowedForAll =
-      lease.keys.size <= MAX_UNCACHED_KEYS
-        ? [...lease.keys].every(isAllowed)
-        : (lease.permissionCache ??= new LeasePermissionCache(lease.keys)).isAllowedForAll(
-            `${permission} ${user}`,
-            this.view.revision,
-            isAllowed,
-          );
-    if (!isAllowedForAll) throw permissionDenied();
+    if (this.view.hasRole(user, ROOT)) return;
+    for (const key of lease.keys) if (!this.view[permission](user, { key, rangeEnd: '' })) throw permissionDenied();
   }
 
-  #checkOperation({ request }: RequestOp): void {
-    if (request?.case === 'requestRange') this.checkRead(request.value);
-    else if (request?.case === 'requestPut') this.checkPut(request.value);
-    else if (request?.case === 'requestDeleteRange') this.checkDeleteRange(request.value);
-    else if (request?.case === 'requestTxn') this.checkTxn(request.value);
+  /** @param leases receives the leases of the puts, which remain to be checked */
+  #checkKeys({ compare, success, failure }: TxnRequest, leases: Set<bigint>): void {
+    for (const condition of compare) this.checkRead(condition);
+    for (const { request } of [...success, ...failure]) {
+      if (request?.case === 'requestRange') this.checkRead(request.value);
+      else if (request?.case === 'requestDeleteRange') this.checkDeleteRange(request.value);
+      else if (request?.case === 'requestTxn') this.#checkKeys(request.value, leases);
+      else if (request?.case === 'requestPut') {
+        this.checkPut({ ...request.value, lease: NO_LEASE });
+        leases.add(request.value.lease);
+      }
+    }
   }
 
   /** Not called by the constructor: an empty transaction needs no user. */
@@ -115,7 +106,7 @@ export class CallerPermissions {
 export function callerPermissions(
   view: AuthView,
   caller: Credentials | null,
-  leases: LeasedKeys,
+  leases: Pick<LeaseTable, 'find'>,
 ): CallerPermissions | null {
   return !view.isEnabled || caller === TRUSTED ? null : new CallerPermissions(view, caller, leases);
 }

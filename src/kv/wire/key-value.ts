@@ -105,17 +105,3 @@ export function deletedKeyOf(kv: Buffer): Buffer | null {
   reader.skip(reader.tag('KeyValue'));
   return kv[reader.position] === MOD_REVISION ? kv.subarray(0, reader.position) : null;
 }
-
-/** Removes the value from an encoded KeyValue. The result can be a view. */
-export function keyValueWithoutValue(kv: Buffer): Buffer {
-  const reader = new WireReader(kv);
-  while (!reader.atEnd()) {
-    const start = reader.position;
-    const tag = reader.tag('KeyValue');
-    reader.skip(tag);
-    if (tag !== VALUE) continue;
-    const before = kv.subarray(0, start);
-    return reader.atEnd() ? before : Buffer.concat([before, kv.subarray(reader.position)]);
-  }
-  return kv;
-}

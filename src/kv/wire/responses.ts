@@ -1,4 +1,4 @@
-import { DELIMITED, tagOf, VARINT, varintSize, WireReader, WireWriter, writeVarint } from '../../rpc/wire.js';
+import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
 
 /*
  * Encodes responses without their header. The header is field 1 and differs between members.
@@ -100,29 +100,4 @@ function writeMessage(target: Buffer, position: number, field: number, message: 
   position = writeVarint(target, position, message.length);
   target.set(message, position);
   return position + message.length;
-}
-
-/*
- * A DeleteRangeRequest with `prev_kv` is proposed as a transaction with this one operation, because the response of a transaction has a
- * size limit on all members. The command `deleteRange` itself must not get a limit: members of earlier versions would apply it differently.
- */
-
-/** Converts an encoded DeleteRangeRequest to a TxnRequest. */
-export function encodeAsTxn(request: Uint8Array): Buffer {
-  const operation = new WireWriter().content(3, request).finish();
-  return new WireWriter().content(2, operation).finish();
-}
-
-/** Converts the TxnResponse of such a transaction to a DeleteRangeResponse, both without their header. */
-export function deletionIn(body: Uint8Array): Uint8Array {
-  const reader = new WireReader(body);
-  reader.tag('TxnResponse');
-  reader.bool(); // succeeded
-  reader.tag('TxnResponse');
-  reader.enter();
-  reader.tag('ResponseOp');
-  reader.enter();
-  reader.tag('DeleteRangeResponse');
-  reader.bytes(); // its header
-  return body.subarray(reader.position);
 }

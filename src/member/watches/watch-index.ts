@@ -4,7 +4,7 @@ import type { WatchEvent } from '../api.js';
 import type { HubWatch } from './watch.js';
 
 /** Watches with the same range and filters. They receive the same events. */
-export interface WatchGroup extends KeyRange {
+export interface WatchGroup extends Interval {
   /** Unique among all groups. */
   readonly name: string;
   readonly noPut: boolean;
@@ -98,14 +98,14 @@ function compareGroups(a: WatchGroup, b: WatchGroup): number {
 }
 
 /** A range of keys. `end` is exclusive; null: no end. */
-export interface KeyRange {
+export interface Interval {
   readonly from: Key;
   readonly end: Key | null;
 }
 
 const DEFAULT_SEED = 0x9e3779b9;
 
-interface Node<T extends KeyRange> {
+interface Node<T extends Interval> {
   readonly item: T;
   /** Random. A parent has a higher priority than its children, which balances the tree. */
   readonly priority: number;
@@ -119,7 +119,7 @@ interface Node<T extends KeyRange> {
  * An interval tree: finds all ranges that contain a key. A treap ordered by the start of the ranges, in which each node knows the
  * highest end of its subtree. O(log n) to add and remove, O(log n + found) to visit.
  */
-export class RangeTree<T extends KeyRange> {
+export class RangeTree<T extends Interval> {
   #root: Node<T> | null = null;
   #seed: number;
   readonly #compare: (a: T, b: T) => number;
@@ -191,7 +191,7 @@ export class RangeTree<T extends KeyRange> {
   }
 }
 
-function visitNode<T extends KeyRange>(tree: Node<T> | null, key: Key, visitor: (item: T) => void): void {
+function visitNode<T extends Interval>(tree: Node<T> | null, key: Key, visitor: (item: T) => void): void {
   let node = tree;
   while (node !== null && isBefore(key, node.maxEnd)) {
     if (key < node.item.from) {
@@ -208,7 +208,7 @@ function isBefore(key: Key, end: Key | null): boolean {
   return end === null || key < end;
 }
 
-function joined<T extends KeyRange>(left: Node<T> | null, right: Node<T> | null): Node<T> | null {
+function joined<T extends Interval>(left: Node<T> | null, right: Node<T> | null): Node<T> | null {
   if (left === null) return right;
   if (right === null) return left;
   if (left.priority > right.priority) {
@@ -219,12 +219,12 @@ function joined<T extends KeyRange>(left: Node<T> | null, right: Node<T> | null)
   return updated(right);
 }
 
-function updated<T extends KeyRange>(node: Node<T>): Node<T> {
+function updated<T extends Interval>(node: Node<T>): Node<T> {
   node.maxEnd = laterEnd(node.item.end, laterEnd(maxEndOf(node.left), maxEndOf(node.right)));
   return node;
 }
 
 /** Returns the empty key, which is lower than every end, for an empty tree. */
-function maxEndOf<T extends KeyRange>(node: Node<T> | null): Key | null {
+function maxEndOf<T extends Interval>(node: Node<T> | null): Key | null {
   return node === null ? '' : node.maxEnd;
 }

@@ -3,7 +3,6 @@ import { test } from 'node:test';
 import { Status } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { KvError, type KvErrorCode } from '../../../src/kv/errors.js';
-import { encodeDeleteRangeBody, TxnBody } from '../../../src/kv/wire/responses.js';
 import { MemberError, type MemberErrorCode } from '../../../src/member/errors.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { CLUSTER_ID, MEMBER_ID } from '../fake-member.js';
@@ -38,19 +37,6 @@ for (const [path, kind, request] of writes) {
     assert.deepEqual(member.asked, [{ method: 'propose', kind, request: encoded(path, request) }]);
   });
 }
-
-test('DeleteRange with prev_kv is proposed as a transaction', async () => {
-  member.asked.length = 0;
-  const prevKv = new WireWriter().bytes(1, a).finish();
-  const txn = new TxnBody(true);
-  txn.addResponse('deleteRange', 42, encodeDeleteRangeBody(1, [prevKv]));
-  member.kvOutcome = { revision: 42, body: txn.finish() };
-  const request = { key: a, range_end: Buffer.from('b'), prev_kv: true };
-  assert.deepEqual(await call(client, DELETE_RANGE, request), { header, deleted: '1', prev_kvs: [{ key: a }] });
-  const asTxn = encoded(TXN, { success: [{ request_delete_range: request }] });
-  assert.deepEqual(member.asked, [{ method: 'propose', kind: CommandKind.txn, request: asTxn }]);
-  member.kvOutcome = { revision: 42, body: Buffer.alloc(0) };
-});
 
 test('Range, Txn and Compact pass the unchanged request to the member', async () => {
   member.asked.length = 0;
@@ -158,7 +144,6 @@ const kvFailures: Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'>, [Status, 
   KV_AUTH_FAILED: [Status.INVALID_ARGUMENT, 'etcdserver: authentication failed, invalid user ID or password'],
   KV_AUTH_NO_PASSWORD_USER: [Status.UNKNOWN, 'auth: authentication failed, password was given for no password user'],
   KV_NO_SPACE: [Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded'],
-  KV_TOO_MANY_KEYS: [Status.INVALID_ARGUMENT, 'etcdserver: for people'], // the message has the numbers
   KV_REPLY_TOO_LARGE: [Status.RESOURCE_EXHAUSTED, 'grpc: trying to send message larger than max'],
   KV_CORRUPT: [Status.DATA_LOSS, 'etcdserver: corrupt cluster'],
   KV_NOT_CAPABLE: [Status.FAILED_PRECONDITION, 'etcdserver: not capable'],

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { type KeyRange, RangeTree } from '../../../src/member/watches/watch-index.js';
+import { type Interval, RangeTree } from '../../../src/member/watches/watch-index.js';
 
-interface Item extends KeyRange {
+interface Item extends Interval {
   readonly id: number;
 }
 

@@ -1,0 +1,55 @@
+import sortedBtree from 'sorted-btree';
+import { compareKeys, endOf, type Key, type KeyRange } from './key.js';
+
+const { default: BTree } = sortedBtree;
+
+/** Greater than every key, because the characters of keys are bytes. */
+const NO_END = '\u0100';
+
+/** A set of keys, made of ranges. Overlapping and adjacent ranges are merged. */
+export class KeySet {
+  /** The exclusive end of each range, by its start. */
+  #ends = new BTree<Key, Key>(undefined, compareKeys);
+
+  constructor(ranges: readonly KeyRange[] = []) {
+    for (const range of ranges) this.add(range);
+  }
+
+  /** The number of merged ranges. */
+  get size(): number {
+    return this.#ends.size;
+  }
+
+  /** Whether the set contains every key of the range. Of a range whose end is not after its start, only the first key counts. */
+  covers({ key, rangeEnd }: KeyRange): boolean {
+    const end = this.#ends.getPairOrNextLower(key)?.[1];
+    if (end === undefined || key >= end) return false;
+    return rangeEnd === '' || (endOf(key, rangeEnd) ?? NO_END) <= end;
+  }
+
+  /** Whether any of the merged ranges satisfies the predicate. */
+  some(predicate: (from: Key, end: Key) => boolean): boolean {
+    return this.#ends.toArray().some(([from, end]) => predicate(from, end));
+  }
+
+  add({ key, rangeEnd }: KeyRange): void {
+    let end = endOf(key, rangeEnd) ?? NO_END;
+    if (end <= key) return;
+    const before = this.#ends.getPairOrNextLower(key);
+    const from = before !== undefined && before[1] >= key ? before[0] : key;
+    for (;;) {
+      const next = this.#ends.getPairOrNextHigher(from);
+      if (next === undefined || next[0] > end) break;
+      if (next[1] > end) end = next[1];
+      this.#ends.delete(next[0]);
+    }
+    this.#ends.set(from, end);
+  }
+
+  /** Adds all keys of `other`, which must not be used afterwards. */
+  addAll(other: KeySet): void {
+    const [larger, smaller] = this.size < other.size ? [other.#ends, this.#ends] : [this.#ends, other.#ends];
+    this.#ends = larger;
+    for (const [key, rangeEnd] of smaller.toArray()) this.add({ key, rangeEnd });
+  }
+}
