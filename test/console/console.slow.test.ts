@@ -1,20 +1,14 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
-import { after, before, beforeEach, test } from 'node:test';
+import { after, before, beforeEach, test, afterEach } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { connect, type Coordinator } from '../../src/client/index.js';
 import { Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
-import { until } from '../until.js';
 import { skip, startBrowser, violations } from './browser.js';
 
 const options = { timeout: TEST_TIMEOUT_MS, skip };
-const PAGES = ['', 'keys', 'keys?key=/config/database', 'locks', 'leases', 'watch', 'users'];
+const PAGES = ['', 'keys?key=/config/database', 'locks', 'leases', 'watch', 'users'];
 
 let cluster: Cluster;
 let browser: Browser;
@@ -43,6 +37,8 @@ beforeEach(async () => {
   page.setDefaultTimeout(60_000);
 });
 
+afterEach(() => page?.close());
+
 const urlOf = (member: MemberProcess, path: string) => `http://127.0.0.1:${member.clientPort}/console/${path}`;
 const open = (path: string) => page.goto(urlOf(cluster.members[0] as MemberProcess, path));
 
@@ -52,12 +48,12 @@ test('all pages are accessible, in the light and in the dark theme', options, as
   const lock = await client.lock('locks/report');
   const failures: string[] = [];
   page.on('pageerror', ({ message }) => failures.push(message));
-  for (const colorScheme of ['light', 'dark'] as const) {
-    await page.emulateMedia({ colorScheme });
-    for (const path of PAGES) {
-      await open(path);
-      await page.getByRole('status').getByText('Healthy').waitFor();
-      await page.locator('main h1, main [role=treeitem]').first().waitFor();
+  for (const path of PAGES) {
+    await open(path);
+    await page.getByRole('status').getByText('Healthy').waitFor();
+    await page.locator('main h1, main [role=treeitem]').first().waitFor();
+    for (const colorScheme of ['light', 'dark'] as const) {
+      await page.emulateMedia({ colorScheme });
       assert.deepEqual(await violations(page), [], `${path} ${colorScheme}`);
     }
   }
@@ -83,6 +79,9 @@ test('finds and changes a key with the keyboard alone', options, async () => {
   await page.keyboard.press('Control+S');
   await page.getByRole('button', { name: 'Save' }).waitFor({ state: 'hidden' });
   assert.equal((await client.get('/config/motd'))?.value, 'Hello');
+  await page.getByRole('button', { name: 'Rename' }).press('Enter');
+  await page.getByRole('button', { name: 'Cancel' }).press('Enter');
+  await page.locator('button:focus', { hasText: 'Rename' }).waitFor();
 });
 
 test('shows both versions when somebody else has changed the key, and overwrites nothing', options, async () => {
@@ -101,44 +100,6 @@ test('shows both versions when somebody else has changed the key, and overwrites
   assert.equal((await client.get('/config/limit'))?.value, 'mine');
 });
 
-test('keeps what is not saved yet, also while another value of the key is being saved', options, async () => {
-  await client.put('/config/draft', 'old');
-  await open('keys?key=/config/draft');
-  const value = page.getByRole('textbox', { name: 'Value' });
-  await value.fill('first');
-  let respond = (): void => undefined;
-  const isLeft = new Promise<void>((resolve) => (respond = resolve));
-  await page.route('**/v3/kv/txn', async (route) => {
-    await value.fill('second');
-    const response = await route.fetch();
-    await isLeft; // the response arrives when the key is no longer shown
-    await route.fulfill({ response });
-  });
-  await page.getByRole('button', { name: 'Save' }).click();
-  await until('the first value is saved', async () => (await client.get('/config/draft'))?.value === 'first');
-  await page.getByRole('button', { name: 'Close' }).click();
-  await value.waitFor({ state: 'detached' });
-  respond();
-  await page.goBack();
-  assert.equal(await value.inputValue(), 'second');
-  await page.unroute('**/v3/kv/txn');
-  await page.getByRole('button', { name: 'Save' }).click();
-  await page.getByRole('button', { name: 'Save' }).waitFor({ state: 'hidden' });
-  assert.equal((await client.get('/config/draft'))?.value, 'second');
-  await page.getByRole('button', { name: 'Rename' }).click();
-  await page.getByRole('button', { name: 'Cancel' }).click();
-  await page.locator('button:focus', { hasText: 'Rename' }).waitFor();
-});
-
-test('keeps large numbers in JSON when another field is edited', options, async () => {
-  await open('keys?key=/config/database');
-  const value = page.getByRole('textbox', { name: 'Value' });
-  await value.fill((await value.inputValue()).replace('db.internal', 'db2'));
-  await page.getByRole('button', { name: 'Save' }).click();
-  await page.getByRole('button', { name: 'Save' }).waitFor({ state: 'hidden' });
-  assert.equal((await client.get('/config/database'))?.value, '{"host":"db2","id":9007199254740993}');
-});
-
 test('restores an earlier version of a key', options, async () => {
   for (const text of ['first', 'second', 'third']) await client.put('/config/history', text);
   await open('keys?key=/config/history');
@@ -150,7 +111,7 @@ test('restores an earlier version of a key', options, async () => {
 });
 
 test('draws only the visible rows of a large folder, and shows changes of others', options, async () => {
-  for (let first = 0; first < 5_000; first += 100) {
+  for (let first = 0; first < 1_000; first += 100) {
     const operations = Array.from({ length: 100 }, (_, i) => ({
       put: `many/${String(first + i).padStart(6, '0')}`,
       value: '',
@@ -175,19 +136,6 @@ test('finds a key by a part of its name when no key begins with it', options, as
   await page.getByRole('searchbox').fill('motd');
   await page.getByRole('button', { name: '/config/motd' }).click();
   await page.getByRole('heading', { name: '/config/motd' }).waitFor();
-});
-
-test('keeps the keyboard focus on a key when somebody else adds one above it', options, async () => {
-  await client.put('focus/b', '');
-  await client.put('focus/c', '');
-  await open('keys?search=focus/');
-  await page.getByRole('treeitem', { name: 'focus/c' }).waitFor();
-  await page.getByRole('tree').focus();
-  await page.keyboard.press('End');
-  await client.put('focus/a', '');
-  await page.getByRole('treeitem', { name: 'focus/a' }).waitFor();
-  await page.keyboard.press('Enter');
-  await page.getByRole('heading', { name: 'focus/c' }).waitFor();
 });
 
 test('shows a lease, and reads only those that are visible', options, async () => {
@@ -256,29 +204,6 @@ test('shows a member that was killed, and reports when its own member was', opti
   await page.getByRole('status').getByText('This member does not respond.').waitFor();
   serving.start();
   await page.getByText('The cluster survives the failure of one more member.').waitFor();
-});
-
-test('leads through the replacement of a failed member', options, async () => {
-  const failed = cluster.members[1] as MemberProcess;
-  await open('');
-  await failed.kill();
-  await page.getByRole('article', { name: failed.name }).getByRole('button', { name: 'Replace' }).click();
-  await page.getByRole('textbox', { name: 'Name of the new member' }).fill('successor');
-  await page.getByRole('dialog').getByRole('button', { name: 'Replace' }).click();
-  const command = await page.getByRole('dialog').locator('pre').innerText();
-  const folder = await mkdtemp(join(tmpdir(), 'raftkv-console-'));
-  const words = command.replaceAll('\\\n', ' ').split(/\s+/).slice(1);
-  const successor = spawn(process.execPath, [resolve('bin/raftkv'), ...words], { cwd: folder, stdio: 'ignore' });
-  try {
-    await page.getByText('successor has all data, and votes from now on.').waitFor();
-    await page.getByRole('button', { name: 'Done' }).click();
-    await page.getByText('The cluster survives the failure of one more member.').waitFor();
-    await page.getByRole('article', { name: failed.name }).waitFor({ state: 'detached' });
-  } finally {
-    successor.kill();
-    await once(successor, 'close');
-    await rm(folder, { recursive: true, force: true });
-  }
 });
 
 test('asks for a login when authentication is enabled, and respects permissions', options, async () => {

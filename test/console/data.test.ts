@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/data/bytes.js';
 import { call, session } from '../../src/console/data/api.js';
-import { exportKeys, readExport } from '../../src/console/data/exports.js';
 import { followKey, type KeyEvent, readHistory } from '../../src/console/data/keys.js';
 import { type Folder, KeyTree, type Row } from '../../src/console/data/tree.js';
 import { formatOf, layOut, present } from '../../src/console/data/values.js';
@@ -92,26 +91,6 @@ test('follows a key that was last written before the latest compaction', async (
     ['2', 101],
   ]);
   assert.deepEqual(await readHistory('a', compactRevision, 5, 10, signal), []);
-});
-
-test('exports all keys as they were at one revision', async () => {
-  let revision = 7;
-  const asked: unknown[] = [];
-  answerWith((_path, body) => {
-    asked.push(body['revision']);
-    const key = btoa(`k${asked.length}`);
-    return { header: { revision: String(revision++) }, kvs: [{ key }], more: asked.length < 3 };
-  });
-  const file = await exportKeys('', () => undefined, new AbortController().signal);
-  assert.deepEqual(asked, ['0', '7', '7']);
-  assert.match(await file.text(), /"revision":7/);
-});
-
-test('exports no keys with a lease: an import would keep them for ever', async () => {
-  const kvs = [{ key: btoa('config') }, { key: btoa('locks/job/7'), lease: '7' }];
-  answerWith(() => ({ header: { revision: '7' }, kvs }));
-  const file = await exportKeys('', () => undefined, new AbortController().signal);
-  assert.deepEqual(readExport(await file.text()), [{ key: 'config', value: '' }]);
 });
 
 test('a request that was sent before the login does not end the session', async () => {

@@ -5,13 +5,9 @@ export interface MemberStatus {
   readonly version: string;
   readonly role: 'leader' | 'follower' | 'candidate' | 'preCandidate';
   readonly term: number;
-  /** Decimal; `0`: the member knows no leader. */
-  readonly leaderId: string;
   readonly commitIndex: number;
   readonly appliedIndex: number;
-  readonly revision: number;
   readonly dbSizeBytes: number;
-  readonly dbSizeInUseBytes: number;
   /** 0: no quota. */
   readonly quotaBytes: number;
   /** -1: unknown. */
@@ -32,7 +28,6 @@ export interface Member {
   /** Decimal, as the JSON API has it. */
   readonly id: string;
   readonly name: string;
-  readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
   /** Null: the member does not respond. */
@@ -133,51 +128,31 @@ export function hexId(id: string): string {
 }
 
 /** Numbers are strings in the JSON of protobuf, and fields that are zero or empty are missing. */
-type Raw<Message> = { readonly [Field in keyof Message]?: string };
+type Raw = Readonly<Partial<Record<string, string>>>;
 
-interface RawMember extends Raw<Record<'id' | 'name', string>> {
-  readonly peer_urls?: readonly string[];
+interface RawMember {
+  readonly id?: string;
+  readonly name?: string;
   readonly client_urls?: readonly string[];
   readonly is_learner?: boolean;
   readonly status?: RawStatus;
 }
 
-type RawStatus = Raw<
-  Record<
-    | 'version'
-    | 'role'
-    | 'term'
-    | 'leader_id'
-    | 'commit_index'
-    | 'applied_index'
-    | 'revision'
-    | 'db_size_bytes'
-    | 'db_size_in_use_bytes'
-    | 'quota_bytes'
-    | 'free_disk_bytes'
-    | 'uptime_seconds'
-    | 'keys'
-    | 'compact_revision',
-    string
-  >
-> & { readonly leader_changes?: readonly Raw<Record<'leader_id' | 'term' | 'seconds_ago', string>>[] };
+type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
 
 function statusOf(raw: RawStatus): MemberStatus {
   return {
-    version: raw.version ?? '',
-    role: raw.role as MemberStatus['role'],
-    term: Number(raw.term ?? 0),
-    leaderId: raw.leader_id ?? '0',
-    commitIndex: Number(raw.commit_index ?? 0),
-    appliedIndex: Number(raw.applied_index ?? 0),
-    revision: Number(raw.revision ?? 0),
-    dbSizeBytes: Number(raw.db_size_bytes ?? 0),
-    dbSizeInUseBytes: Number(raw.db_size_in_use_bytes ?? 0),
-    quotaBytes: Number(raw.quota_bytes ?? 0),
-    freeDiskBytes: Number(raw.free_disk_bytes ?? 0),
-    uptimeSeconds: Number(raw.uptime_seconds ?? 0),
-    keys: Number(raw.keys ?? 0),
-    compactRevision: Number(raw.compact_revision ?? 0),
+    version: raw['version'] ?? '',
+    role: raw['role'] as MemberStatus['role'],
+    term: Number(raw['term'] ?? 0),
+    commitIndex: Number(raw['commit_index'] ?? 0),
+    appliedIndex: Number(raw['applied_index'] ?? 0),
+    dbSizeBytes: Number(raw['db_size_bytes'] ?? 0),
+    quotaBytes: Number(raw['quota_bytes'] ?? 0),
+    freeDiskBytes: Number(raw['free_disk_bytes'] ?? 0),
+    uptimeSeconds: Number(raw['uptime_seconds'] ?? 0),
+    keys: Number(raw['keys'] ?? 0),
+    compactRevision: Number(raw['compact_revision'] ?? 0),
     leaderChanges: (raw.leader_changes ?? []).map(({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
       leaderId: leader_id,
       term: Number(term),
@@ -190,7 +165,6 @@ function memberOf(raw: RawMember): Member {
   return {
     id: raw.id ?? '0',
     name: raw.name ?? '',
-    peerUrls: raw.peer_urls ?? [],
     clientUrls: raw.client_urls ?? [],
     isLearner: raw.is_learner === true,
     status: raw.status ? statusOf(raw.status) : null,

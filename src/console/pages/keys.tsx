@@ -2,7 +2,6 @@ import { useState } from 'preact/hooks';
 import { parseKey } from '../data/bytes.js';
 import { isReadOnly } from '../data/settings.js';
 import { CreateKey } from '../parts/create-key.js';
-import { ExportKeys, ImportKeys } from '../parts/import-export.js';
 import { KeyPanel } from '../parts/key-panel.js';
 import { Tree } from '../parts/key-tree.js';
 import { parameter, setParameters } from '../router.js';
@@ -14,8 +13,7 @@ export function KeysPage() {
   const search = parameter('search');
   const separator = parameter('separator') || '/';
   const selected = parameter('key');
-  const [dialog, setDialog] = useState<'create' | 'import' | 'export' | null>(null);
-  const close = (): void => setDialog(null);
+  const [isCreating, setCreating] = useState(false);
   return (
     <div class={`keys ${selected === '' ? '' : 'has-selection'}`}>
       <section class="browser" aria-label="Keys">
@@ -41,23 +39,18 @@ export function KeysPage() {
           </select>
         </div>
         <Tree key={`${separator} ${search}`} prefix={parseKey(search)} separator={parseKey(separator)} />
-        <div class="toolbar">
-          {!isReadOnly && (
-            <button class="primary" onClick={() => setDialog('create')}>
+        {!isReadOnly && (
+          <div class="toolbar">
+            <button class="primary" onClick={() => setCreating(true)}>
               New key
             </button>
-          )}
-          <span class="space" />
-          {!isReadOnly && <button onClick={() => setDialog('import')}>Import</button>}
-          <button onClick={() => setDialog('export')}>Export</button>
-        </div>
+          </div>
+        )}
       </section>
       <section class="detail" aria-label="Selected key">
         {selected === '' ? <Hint /> : <KeyPanel key={selected} path={parseKey(selected)} />}
       </section>
-      {dialog === 'create' && <CreateKey prefix={search} onClose={close} />}
-      {dialog === 'import' && <ImportKeys onClose={close} />}
-      {dialog === 'export' && <ExportKeys prefix={search} onClose={close} />}
+      {isCreating && <CreateKey prefix={search} onClose={() => setCreating(false)} />}
     </div>
   );
 }

@@ -16,15 +16,11 @@ import { collectSamples, samples } from '../data/metrics.js';
 import { isReadOnly } from '../data/settings.js';
 import { Chart } from '../parts/chart.js';
 import { ActionForm, Dialog, Equivalent } from '../parts/dialog.js';
-import { useEnd } from '../parts/hooks.js';
-import { download } from '../parts/import-export.js';
-import { JoinMember, RemoveMember } from '../parts/membership.js';
 
 type Action =
   | { readonly kind: 'lead'; readonly member: Member }
   | { readonly kind: 'remove'; readonly member: Member }
   | { readonly kind: 'disarm'; readonly alarm: Alarm }
-  | { readonly kind: 'join'; readonly replaced?: Member; readonly joining?: Member }
   | { readonly kind: 'backup' };
 
 export function OverviewPage() {
@@ -54,7 +50,6 @@ export function OverviewPage() {
         <header class="toolbar">
           <h2>Members</h2>
           <span class="space" />
-          {!isReadOnly && <button onClick={() => setAction({ kind: 'join' })}>Add member</button>}
           <button onClick={() => setAction({ kind: 'backup' })}>Backup</button>
         </header>
         <div class="members">
@@ -125,7 +120,9 @@ function MemberCard({ member, onAction }: MemberCardProps) {
           {status.freeDiskBytes >= 0 && <Fact name="Free disk">{size(status.freeDiskBytes)}</Fact>}
         </dl>
       ) : (
-        <p class="muted">It has stopped, cannot be reached from this member, or has an older version.</p>
+        <p class="muted">
+          It has stopped, or this member cannot reach it. If its data are lost, use <code>raftkv member replace</code>.
+        </p>
       )}
       <p class="muted address" title={`ID ${hexId(member.id)}`}>
         {member.clientUrls.map((url) => (
@@ -136,10 +133,6 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         <div class="toolbar">
           {status && !isLeader && !member.isLearner && (
             <button onClick={() => onAction({ kind: 'lead', member })}>Make leader</button>
-          )}
-          {member.isLearner && <button onClick={() => onAction({ kind: 'join', joining: member })}>Continue</button>}
-          {!status && !member.isLearner && (
-            <button onClick={() => onAction({ kind: 'join', replaced: member })}>Replace</button>
           )}
           <button onClick={() => onAction({ kind: 'remove', member })}>Remove</button>
         </div>
@@ -234,7 +227,19 @@ function ActionDialog({ action, onClose }: { readonly action: Action; readonly o
         </Dialog>
       );
     case 'remove':
-      return <RemoveMember member={action.member} onClose={onClose} />;
+      return (
+        <Dialog title={`Remove ${action.member.name || hexId(action.member.id)}`} onClose={onClose}>
+          <ActionForm
+            action="Remove member"
+            isDangerous
+            onCancel={onClose}
+            onSubmit={then(() => call('cluster/member/remove', { ID: action.member.id }))}
+          >
+            <p>The member leaves the cluster for good. It cannot join again with its data directory.</p>
+            <Equivalent command={`raftkv member remove ${hexId(action.member.id)}`} />
+          </ActionForm>
+        </Dialog>
+      );
     case 'disarm':
       return (
         <Dialog title={`Disarm ${action.alarm.type}`} onClose={onClose}>
@@ -254,8 +259,6 @@ function ActionDialog({ action, onClose }: { readonly action: Action; readonly o
           </ActionForm>
         </Dialog>
       );
-    case 'join':
-      return <JoinMember {...action} onClose={onClose} />;
     case 'backup':
       return <Backup onClose={onClose} />;
   }
@@ -263,11 +266,12 @@ function ActionDialog({ action, onClose }: { readonly action: Action; readonly o
 
 function Backup({ onClose }: { readonly onClose: () => void }) {
   const [bytes, setBytes] = useState(0);
-  const end = useEnd();
+  const [closed] = useState(() => new AbortController());
+  useEffect(() => () => closed.abort(), []);
   const save = async (): Promise<void> => {
     const parts: Blob[] = [];
     let total = 0;
-    for await (const { blob } of stream<{ readonly blob: string }>('maintenance/snapshot', [{}], end)) {
+    for await (const { blob } of stream<{ readonly blob: string }>('maintenance/snapshot', [{}], closed.signal)) {
       const part = Uint8Array.from(atob(blob), (byte) => byte.charCodeAt(0));
       parts.push(new Blob([part]));
       setBytes((total += part.length));
@@ -284,4 +288,12 @@ function Backup({ onClose }: { readonly onClose: () => void }) {
       </ActionForm>
     </Dialog>
   );
+}
+
+function download(content: Blob, name: string): void {
+  const link = document.createElement('a');
+  link.href = URL.createObjectURL(content);
+  link.download = name;
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -6,11 +6,10 @@ interface DialogProps {
   readonly title: string;
   readonly children: ComponentChildren;
   readonly onClose: () => void;
-  readonly isWide?: boolean;
 }
 
 /** A modal dialog. Escape closes it. */
-export function Dialog({ title, children, onClose, isWide = false }: DialogProps) {
+export function Dialog({ title, children, onClose }: DialogProps) {
   const ref = useRef<HTMLDialogElement>(null);
   useEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
@@ -19,7 +18,7 @@ export function Dialog({ title, children, onClose, isWide = false }: DialogProps
     return () => opener?.focus();
   }, []);
   return (
-    <dialog ref={ref} class={isWide ? 'wide' : ''} aria-label={title} onClose={onClose}>
+    <dialog ref={ref} aria-label={title} onClose={onClose}>
       <header>
         <h2>{title}</h2>
         <button class="quiet" aria-label="Close" onClick={() => ref.current?.close()}>

@@ -81,10 +81,3 @@ export function useFollowed(follow: (signal: AbortSignal) => Promise<void>, inpu
     };
   }, inputs);
 }
-
-/** A signal that is aborted when the component disappears. */
-export function useEnd(): AbortSignal {
-  const [end] = useState(() => new AbortController());
-  useEffect(() => () => end.abort(), []);
-  return end.signal;
-}

@@ -1,8 +1,7 @@
-import { useState } from 'preact/hooks';
+import { useState, useEffect } from 'preact/hooks';
 import { call, messageOf } from '../data/api.js';
 import { type Bytes, parseKey, showKey } from '../data/bytes.js';
 import { hexId } from '../data/cluster.js';
-import { draftOf, hasDrafts, keepDraft, onSaved } from '../data/drafts.js';
 import { duration, number, size } from '../data/format.js';
 import { deleteKey, type Entry, followKey, type KeyState, renameKey, saveKey } from '../data/keys.js';
 import { isReadOnly } from '../data/settings.js';
@@ -12,10 +11,6 @@ import { ActionForm, Dialog, textIn } from './dialog.js';
 import { Differences } from './differences.js';
 import { History } from './history.js';
 import { useFollowed, useLoaded } from './hooks.js';
-
-window.addEventListener('beforeunload', (event) => {
-  if (hasDrafts()) event.preventDefault();
-});
 
 interface FollowedKey {
   /** Undefined: not read yet. Null: the key does not exist. */
@@ -132,6 +127,13 @@ function Remaining({ lease }: { readonly lease: string }) {
   return <Link to={linkTo('leases', { lease: hexId(lease) })}>{left}</Link>;
 }
 
+/** A text that is not saved yet. */
+interface Edit {
+  readonly text: string;
+  /** What the text is based on. Null: the key did not exist. */
+  readonly base: Entry | null;
+}
+
 interface EditorProps {
   readonly path: Bytes;
   /** Null: the key does not exist. */
@@ -141,29 +143,35 @@ interface EditorProps {
 
 /** The value as text. Saving succeeds only if the key still is as shown; otherwise both versions are compared. */
 function Editor({ path, current, onSeen }: EditorProps) {
-  const draft = draftOf(path);
+  const [edit, setEdit] = useState<Edit | null>(null);
+  const [isSaving, setSaving] = useState(false);
   /** What the text is based on. Without edits, changes of others appear at once. */
-  const base = draft ? draft.base : current;
+  const base = edit ? edit.base : current;
   /** Null: the format that fits the value. */
   const [chosen, setChosen] = useState<Format | null>(null);
-  const format = draft?.format ?? chosen ?? formatOf(base?.value ?? '');
+  const format = chosen ?? formatOf(base?.value ?? '');
   const [failure, setFailure] = useState<string | null>(null);
   const shown = present(base?.value ?? '', format);
-  const text = draft?.text ?? shown.text;
+  const text = edit?.text ?? shown.text;
   const hasChanged = current ? current.modRevision > (base?.modRevision ?? 0) : base !== null;
 
-  const edit = (next: string): void => {
-    const isAsBefore = base !== null && next === shown.text && !draft?.isSaving;
-    keepDraft(path, isAsBefore ? null : { ...draft, text: next, format, base });
+  useEffect(() => {
+    const askFirst = (event: Event): void => event.preventDefault();
+    if (edit) window.addEventListener('beforeunload', askFirst);
+    return () => window.removeEventListener('beforeunload', askFirst);
+  }, [edit !== null]);
+
+  const change = (next: string): void => {
+    setChosen(format);
+    setEdit(base !== null && next === shown.text ? null : { text: next, base });
   };
   const reset = (): void => {
-    keepDraft(path, null);
+    setEdit(null);
     setFailure(null);
   };
   const save = async (): Promise<void> => {
-    if (!draft || draft.isSaving) return;
-    keepDraft(path, { ...draft, isSaving: true });
-    setChosen(format);
+    if (!edit || isSaving) return;
+    setSaving(true);
     setFailure(null);
     try {
       const value = shown.read(text);
@@ -177,39 +185,38 @@ function Editor({ path, current, onSeen }: EditorProps) {
       const lease = base?.lease ?? '0';
       const entry = { key: path, value, modRevision: result.revision, createRevision, version, lease };
       onSeen({ entry, revision: result.revision });
-      onSaved(draft, entry);
+      setEdit(null);
     } catch (error) {
       setFailure(messageOf(error));
     } finally {
-      const last = draftOf(path);
-      if (last) keepDraft(path, { ...last, isSaving: false });
+      setSaving(false);
     }
   };
 
-  if (current === null && !draft) {
+  if (current === null && !edit) {
     return (
       <div class="empty">
         <p>This key does not exist.</p>
-        {!isReadOnly && <button onClick={() => edit('')}>Create it</button>}
+        {!isReadOnly && <button onClick={() => change('')}>Create it</button>}
       </div>
     );
   }
   return (
     <div class="editor">
-      {draft && hasChanged && !draft.isSaving && (
+      {edit && hasChanged && !isSaving && (
         <Conflict
           mine={text}
           theirs={current === null ? null : present(current.value, format).text}
-          onKeepMine={() => keepDraft(path, { ...draft, base: current })}
+          onKeepMine={() => setEdit({ text, base: current })}
           onTakeTheirs={reset}
         />
       )}
       <textarea
         aria-label="Value"
         value={text}
-        readOnly={isReadOnly}
+        readOnly={isReadOnly || isSaving}
         spellcheck={false}
-        onInput={(event) => edit(event.currentTarget.value)}
+        onInput={(event) => change(event.currentTarget.value)}
         onKeyDown={(event) => {
           if (!(event.ctrlKey || event.metaKey) || event.key.toLowerCase() !== 's') return;
           event.preventDefault();
@@ -226,8 +233,8 @@ function Editor({ path, current, onSeen }: EditorProps) {
           Shown as
           <select
             value={format}
-            disabled={draft !== undefined}
-            title={draft && 'Save or discard your changes first'}
+            disabled={edit !== null}
+            title={edit ? 'Save or discard your changes first' : undefined}
             onChange={(event) => setChosen(event.currentTarget.value as Format)}
           >
             {FORMATS.map((one) => (
@@ -237,7 +244,7 @@ function Editor({ path, current, onSeen }: EditorProps) {
         </label>
         <button onClick={() => void navigator.clipboard?.writeText(text)}>Copy</button>
         <span class="space" />
-        {draft && !isReadOnly && (
+        {edit && !isReadOnly && (
           <>
             <button onClick={reset}>Discard</button>
             <button class="primary" title="Ctrl+S" disabled={hasChanged} onClick={() => void save()}>
@@ -295,14 +302,6 @@ function Rename({ entry, onClose }: EntryDialogProps) {
     const name = textIn(fields, 'key');
     const result = await renameKey(entry, parseKey(name));
     if (!result.isSaved) throw new Error('The key has changed, or a key with the new name exists already.');
-    const draft = draftOf(entry.key);
-    if (draft) {
-      const { revision } = result;
-      const renamed = { ...entry, key: parseKey(name), modRevision: revision, createRevision: revision, version: 1 };
-      const isCurrent = draft.base?.modRevision === entry.modRevision;
-      keepDraft(entry.key, null);
-      keepDraft(renamed.key, isCurrent ? { ...draft, base: renamed } : draft);
-    }
     onClose();
     setParameters({ key: name });
   };
@@ -323,7 +322,6 @@ function Delete({ entry, onClose, onDeleted }: EntryDialogProps & { readonly onD
   const remove = async (): Promise<void> => {
     const result = await deleteKey(entry.key, entry.modRevision);
     if (!result.isSaved) throw new Error('The key has changed in the meantime, so it was not deleted.');
-    keepDraft(entry.key, null);
     onClose();
     onDeleted();
   };
