@@ -151,7 +151,7 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   }
 
   get isIdle(): boolean {
-    return this.#calls.size === 0;
+    return this.#calls.size === 0 && !this.#stream.destroyed;
   }
 
   /** Closes the connection at once. Its client connects again before its next call. */

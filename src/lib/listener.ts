@@ -19,36 +19,24 @@ export interface Listener {
   destroy(): Promise<void>;
 }
 
-/** Limits the open connections of listeners. */
-export interface ConnectionLimit {
-  /** Returns whether another connection may open. If so, release() is called when it has closed. */
-  take(connection: Socket): boolean;
-  release(connection: Socket): void;
-}
-
 /** Idle time after which TCP keepalive checks the connection. */
 const KEEPALIVE_MS = 300_000;
 
 /**
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a name, or `[::1]`.
- * `unix://path` and `unixs://path` create a Unix socket, and replace one that no process uses. Connections above
- * `limit` are closed at once.
+ * `unix://path` and `unixs://path` create a Unix socket, and replace one that no process uses.
  * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this machine.
  */
 export async function listen(
   url: string,
   onConnection: (socket: Socket) => void,
-  limit: ConnectionLimit | null = null,
+  limit: ConnectionBudget | null = null,
 ): Promise<Listener> {
   const place = parseListenUrl(url);
   const sockets = new Set<Socket>();
   const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
   const server = createServer(options, (socket) => {
-    if (isDisconnected(socket)) {
-      socket.destroy();
-      return;
-    }
-    if (limit?.take(socket) === false) {
+    if (isDisconnected(socket) || limit?.take(socket) === false) {
       socket.destroy();
       return;
     }
@@ -166,23 +154,75 @@ function reasonOf(error: NodeJS.ErrnoException): string {
   }
 }
 
-/** Limits the number of connections to several ports. Those above the limit are closed at once. */
-export class ConnectionBudget implements ConnectionLimit {
+/** A client that has not shown its protocol after this time is disconnected. TLS and HTTP have their own limits for what follows. */
+const FIRST_BYTES_MS = 30_000;
+
+/** Reads the first bytes of a connection, and puts them back. */
+export function peek(socket: Socket, length: number, onBytes: (bytes: Buffer) => void): void {
+  const drop = (): void => {
+    clearTimeout(timer);
+    socket.destroy();
+  };
+  const timer = setTimeout(drop, FIRST_BYTES_MS).unref();
+  const onReadable = (): void => {
+    const bytes = socket.read(length) as Buffer | null;
+    if (!bytes) return;
+    clearTimeout(timer);
+    socket.off('readable', onReadable).off('error', drop).off('close', drop);
+    socket.unshift(bytes);
+    onBytes(bytes);
+  };
+  socket.on('readable', onReadable).on('error', drop).on('close', drop);
+}
+
+/**
+ * Limits the number of connections to several ports. At the limit a new connection replaces an unused one, so that silent clients
+ * cannot keep others out. It is refused only if all are in use.
+ */
+export class ConnectionBudget {
   open = 0;
   /** Number of rejected connections. */
   refused = 0;
+  /** The servers behind the ports. `closeIdle` closes one connection without a request, or returns false. */
+  readonly servers: { closeIdle(): boolean }[] = [];
+  /** Connections that may not have sent anything yet. The oldest first. */
+  readonly #new = new Set<Socket>();
 
   constructor(readonly limit: number) {}
 
-  take(): boolean {
-    const isFull = this.open >= this.limit;
-    if (isFull) this.refused++;
-    else this.open++;
-    return !isFull;
+  /** Returns whether the connection may stay open. If so, call `release` when it has closed. */
+  take(socket: Socket): boolean {
+    if (this.open >= this.limit && !this.#closeUnused()) {
+      this.refused++;
+      return false;
+    }
+    this.open++;
+    this.#new.add(socket);
+    return true;
   }
 
-  release(): void {
+  release(socket: Socket): void {
     this.open--;
+    this.#new.delete(socket);
+  }
+
+  #closeUnused(): boolean {
+    for (const socket of this.#new) {
+      this.#new.delete(socket);
+      if (socket.bytesRead > 0) continue;
+      socket.destroy();
+      return true;
+    }
+    return this.servers.some((server) => server.closeIdle());
+  }
+}
+
+/** Connections without a request, the oldest first. */
+export class IdleSockets extends Set<Socket> {
+  closeIdle(): boolean {
+    const [oldest] = this;
+    oldest?.destroy();
+    return oldest !== undefined && this.delete(oldest);
   }
 }
 

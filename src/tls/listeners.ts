@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { type ConnectionLimit, listen, ListenError, type Listener, isDisconnected } from '../lib/listener.js';
+import { type ConnectionBudget, listen, ListenError, type Listener, isDisconnected, peek } from '../lib/listener.js';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { type TlsMaterial, normalSerial, type TlsSource } from './certificate-files.js';
@@ -21,14 +21,14 @@ export interface OpenListeners {
 
 /**
  * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same address is given
- * with and without TLS, the first byte of each connection decides. Connections above `limit` are closed at once.
+ * with and without TLS, the first byte of each connection decides.
  * Rejects with ListenError, and leaves no listener open then.
  */
 export async function openListeners(
   urls: readonly string[],
   onPlain: (socket: Socket) => void,
   acceptor: TlsAcceptor | null,
-  limit: ConnectionLimit | null = null,
+  limit: ConnectionBudget | null = null,
 ): Promise<OpenListeners> {
   const listeners: Listener[] = [];
   const addresses: string[] = [];
@@ -44,7 +44,7 @@ export async function openListeners(
         throw new ListenError(`cannot listen on ${same.join()}: there is no certificate for TLS`);
       const onSecure = (socket: Socket): void => acceptor?.accept(socket);
       const onEither = (socket: Socket): void =>
-        readFirstByte(socket, (first) => {
+        peek(socket, 1, ([first]) => {
           if (first === HANDSHAKE_RECORD) onSecure(socket);
           else onPlain(socket);
         });
@@ -79,21 +79,6 @@ function byAddress(urls: readonly string[]): Iterable<readonly string[]> {
     groups.set(address, [...(groups.get(address) ?? []), url]);
   }
   return groups.values();
-}
-
-/**
- * Waits for the first byte. There is no time limit, because HTTP clients may connect long before their first request.
- */
-function readFirstByte(socket: Socket, onFirst: (byte: number | undefined) => void): void {
-  const onReadable = (): void => {
-    const first = socket.read() as Buffer | null;
-    if (!first) return;
-    socket.off('readable', onReadable).off('error', drop);
-    socket.unshift(first);
-    onFirst(first[0]);
-  };
-  const drop = (): unknown => socket.destroy();
-  socket.on('readable', onReadable).on('error', drop);
 }
 
 /** A client that has not finished its handshake after this time is disconnected. */

@@ -4,7 +4,7 @@ import { type CallStatus, Status, type StreamHandler, type UnaryHandler } from '
 import { RequestMemory } from '../http2/limits.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
-import { ConnectionBudget } from '../lib/listener.js';
+import { ConnectionBudget, IdleSockets } from '../lib/listener.js';
 import { LimitedLog } from '../lib/logger.js';
 import type { MemberId } from '../raft/messages.js';
 import { type ClusterDescription, type Introduction, RaftService } from '../rpc/generated/raftkv.raft.js';
@@ -75,9 +75,11 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
   /** For nodes that are about to join. Their proof of the secret does not name a member, so another one could have passed it on. */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
-  // The connection of a member always has an open call.
-  const closeIdle = (): boolean => server.closeIdle() || joinServer.closeIdle();
-  const connections = new PeerConnections(options.maxConnections ?? Infinity, closeIdle);
+  /** Their callers have not proved the shared secret yet. */
+  const unverified = new IdleSockets();
+  const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
+  // The connection of a member always has an open call, so strangers cannot displace it.
+  connections.servers.push(unverified, server, joinServer);
 
   const onConnection = (socket: Socket): void => {
     const { remoteAddress = 'unix socket' } = socket;
@@ -86,10 +88,8 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
       socket.destroy(); // it has closed since the handshake
       return;
     }
-    connections.unverified.add(socket);
-    const verified = verifyCaller(socket, secret, { clusterId, memberId }).finally(() =>
-      connections.unverified.delete(socket),
-    );
+    unverified.add(socket);
+    const verified = verifyCaller(socket, secret, { clusterId, memberId }).finally(() => unverified.delete(socket));
     verified.then(
       ({ isDescribeOnly }) => {
         if (!socket.destroyed) (isDescribeOnly ? joinServer : server).accept(socket, null, certificate);
@@ -111,34 +111,6 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
       return listeners.destroy();
     },
   };
-}
-
-/** Limits the connections. If there are too many, one that no member uses is closed, so that strangers cannot keep members out. */
-class PeerConnections extends ConnectionBudget {
-  /** The callers have not proved the shared secret yet. The oldest first. */
-  readonly unverified = new Set<Socket>();
-
-  /** @param closeIdle closes a connection without a call. Returns false if there is none */
-  constructor(
-    limit: number,
-    private readonly closeIdle: () => boolean,
-  ) {
-    super(limit);
-  }
-
-  override take(): boolean {
-    if (this.open < this.limit || !this.#closeOne()) return super.take();
-    this.open++; // the other connection is released when it has closed
-    return true;
-  }
-
-  #closeOne(): boolean {
-    const [oldest] = this.unverified;
-    if (oldest === undefined) return this.closeIdle();
-    this.unverified.delete(oldest);
-    oldest.destroy();
-    return true;
-  }
 }
 
 /** The method for members. The caller introduces itself with its first message, and is checked once. */

@@ -1,5 +1,6 @@
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { IdleSockets } from '../../lib/listener.js';
 
 /** A connection whose request makes no progress for this time is closed. Idle connections have no limit, as in etcd. */
 const STALL_MS = 60_000;
@@ -9,6 +10,7 @@ const MAX_HEADER_BYTES = 64 * 1024;
 
 /** Serves HTTP/1.1 on connections that a listener has accepted. */
 export class HttpServer {
+  readonly idle = new IdleSockets();
   readonly #server: Server;
   /** Connections with a request in progress. */
   readonly #busy = new Set<Socket>();
@@ -25,10 +27,12 @@ export class HttpServer {
         return;
       }
       this.#busy.add(socket);
+      this.idle.delete(socket);
       socket.setTimeout(STALL_MS);
       response.once('close', () => {
         socket.setTimeout(0);
         this.#busy.delete(socket);
+        if (!socket.destroyed) this.idle.add(socket);
         if (this.#busy.size === 0) this.#onIdle?.();
       });
       if (this.#onIdle) response.setHeader('connection', 'close');
@@ -41,6 +45,8 @@ export class HttpServer {
   accept(socket: Socket): void {
     // A client may half-close the connection after its request.
     socket.allowHalfOpen = true;
+    this.idle.add(socket);
+    socket.once('close', () => this.idle.delete(socket));
     this.#server.emit('connection', socket);
   }
 

@@ -2,7 +2,7 @@ import type { RequestListener } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcServer, type GrpcServerOptions } from '../../http2/server.js';
-import type { ConnectionLimit } from '../../lib/listener.js';
+import { type ConnectionBudget, peek } from '../../lib/listener.js';
 import type { Logger } from '../../lib/logger.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
 import { peerCommonNameOf } from '../../tls/peer-certificate.js';
@@ -18,7 +18,7 @@ export interface HttpListenerOptions {
   /** For URLs with https. */
   readonly tls?: ServerTls | null;
   /** No limit by default. */
-  readonly connections?: ConnectionLimit;
+  readonly connections?: ConnectionBudget;
   readonly logger: Logger;
 }
 
@@ -44,6 +44,7 @@ export interface OpenListener {
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
   const { listenUrls, tls, connections, logger } = options;
   const http = new HttpServer(options.http);
+  connections?.servers.push(http.idle);
   const accept = http.accept.bind(http);
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
@@ -60,6 +61,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   const { listenUrls, tls, connections, logger, serving } = options;
   const server = new GrpcServer({ ...options, statusOf: (error) => statusOf(error, logger) });
   const http = new HttpServer(options.http);
+  connections?.servers.push(http.idle, server);
   const acceptGrpc = async (socket: Socket, peerCommonName: string | null): Promise<void> => {
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);
@@ -80,8 +82,8 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
       })
     : null;
   const onPlain = (socket: Socket): void =>
-    peek(socket, (isHttp2) => {
-      if (isHttp2) void acceptGrpc(socket, null);
+    peek(socket, HTTP2_START.length, (start) => {
+      if (start.equals(HTTP2_START)) void acceptGrpc(socket, null);
       else http.accept(socket);
     });
   const listeners = await openListeners(listenUrls, onPlain, acceptor, connections);
@@ -99,19 +101,6 @@ function choose(...supported: readonly string[]): (offered: readonly string[]) =
 
 /** The first bytes of an HTTP/2 connection. No method of HTTP/1.1 begins so. */
 const HTTP2_START = Buffer.from('PRI ');
-
-/** Reads the first bytes of a connection, and puts them back. There is no time limit: clients may connect long before their first request. */
-function peek(socket: Socket, onProtocol: (isHttp2: boolean) => void): void {
-  const drop = (): unknown => socket.destroy();
-  const onReadable = (): void => {
-    const start = socket.read(HTTP2_START.length) as Buffer | null;
-    if (!start) return;
-    socket.off('readable', onReadable).off('error', drop);
-    socket.unshift(start);
-    onProtocol(start.equals(HTTP2_START));
-  };
-  socket.on('readable', onReadable).on('error', drop);
-}
 
 function withDrain(listeners: OpenListeners, drain: () => Promise<unknown>, logger: Logger): OpenListener {
   const close = async (graceMs: number): Promise<void> => {

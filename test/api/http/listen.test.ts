@@ -6,7 +6,9 @@ import { type ServiceTable, Status, type UnaryReply } from '../../../src/http2/h
 import { ConnectionBudget, ListenError } from '../../../src/lib/listener.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { until } from '../../until.js';
-import { atEnd, call, callRaw, dial, failsWith, serve } from '../server.js';
+import { atEnd, call, callRaw, dial, failsWith, serve, ask } from '../server.js';
+import { callOf, opening } from '../../http2/raw-client.js';
+import { serveTest, WAIT } from '../../http2/served.js';
 
 const PUT = '/etcdserverpb.KV/Put';
 const a = Buffer.from('a');
@@ -62,16 +64,47 @@ test('goes on serving after input of an unknown protocol, and after connections 
   await call(dial(hostAndPort), PUT, { key: a });
 });
 
-test('refuses connections above the limit, until others have closed', async () => {
+for (const [what, input] of [
+  ['has sent nothing', ''],
+  ['has made no gRPC call', opening],
+  ['is idle after an HTTP request', GET_VERSION],
+] as const) {
+  test(`at the limit, a new connection replaces one that ${what}`, async () => {
+    const { hostAndPort } = await serve({ connections: new ConnectionBudget(1) });
+    const silent = await open(hostAndPort);
+    silent.resume().write(input);
+    if (input !== '') await once(silent, 'data');
+    assert.equal((await ask(hostAndPort, 'GET', '/version')).status, 200);
+    await until('the silent connection is closed', () => silent.closed);
+  });
+}
+
+test('at the limit, refuses new connections while all others have a request in progress', async () => {
   const connections = new ConnectionBudget(2);
-  const { hostAndPort } = await serve({ connections });
-  const first = await open(hostAndPort);
-  await open(hostAndPort);
+  let requests = 0;
+  const { hostAndPort, seen } = await serveTest({ connections, http: () => requests++ });
+  const [grpc, http] = [await open(hostAndPort), await open(hostAndPort)];
+  grpc.write(Buffer.concat([opening, callOf(1, WAIT)]));
+  http.write(GET_VERSION);
+  await until('both requests have arrived', () => seen.replies.length + requests === 2);
   await once(await open(hostAndPort), 'close');
   assert.equal(connections.refused, 1);
-  first.destroy();
-  await until('the connection has closed', () => connections.open === 1);
-  assert.match(await converse(hostAndPort, GET_VERSION), /^HTTP\/1\.1 200 /);
+  grpc.destroy();
+  await until('its place is free', () => connections.open === 1);
+});
+
+test('closes connections that have not shown their protocol after 30 seconds, and no others', async (t) => {
+  const connections = new ConnectionBudget(10);
+  const { hostAndPort } = await serve({ connections });
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const [silent, slow, used] = [await open(hostAndPort), await open(hostAndPort), await open(hostAndPort)];
+  slow.write('P');
+  used.write(GET_VERSION);
+  await once(used, 'data');
+  t.mock.timers.tick(30_000);
+  t.mock.timers.reset();
+  await until('both are closed', () => silent.closed && slow.closed);
+  assert.equal(connections.open, 1);
 });
 
 test('gRPC calls wait until the member serves, HTTP requests do not', async () => {
