@@ -34,51 +34,22 @@ import { Deadlines, type Bounded } from '../lib/deadlines.js';
 /** The status when the caller cancels a call or closes its channel. */
 export const CANCELLED: CallStatus = { code: Status.CANCELLED, message: 'the caller has cancelled the call' };
 
-/** The open calls of a channel. */
-export class OpenCalls {
-  readonly #calls = new Set<OpenCall>();
-  readonly #deadlines: Deadlines;
-
-  /** @param by the user for whom the calls are made */
-  constructor(
-    readonly clock: Clock,
-    readonly by: Credentials | null = TRUSTED,
-  ) {
-    this.#deadlines = new Deadlines(clock);
-  }
-
-  add(call: OpenCall): void {
-    this.#calls.add(call);
-    this.#deadlines.add(call);
-  }
-
-  delete(call: OpenCall): void {
-    this.#calls.delete(call);
-    this.#deadlines.delete(call);
-  }
-
-  /** Ends all calls with `status`. */
-  cutOff(status: CallStatus): void {
-    for (const call of [...this.#calls]) call.cutOff(status);
-  }
-}
-
 /** A call within this process. The handler, the caller, the deadline or the channel can end it. */
 abstract class OpenCall implements CallContext, Bounded {
   readonly deadline: number;
   readonly peerCommonName = null;
   readonly peerAddress = 'local';
   readonly caller: Credentials | null;
-  readonly #call: ChannelCall;
-  readonly #all: OpenCalls;
   #isOver = false;
 
-  constructor(call: ChannelCall, all: OpenCalls) {
-    this.#call = call;
-    this.#all = all;
-    this.caller = all.by;
-    this.deadline = all.clock.now() + call.timeoutMs;
-    all.add(this);
+  constructor(
+    private readonly call: ChannelCall,
+    private readonly channel: LocalChannel,
+  ) {
+    const { caller = TRUSTED, clock } = channel.options;
+    this.caller = caller;
+    this.deadline = clock.now() + call.timeoutMs;
+    channel.calls.add(this);
     call.signal?.addEventListener('abort', this.#abort);
   }
 
@@ -88,11 +59,11 @@ abstract class OpenCall implements CallContext, Bounded {
 
   /** The gRPC metadata for the handler, from the fields of the call. */
   metadata(key: string): string | undefined {
-    return key === HAS_LEADER && this.#call.requireLeader === true ? 'true' : undefined;
+    return key === HAS_LEADER && this.call.requireLeader === true ? 'true' : undefined;
   }
 
   get remainingMs(): number {
-    return this.deadline - this.#all.clock.now();
+    return this.deadline - this.channel.options.clock.now();
   }
 
   onDeadline(): void {
@@ -106,8 +77,8 @@ abstract class OpenCall implements CallContext, Bounded {
   protected over(): boolean {
     if (this.#isOver) return false;
     this.#isOver = true;
-    this.#all.delete(this);
-    this.#call.signal?.removeEventListener('abort', this.#abort);
+    this.channel.calls.delete(this);
+    this.call.signal?.removeEventListener('abort', this.#abort);
     return true;
   }
 
@@ -133,46 +104,33 @@ export interface LocalChannelOptions {
  */
 export class LocalChannel implements Channel {
   readonly endpoint: string;
-  readonly #services: () => LocalServices | null;
-  readonly #whyNoLeader: (() => string) | undefined;
-  readonly #onClosed: (() => void) | undefined;
-  readonly #open: OpenCalls;
+  /** The open calls. */
+  readonly calls: Deadlines<OpenCall>;
   #isClosed = false;
 
-  constructor({ endpoint, clock, services, caller, whyNoLeader, onClosed }: LocalChannelOptions) {
-    this.endpoint = endpoint;
-    this.#services = services;
-    this.#whyNoLeader = whyNoLeader;
-    this.#onClosed = onClosed;
-    this.#open = new OpenCalls(clock, caller);
+  constructor(readonly options: LocalChannelOptions) {
+    this.endpoint = options.endpoint;
+    this.calls = new Deadlines(options.clock);
   }
 
   get isConnected(): boolean {
-    return !this.#isClosed && this.#services() !== null;
+    return !this.#isClosed && this.options.services() !== null;
   }
 
   async ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const failure = this.#cannotSend(signal);
-    if (failure) throw failure;
+    this.#requireServices(signal);
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      const services = this.#services();
-      const failure = this.#cannotSend(call.signal);
-      if (failure || !services) {
-        reject(failure ?? this.#notRunning());
-        return;
-      }
-      const handler = services.unary(call.path);
-      const refusal = handler ? services.limit.refusalOf(request) : unknownMethod(call);
-      if (refusal || !handler) {
-        reject(errorOf(refusal ?? unknownMethod(call)));
-        return;
-      }
-      const open = new LocalUnary(call, this.#open, resolve, ({ status, message }) => {
-        const why = message === EtcdError.noLeader && this.#whyNoLeader ? `: ${this.#whyNoLeader()}` : '';
-        reject(new ChannelError(status, message + why));
+      const services = this.#requireServices(call.signal);
+      const handler = services.unary.get(call.path);
+      if (!handler) throw errorOf(unknownMethod(call));
+      const refusal = services.limit.refusalOf(request);
+      if (refusal) throw errorOf(refusal);
+      const open = new LocalUnary(call, this, resolve, ({ code, message }) => {
+        const why = message === EtcdError.noLeader ? this.options.whyNoLeader?.() : undefined;
+        reject(new ChannelError(code, why === undefined ? message : `${message}: ${why}`));
       });
       try {
         handler(toBuffer(request), open, open.reply);
@@ -183,46 +141,44 @@ export class LocalChannel implements Channel {
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    const services = this.#services();
-    const handler = services?.stream(call.path);
+    const services = this.options.services();
+    const handler = services?.streams.get(call.path);
     if (this.#isClosed || call.signal?.aborted === true) return this.#refused(CANCELLED, listener);
     if (!services) return this.#refused(NOT_RUNNING, listener);
     if (!handler) return this.#refused(unknownMethod(call), listener);
-    const open = new LocalStream(call, this.#open, services, listener);
+    const open = new LocalStream(call, this, services, listener);
     open.start(handler, services);
     return open.clientStream;
   }
 
   /** Ends all open calls with `status`. The channel stays open. */
   cutOff(status: CallStatus): void {
-    this.#open.cutOff(status);
+    for (const call of this.calls.pending) call.cutOff(status);
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.cutOff(CANCELLED);
-    this.#onClosed?.();
+    this.options.onClosed?.();
   }
 
-  /** The error when calls are not possible. Null otherwise. */
-  #cannotSend(signal: AbortSignal | undefined): ClientError | null {
+  /** @throws ClientError when calls are not possible */
+  #requireServices(signal: AbortSignal | undefined): LocalServices {
     const { endpoint } = this;
     if (signal?.aborted === true) {
-      return new ClientError('CLIENT_ABORTED', 'the call was aborted before it was sent', { endpoint });
+      throw new ClientError('CLIENT_ABORTED', 'the call was aborted before it was sent', { endpoint });
     }
-    if (this.#isClosed) return new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
-    return this.#services() === null ? this.#notRunning() : null;
-  }
-
-  #notRunning(): ClientError {
-    return new ClientError('CLIENT_UNREACHABLE', NOT_RUNNING.message, { endpoint: this.endpoint, retryable: true });
+    if (this.#isClosed) throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
+    const services = this.options.services();
+    if (!services) throw new ClientError('CLIENT_UNREACHABLE', NOT_RUNNING.message, { endpoint, retryable: true });
+    return services;
   }
 
   /** A stream that fails immediately. */
   #refused(status: CallStatus, listener: ChannelStreamListener): ChannelStream {
     let isCancelled = false;
-    this.#open.clock.defer(() => {
+    this.options.clock.defer(() => {
       if (!isCancelled) listener.onEnd(errorOf(status));
     });
     return {
@@ -249,8 +205,8 @@ function errorOf(status: CallStatus): ChannelError {
 /** The services of a member, by the path of the method. */
 export class LocalServices {
   readonly limit: ReceiveLimit;
-  readonly #unary: ReadonlyMap<string, UnaryHandler>;
-  readonly #streams: ReadonlyMap<string, StreamHandler>;
+  readonly unary: ReadonlyMap<string, UnaryHandler>;
+  readonly streams: ReadonlyMap<string, StreamHandler>;
 
   constructor(
     tables: readonly ServiceTable[],
@@ -258,40 +214,28 @@ export class LocalServices {
     readonly logger: Logger,
   ) {
     this.limit = new ReceiveLimit(maxRequestBytes);
-    this.#unary = new Map(tables.flatMap(({ unary }) => [...unary]));
-    this.#streams = new Map(tables.flatMap(({ streams }) => [...streams]));
-  }
-
-  unary(path: string): UnaryHandler | undefined {
-    return this.#unary.get(path);
-  }
-
-  stream(path: string): StreamHandler | undefined {
-    return this.#streams.get(path);
+    this.unary = new Map(tables.flatMap(({ unary }) => [...unary]));
+    this.streams = new Map(tables.flatMap(({ streams }) => [...streams]));
   }
 }
 
 /** A unary call. */
 class LocalUnary extends OpenCall implements UnaryContext {
-  readonly #resolve: (response: Buffer) => void;
-  readonly #reject: (failure: ChannelError) => void;
   #onCancel: (() => void) | null = null;
 
   constructor(
     call: ChannelCall,
-    all: OpenCalls,
-    resolve: (response: Buffer) => void,
-    reject: (failure: ChannelError) => void,
+    channel: LocalChannel,
+    private readonly resolve: (response: Buffer) => void,
+    private readonly reject: (failure: CallStatus) => void,
   ) {
-    super(call, all);
-    this.#resolve = resolve;
-    this.#reject = reject;
+    super(call, channel);
   }
 
   readonly reply: UnaryReply = (failure, response) => {
     if (!this.over()) return;
-    if (failure) this.#reject(new ChannelError(failure.code, failure.message));
-    else this.#resolve(toBuffer(response ?? EMPTY));
+    if (failure) this.reject(failure);
+    else this.resolve(toBuffer(response ?? EMPTY));
   };
 
   onCancel(listener: (() => void) | null): void {
@@ -300,7 +244,7 @@ class LocalUnary extends OpenCall implements UnaryContext {
 
   override cutOff(status: CallStatus): void {
     if (!this.over()) return;
-    this.#reject(new ChannelError(status.code, status.message));
+    this.reject(status);
     this.#onCancel?.();
   }
 }
@@ -317,19 +261,15 @@ class LocalStream extends OpenCall {
   #handler: StreamListener | null = null;
   #onDrain: (() => void)[] = [];
 
-  constructor(call: ChannelCall, all: OpenCalls, services: LocalServices, listener: ChannelStreamListener) {
-    super(call, all);
+  constructor(call: ChannelCall, channel: LocalChannel, services: LocalServices, listener: ChannelStreamListener) {
+    super(call, channel);
     this.#listener = listener;
     this.#toCaller = new Pipe(
-      all.clock,
+      channel.options.clock,
       (message) => listener.onMessage(message),
       () => this.#drained(),
     );
-    this.#toHandler = new Pipe(
-      all.clock,
-      (message) => this.#onRequest(message, services),
-      () => undefined,
-    );
+    this.#toHandler = new Pipe(channel.options.clock, (message) => this.#onRequest(message, services));
     this.clientStream = {
       send: (message) => this.#toHandler.send(toBuffer(message)),
       end: () => this.#toHandler.end(() => this.#handler?.onEnd()),
@@ -365,7 +305,7 @@ class LocalStream extends OpenCall {
   #end(status: CallStatus | null): boolean {
     if (!this.over()) return false;
     this.#toHandler.close();
-    this.#toCaller.end(() => this.#listener.onEnd(status && new ChannelError(status.code, status.message)));
+    this.#toCaller.end(() => this.#listener.onEnd(status && errorOf(status)));
     return true;
   }
 

@@ -8,9 +8,6 @@ export const PIPE_BYTES = 256 * 1024;
  * so that a busy stream does not block others.
  */
 export class Pipe {
-  readonly #clock: Clock;
-  readonly #onMessage: (message: Buffer) => void;
-  readonly #onDrain: () => void;
   #queue: Buffer[] = [];
   #queuedBytes = 0;
   #isFull = false;
@@ -19,11 +16,11 @@ export class Pipe {
   #onEnd: (() => void) | null = null;
   #isClosed = false;
 
-  constructor(clock: Clock, onMessage: (message: Buffer) => void, onDrain: () => void) {
-    this.#clock = clock;
-    this.#onMessage = onMessage;
-    this.#onDrain = onDrain;
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly onMessage: (message: Buffer) => void,
+    private readonly onDrain?: () => void,
+  ) {}
 
   /** Returns false when the buffer is full. `onDrain` is then called when there is room again. */
   send(message: Buffer): boolean {
@@ -52,7 +49,7 @@ export class Pipe {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#clock.defer(() => {
+    this.clock.defer(() => {
       this.#isScheduled = false;
       this.#deliver();
     });
@@ -66,7 +63,7 @@ export class Pipe {
       deliveredBytes += message.length;
       delivered++;
       this.#queuedBytes -= message.length;
-      this.#onMessage(message);
+      this.onMessage(message);
       if (this.#isClosed) return;
     }
     this.#queue.splice(0, delivered);
@@ -76,7 +73,7 @@ export class Pipe {
     }
     if (this.#isFull) {
       this.#isFull = false;
-      this.#onDrain();
+      this.onDrain?.();
     }
     // onDrain may have sent more messages.
     if (this.#queue.length === 0) this.#onEnd?.();

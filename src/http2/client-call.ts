@@ -98,6 +98,11 @@ export class ClientCall implements SendingCall {
     this.listener.onEnd(status);
   }
 
+  onDeadline(): void {
+    // If the process was suspended or busy, the reply may wait to be read. It is read before setImmediate.
+    setImmediate(() => this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }));
+  }
+
   onFlushed(): void {}
 
   onFinished(): void {}

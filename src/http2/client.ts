@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { Alarm } from '../lib/alarm.js';
+import { SystemClock } from '../lib/clock.js';
+import { type Bounded, Deadlines } from '../lib/deadlines.js';
 import { asError } from '../lib/errors.js';
 import { ClientCall, type ReplyListener } from './client-call.js';
 import { ClientConnection } from './client-connection.js';
@@ -12,6 +13,7 @@ const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 1_000;
 
 const outputs = new OutputPool();
+const deadlines = new Deadlines(new SystemClock());
 
 /** A connection on which HTTP/2 can begin. */
 export interface Dialed {
@@ -47,9 +49,9 @@ export class CallError extends Error {
 export class GrpcClient {
   readonly #options: GrpcClientOptions;
   readonly #calls = new Set<ClientCall>();
-  readonly #alarm = new Alarm((now) => this.#check(now));
   readonly #closing = new AbortController();
   #connection: ClientConnection | null = null;
+  #nextCheck: Bounded | null = null;
   #isConnecting = false;
   #backoffMs = MIN_BACKOFF_MS;
   /** Monotonic time in ms. */
@@ -63,10 +65,13 @@ export class GrpcClient {
   /** Opens a call with any number of messages. The listener is not called before this method has returned. */
   stream(path: string, listener: ReplyListener, timeoutMs = Infinity): ClientCall {
     const deadline = timeoutMs === Infinity ? Infinity : performance.now() + timeoutMs;
-    const forget = (ended: ClientCall): unknown => this.#calls.delete(ended);
+    const forget = (ended: ClientCall): void => {
+      this.#calls.delete(ended);
+      deadlines.delete(ended);
+    };
     const call = new ClientCall(path, deadline, this.#options.maxMessageBytes, listener, forget);
     this.#calls.add(call);
-    this.#alarm.set(deadline);
+    deadlines.add(call);
     if (this.#connection?.isOpen) this.#connection.start(call);
     else if (this.#isClosed || performance.now() < this.#retryAt) process.nextTick(() => call.end(this.#unavailable));
     else if (!this.#isConnecting) void this.#connect();
@@ -89,7 +94,6 @@ export class GrpcClient {
   close(): void {
     this.#lastFailure = 'closed by this member';
     this.#closing.abort(null);
-    this.#alarm.stop();
     this.#connection?.close(this.#lastFailure);
     this.#endWaiting();
   }
@@ -114,7 +118,7 @@ export class GrpcClient {
       this.#isConnecting = false;
       this.#connection = connection;
       for (const call of this.#calls) if (call.id === 0) connection.start(call);
-      this.#alarm.set(connection.check(performance.now()));
+      this.#checkConnection();
     } catch (thrown) {
       this.#isConnecting = false;
       this.#onFailure(asError(thrown).message);
@@ -123,6 +127,7 @@ export class GrpcClient {
 
   #onClosed(connection: ClientConnection, reason: string): void {
     if (this.#connection === connection) this.#connection = null;
+    this.#checkConnection();
     if (connection.hasSettings) this.#backoffMs = MIN_BACKOFF_MS;
     else this.#onFailure(reason); // the server does not speak HTTP/2
   }
@@ -139,13 +144,12 @@ export class GrpcClient {
     for (const call of [...this.#calls]) if (call.id === 0) call.end(this.#unavailable);
   }
 
-  /** Ends calls at their deadline, and checks the connection. Returns when that is due again. */
-  #check(now: number): number {
-    let next = this.#connection?.check(now) ?? Infinity;
-    for (const call of [...this.#calls]) {
-      if (call.deadline <= now) call.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' });
-      else next = Math.min(next, call.deadline);
-    }
-    return next;
+  /** Pings or closes a silent connection, and plans the next check. As for calls, input is read before it. */
+  #checkConnection(): void {
+    if (this.#nextCheck) deadlines.delete(this.#nextCheck);
+    if (!this.#connection) return;
+    const deadline = this.#connection.check(performance.now());
+    this.#nextCheck = { deadline, onDeadline: () => void setImmediate(() => this.#checkConnection()) };
+    deadlines.add(this.#nextCheck);
   }
 }

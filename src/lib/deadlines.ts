@@ -8,42 +8,34 @@ export interface Bounded {
   /** On the clock of Deadlines. Infinity: no deadline. It may become later. */
   readonly deadline: number;
   onDeadline(): void;
-  /** Nothing is awaited any more. */
-  onClosing?(): void;
 }
 
 /** Watches any number of deadlines with one timer, because a timer per call would be slow. */
-export class Deadlines {
+export class Deadlines<T extends Bounded = Bounded> {
   readonly #clock: Clock;
-  readonly #pending = new Set<Bounded>();
+  readonly #pending = new Set<T>();
   #wakeAt = Infinity;
   #sleeping: AbortController | null = null;
-  #isLooking = false;
+  #isIdleCheckDue = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  add(one: Bounded): void {
+  get pending(): readonly T[] {
+    return [...this.#pending];
+  }
+
+  add(one: T): void {
     this.#pending.add(one);
     if (one.deadline < this.#wakeAt) void this.#sleepUntil(one.deadline);
   }
 
   /** The operation has completed. */
-  delete(one: Bounded): void {
-    if (!this.#pending.delete(one) || this.#pending.size > 0 || this.#isLooking) return;
-    this.#isLooking = true;
+  delete(one: T): void {
+    if (!this.#pending.delete(one) || this.#pending.size > 0 || this.#isIdleCheckDue) return;
+    this.#isIdleCheckDue = true;
     this.#clock.defer(() => this.#restWhenIdle());
-  }
-
-  notifyClosing(): void {
-    for (const one of [...this.#pending]) one.onClosing?.();
-  }
-
-  /** Nothing is awaited any more. */
-  stop(): void {
-    this.#endSleep();
-    this.#wakeAt = Infinity;
   }
 
   #endSleep(): void {
@@ -57,8 +49,10 @@ export class Deadlines {
    * calls share one timer.
    */
   #restWhenIdle(): void {
-    this.#isLooking = false;
-    if (this.#pending.size === 0) this.stop();
+    this.#isIdleCheckDue = false;
+    if (this.#pending.size > 0) return;
+    this.#endSleep();
+    this.#wakeAt = Infinity;
   }
 
   async #sleepUntil(wakeAt: number): Promise<void> {
@@ -74,7 +68,7 @@ export class Deadlines {
     this.#sleeping = null;
     this.#wakeAt = Infinity;
     const now = this.#clock.now();
-    for (const one of [...this.#pending]) {
+    for (const one of this.pending) {
       if (one.deadline > now || !this.#pending.delete(one)) continue;
       one.onDeadline();
     }
