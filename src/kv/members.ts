@@ -86,7 +86,7 @@ export type MemberChange =
 export type ChangeProblem = 'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
 /** The current members and the ids of removed ones. */
-export interface Membership {
+export interface MemberList {
   readonly members: readonly MemberRecord[];
   readonly removed: ReadonlySet<bigint>;
 }
@@ -94,7 +94,7 @@ export interface Membership {
 /** Checks whether a change is possible; null if it is. The order of the checks is that of etcd. */
 export function problemOf(
   change: MemberChange,
-  { members, removed }: Membership,
+  { members, removed }: MemberList,
   maxLearners: number,
 ): ChangeProblem | null {
   if (removed.has(change.id)) return 'idRemoved';
@@ -281,7 +281,7 @@ export class MemberTable {
     return writes;
   }
 
-  #membership(): Membership {
+  #membership(): MemberList {
     return { members: [...this.#members.values()], removed: this.#removed };
   }
 }

@@ -1,4 +1,3 @@
-import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
 import { type Credentials, TRUSTED } from '../kv/auth/permissions.js';
 import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
@@ -10,6 +9,9 @@ import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import type { RangeRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type { DiskSpaceStatus } from './disk-space.js';
+import type { Maintenance } from './maintenance.js';
+import type { Membership } from './membership/membership.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
 
@@ -67,8 +69,6 @@ export interface MemberApi {
   linearizableRead(): Promise<void>;
   /** Hashes the keys and their history through `revision` (0: the current one). The result is the same on all members. */
   hashKV(revision: number): Promise<KeySpaceHash>;
-  /** As `hashKV(0)`, for the method `Hash`. Has its own metric. */
-  hash(): Promise<KeySpaceHash>;
 
   /**
    * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`, `onCompacted` or `onFailed`.
@@ -98,12 +98,14 @@ export interface MemberApi {
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
-  readonly membership: MembershipApi;
+  readonly membership: Pick<Membership, 'isLearner' | 'isTaken' | 'change'>;
   /** Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is no longer the leader. */
   transferLeadership(target?: bigint): Promise<void>;
 
   readonly auth: AuthApi;
-  readonly maintenance: MaintenanceApi;
+  readonly maintenance: Pick<Maintenance, 'quotaBytes' | 'memory' | 'alarms' | 'setAlarm' | 'defragment'> & {
+    readonly disk: DiskSpaceStatus;
+  };
   /** Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED, or when the disk fails. */
   openBackup(): Promise<Backup>;
 }
@@ -242,29 +244,6 @@ export interface LeaseTimeToLive {
   readonly revision: number;
 }
 
-// Membership
-
-export interface MembershipApi {
-  /** This member receives the log but does not vote. */
-  readonly isLearner: boolean;
-  /** Whether a current or a removed member has this id. */
-  isTaken(id: bigint): boolean;
-  /**
-   * Changes the members of the cluster. The leader checks first whether the cluster would keep its majority. Resolves with the new
-   * list of members.
-   *
-   * Rejects with MEMBER_ID_EXISTS, MEMBER_URL_EXISTS, MEMBER_NOT_FOUND, MEMBER_NOT_LEARNER, MEMBER_LEARNER_NOT_READY,
-   * MEMBER_TOO_MANY_LEARNERS, MEMBER_NOT_ENOUGH_STARTED or MEMBER_UNHEALTHY if the change was refused, else as a write does.
-   */
-  change(change: MemberChange, call?: CallContext): Promise<readonly MemberRecord[]>;
-}
-
-/** Where another member listens for its peers. */
-export interface PeerAddress {
-  readonly id: bigint;
-  readonly peerURLs: readonly string[];
-}
-
 // Users and roles
 
 export interface AuthApi {
@@ -281,31 +260,7 @@ export interface AuthApi {
   onChanged(listener: () => void): () => void;
 }
 
-// Maintenance
-
-export interface MaintenanceApi {
-  /** The limit on the size of the store on disk; null: no limit. */
-  readonly quotaBytes: number | null;
-  readonly disk: DiskSpaceStatus;
-  /** Memory that the keys and leases need, and may need. */
-  readonly memory: { readonly usedBytes: number; readonly maxBytes: number };
-  /** Active alarms, as this member has applied them. @param type an AlarmType; 0 or absent: all types */
-  alarms(type?: number): readonly Alarm[];
-  /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
-  setAlarm(request: AlarmRequest, call?: CallContext): Promise<KvResult>;
-  /** Returns the space of removed data to the file system. The member continues to serve. */
-  defragment(): Promise<void>;
-}
-
-/** Free space on the file system of the data directory. */
-export interface DiskSpaceStatus {
-  /** The last measurement; Infinity: not measured yet. */
-  readonly freeBytes: number;
-  /** The member logs a warning, and does not lead if another member can. */
-  readonly isLow: boolean;
-  /** The cluster has no majority without this member. */
-  readonly isNeeded: boolean;
-}
+// Backups
 
 /** The data that a member had applied when the backup was opened, as the content of a backup file (backup.ts). */
 export interface Backup {

@@ -4,7 +4,6 @@ import type { MemberId } from '../raft/messages.js';
 import type { PeerClient } from '../raft/ports.js';
 import { bestSuccessor } from '../raft/rpc/timeout-now.js';
 import type { DiskSpaceResponse } from '../rpc/generated/raftkv.raft.js';
-import type { DiskSpaceStatus } from './api.js';
 import { MemberError } from './errors.js';
 import type { Member } from './member.js';
 
@@ -23,7 +22,7 @@ const TIMEOUTS_UNTIL_DOWN = 10;
  * have enough space. If they are a majority without this member, it stops before a write fails. Otherwise the cluster needs this member,
  * and NoSpaceAlarm rejects writes.
  */
-export class DiskSpace implements DiskSpaceStatus {
+export class DiskSpace {
   /** Less than the reserve is free, or was free and the disk has not recovered yet. */
   isLow = false;
   #lacksMajority = false;
@@ -39,6 +38,7 @@ export class DiskSpace implements DiskSpaceStatus {
     this.reserveBytes = member.options.leastFreeBytes ?? 0;
   }
 
+  /** The last measurement; Infinity: not measured yet. */
   get freeBytes(): number {
     return this.member.freeBytes;
   }
@@ -112,3 +112,5 @@ export class DiskSpace implements DiskSpaceStatus {
     }
   }
 }
+
+export type DiskSpaceStatus = Pick<DiskSpace, 'freeBytes' | 'isLow' | 'isNeeded'>;

@@ -6,7 +6,7 @@ import type { KvResult } from '../kv/results.js';
 import type { PeerClient } from '../raft/ports.js';
 import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import { type CallContext, type MaintenanceApi, promised } from './api.js';
+import { type CallContext, promised } from './api.js';
 import { CorruptionChecker } from './corruption-check.js';
 import { DiskSpace } from './disk-space.js';
 import { bytesToDefragment, NoSpaceAlarm } from './no-space-alarm.js';
@@ -19,7 +19,7 @@ import type { AutoCompaction } from './options.js';
 export const MAINTENANCE_POLL_MS = 500;
 
 /** Maintenance of one member: alarms, quota, auto compaction, defragmentation, corruption checks. */
-export class Maintenance implements MaintenanceApi {
+export class Maintenance {
   /** Durations of maintenance tasks, for the metrics. */
   readonly meters = new MaintenanceMeters();
   readonly disk: DiskSpace;
@@ -46,7 +46,8 @@ export class Maintenance implements MaintenanceApi {
     return this.member.options.quotaBytes ?? null;
   }
 
-  get memory(): MaintenanceApi['memory'] {
+  /** Memory that the keys and leases need, and may need. */
+  get memory(): { readonly usedBytes: number; readonly maxBytes: number } {
     const { options, state } = this.member;
     return { usedBytes: state.kv.memoryBytes, maxBytes: options.maxMemoryBytes ?? Infinity };
   }
@@ -57,10 +58,12 @@ export class Maintenance implements MaintenanceApi {
     return request?.case === 'hash' ? { case: 'hash', value: await this.corruption.answer(request.value) } : undefined;
   }
 
+  /** Active alarms, as this member has applied them. @param type an AlarmType; 0 or absent: all types */
   alarms(type?: number): readonly Alarm[] {
     return this.member.state.kv.alarms.list(type);
   }
 
+  /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
   setAlarm(request: AlarmRequest, call: CallContext = {}): Promise<KvResult> {
     const command = encodeAlarmCommand(request, false);
     return promised((done) => this.member.propose(CommandKind.alarm, command, call, done));

@@ -6,7 +6,7 @@ import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
-import { CompactionRequest, type RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import { CompactionRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { Condition } from '../lib/condition.js';
 import { asError, type RaftkvError } from '../lib/errors.js';
@@ -44,7 +44,7 @@ import type { MemberPorts } from './member-ports.js';
 import { type MemberMeters, metersOf } from './meters.js';
 import { DEFAULT_MAX_LEARNERS, DEFAULT_TOKEN_TTL_MS, requestTimeoutMs, type MemberOptions } from './options.js';
 import { OWN_COMMANDS, PendingProposals, writeRefusal } from './proposals.js';
-import { decodeRange, Queries, ReadBarrier, runHash } from './reads.js';
+import { Queries, ReadBarrier, runHash } from './reads.js';
 import { Repair } from './repair.js';
 import { metricNameOf, RequestDurations } from './request-durations.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
@@ -320,7 +320,7 @@ export class Member implements MemberApi {
   }
 
   range(request: Uint8Array, call: CallContext, done: Done<KvResult>): void {
-    const decoded = this.#decode(() => decodeRange(request), done);
+    const decoded = this.#decode(() => RangeRequest.decode(request), done);
     if (decoded) this.#queries.range(decoded, call, done);
   }
 
@@ -351,10 +351,6 @@ export class Member implements MemberApi {
 
   watch(request: WatchRequest, listener: WatchListener): Watch {
     return this.watches.watch(request, listener);
-  }
-
-  hash(): Promise<KeySpaceHash> {
-    return this.hashKV(0);
   }
 
   hashKV(revision: number): Promise<KeySpaceHash> {

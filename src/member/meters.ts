@@ -1,5 +1,5 @@
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../lib/histogram.js';
-import type { DiskSpaceStatus } from './api.js';
+import type { DiskSpaceStatus } from './disk-space.js';
 import type { Lessor } from './lessor.js';
 import type { Member } from './member.js';
 

@@ -6,14 +6,14 @@ import { isSerializableTxn } from '../kv/txn.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { RaftNode } from '../raft/node.js';
-import { RangeRequest, type TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { CallContext, Done, FlowControl } from './api.js';
 import { MemberError } from './errors.js';
 import type { AppliedWaiters, ReplicatedState } from './replicated-state.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** The most reads that may wait until their read index is applied. */
-export const MAX_WAITING_READS = 50_000;
+export const MAX_UNAPPLIED_READS = 50_000;
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;
@@ -38,7 +38,7 @@ export class ReadBarrier {
    *   not need them
    */
   pass(done: Done<void>, canSkipApply?: () => boolean): void {
-    if (this.waiters.size >= MAX_WAITING_READS) {
+    if (this.waiters.size >= MAX_UNAPPLIED_READS) {
       done(new MemberError('MEMBER_TOO_MANY_REQUESTS', `${this.waiters.size} reads wait to be answered already`));
       return;
     }
@@ -144,7 +144,7 @@ export class Queries {
       if (!read || result === undefined) return;
       if (result && flow.hasRoom(result.body.length)) return done(null, result);
       if (!result && this.#long.hasPlace && flow.hasRoom(Infinity)) {
-        return this.#long.enter((leave) => this.#goOn(read, flow, done, leave));
+        return this.#long.enter((leave) => stepThrough(read, this.clock, flow, done, leave));
       }
       read.close();
       if (result) flow.whenRoom(() => this.#begin(flow, done, open));
@@ -159,14 +159,10 @@ export class Queries {
       if (flow.isCancelled) return leave();
       this.state.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) this.#goOn(read, flow, done, leave);
+        if (read) stepThrough(read, this.clock, flow, done, leave);
         else leave();
       });
     });
-  }
-
-  #goOn(read: SteppedRange, flow: FlowControl, done: Done<KvResult>, leave: () => void): void {
-    stepThrough(read, this.clock, () => flow.isCancelled, done, leave);
   }
 }
 
@@ -175,33 +171,19 @@ type OpenRead = (kv: KvStateMachine) => SteppedRange;
 /** Hashes the key space with its history through `revision`, in steps; 0 means the current one. */
 export function runHash(kv: KvStateMachine, clock: Clock, revision: number, done: Done<KeySpaceHash>): void {
   const read = opened(() => kv.openHash(revision), kv, done);
-  if (read) {
-    stepThrough(
-      read,
-      clock,
-      () => false,
-      done,
-      () => undefined,
-    );
-  }
+  if (read) stepThrough(read, clock, UNLIMITED, done, () => undefined);
 }
 
 /** Runs one step in each turn of the event loop, until the read ends or its caller has gone away. Then calls `leave`. */
-function stepThrough<T>(
-  read: SteppedRead<T>,
-  clock: Clock,
-  isGone: () => boolean,
-  done: Done<T>,
-  leave: () => void,
-): void {
-  if (isGone()) {
+function stepThrough<T>(read: SteppedRead<T>, clock: Clock, flow: FlowControl, done: Done<T>, leave: () => void): void {
+  if (flow.isCancelled) {
     read.close();
     leave();
     return;
   }
   const result = stepped(read, done);
   if (result === null) {
-    clock.defer(() => stepThrough(read, clock, isGone, done, leave));
+    clock.defer(() => stepThrough(read, clock, flow, done, leave));
     return;
   }
   leave();
@@ -227,11 +209,6 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefin
     done(asError(error));
     return undefined;
   }
-}
-
-/** @throws MalformedMessageError */
-export function decodeRange(request: Uint8Array): RangeRequest {
-  return RangeRequest.decode(request);
 }
 
 /** The most reads with several steps that run at the same time. Each of them holds its partial result in memory. */

@@ -175,3 +175,9 @@ export interface StartCheck {
 }
 
 export type { Clock, Logger, Random };
+
+/** Where a member listens for its peers. */
+export interface PeerAddress {
+  readonly id: MemberId;
+  readonly peerURLs: readonly string[];
+}

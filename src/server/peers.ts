@@ -1,9 +1,8 @@
 import type { ServerConfig } from '../config/server-config.js';
 import { silentLogger, type Logger } from '../lib/logger.js';
-import type { MemberRecord, PeerAddress } from '../member/api.js';
+import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
-import type { LoadedMember } from '../member/member-ports.js';
-import type { StartCheck } from '../raft/ports.js';
+import type { PeerAddress, StartCheck } from '../raft/ports.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
@@ -64,7 +63,7 @@ export class PeerNetwork {
   }
 
   /** Connects to the peers of a member whose data has been loaded. Its data, not the configuration, has their current URLs. */
-  async connect(member: LoadedMember): Promise<void> {
+  async connect(member: Member): Promise<void> {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#starts = member.starts;
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);

@@ -1,10 +1,5 @@
 import type { MemberId } from '../raft/messages.js';
-
-/** Where a member listens for its peers. */
-export interface PeerAddress {
-  readonly id: MemberId;
-  readonly peerURLs: readonly string[];
-}
+import type { PeerAddress } from '../raft/ports.js';
 
 /** The peer URLs of members. */
 export type PeerUrls = ReadonlyMap<MemberId, readonly string[]>;

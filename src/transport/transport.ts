@@ -1,14 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
 import type { MemberId } from '../raft/messages.js';
-import type { PeerClient, Transport } from '../raft/ports.js';
+import type { PeerClient, Transport, PeerAddress } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { NO_IDS } from '../tls/peer-secret.js';
 import { dial, type PeerSecurity } from './dial.js';
 import { MAX_MESSAGE_BYTES, type RpcName, type Rpcs } from './messages.js';
 import { Peer, type PeerOptions, type RequestHandler } from './peer.js';
 import { PeerMeters } from './peer-meters.js';
-import type { PeerAddress } from './peer-urls.js';
 
 export interface GrpcTransportOptions extends PeerOptions {
   readonly meters?: PeerMeters;

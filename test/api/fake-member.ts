@@ -12,11 +12,9 @@ import {
   type LeaseGranted,
   type LeaseRenewed,
   type LeaseTimeToLive,
-  type MaintenanceApi,
   type MemberApi,
   type MemberChange,
   type MemberRecord,
-  type MembershipApi,
   type MemberStatus,
   type Watch,
   type WatchListener,
@@ -76,7 +74,7 @@ export class FakeMember implements MemberApi {
   readonly alarmRequests: AlarmRequest[] = [];
   defragmentations = 0;
   readonly disk = { freeBytes: Infinity, isLow: false, isNeeded: false };
-  readonly maintenance: MaintenanceApi = {
+  readonly maintenance: MemberApi['maintenance'] = {
     quotaBytes: null,
     disk: this.disk,
     memory: { usedBytes: 0, maxBytes: Infinity },
@@ -93,7 +91,7 @@ export class FakeMember implements MemberApi {
   readonly memberChanges: MemberChange[] = [];
   changeOutcome: Outcome<readonly MemberRecord[]> = [];
   readonly takenIds = new Set<bigint>();
-  readonly membership: MembershipApi & { isLearner: boolean } = {
+  readonly membership: MemberApi['membership'] & { isLearner: boolean } = {
     isLearner: false,
     isTaken: (id) => this.takenIds.has(id),
     change: (change) => {
@@ -129,10 +127,6 @@ export class FakeMember implements MemberApi {
   compact(request: Uint8Array): Promise<KvResult> {
     this.asked.push({ method: 'compact', request: Buffer.from(request) });
     return settled(this.kvOutcome);
-  }
-
-  hash(): Promise<KeySpaceHash> {
-    return this.hashKV(0);
   }
 
   hashKV(revision: number): Promise<KeySpaceHash> {

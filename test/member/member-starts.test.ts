@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { CommandKind } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { isPublished } from '../../src/member/background-tasks.js';
-import { type StartedMember, MemberStarts } from '../../src/member/membership/member-starts.js';
+import { MemberStarts } from '../../src/member/membership/member-starts.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
@@ -44,7 +44,7 @@ class Model {
   }
 
   #start(): MemberStarts {
-    return new MemberStarts({} as StartedMember, this.directory, { below: () => ++this.#ids });
+    return new MemberStarts({} as never, this.directory, { below: () => ++this.#ids });
   }
 
   do(step: number): void {

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memberChangeMessage, type MemberRecord } from '../../src/kv/members.js';
-import type { MemberChange, PeerAddress } from '../../src/member/api.js';
+import type { MemberChange } from '../../src/member/api.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
 import { memberHome, type Started, until } from './support.js';
+import type { PeerAddress } from '../../src/raft/ports.js';
 
 const voter: MemberChange = { kind: 'add', id: 9n, peerURLs: ['http://h9:1'], isLearner: false };
 const learner: MemberChange = { ...voter, isLearner: true };

@@ -37,7 +37,7 @@ export function maintenanceService(member: MemberApi, encoder: ResponseEncoder, 
       }),
       // In etcd this is the CRC of the database file. Here it is the hash of the keys, which can be compared between members.
       unary(MaintenanceService.Hash, logger, async () => {
-        const { hash } = await member.hash();
+        const { hash } = await member.hashKV(0);
         return encoder.encode(member.revision, HashResponse.encode({ hash }));
       }),
       unary(MaintenanceService.Alarm, logger, async (request, call) => {

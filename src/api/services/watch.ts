@@ -10,6 +10,7 @@ import {
   type ServiceTable,
   Status,
   type StreamListener,
+  type StreamHandler,
 } from '../../http2/handlers.js';
 import type { ResponseEncoder } from './handler.js';
 import { EventResponses, type EventStyle } from './watch-responses.js';
@@ -25,6 +26,7 @@ import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
   WatchRequest,
+  WatchService,
 } from '../../rpc/generated/etcdserverpb.js';
 
 /** etcd's default for `--watch-progress-notify-interval`. */
@@ -46,26 +48,14 @@ export function watchService(
   member: MemberApi,
   encoder: ResponseEncoder,
   logger: Logger,
-  { progressIntervalMs, fragmentBytes, clock, random }: WatchServiceOptions,
+  { progressIntervalMs: intervalMs, fragmentBytes, clock, random }: WatchServiceOptions,
 ): ServiceTable {
   const responses = new EventResponses(encoder, fragmentBytes);
-  return {
-    unary: new Map(),
-    streams: new Map([
-      [
-        '/etcdserverpb.Watch/Watch',
-        (stream, call) =>
-          new WatchStream(stream, call, {
-            member,
-            encoder,
-            responses,
-            logger,
-            clock,
-            progressIntervalMs: progressIntervalMs + random.below(Math.ceil(progressIntervalMs / JITTER_DIVISOR)),
-          }),
-      ],
-    ]),
+  const open: StreamHandler = (stream, call) => {
+    const progressIntervalMs = intervalMs + random.below(Math.ceil(intervalMs / JITTER_DIVISOR));
+    return new WatchStream(stream, call, { member, encoder, responses, logger, clock, progressIntervalMs });
   };
+  return { unary: new Map(), streams: new Map([[WatchService.Watch.path, open]]) };
 }
 
 /** The limit for watches on one stream. Compacted watches count until the client cancels them. */
@@ -102,11 +92,11 @@ export interface WatchStreamContext {
 
 /** A stream of the method Watch with its watches. */
 export class WatchStream implements StreamListener {
-  readonly #watches = new Map<bigint, StreamWatch>();
+  readonly #watches = new Map<bigint, Subscription>();
   /** Watches that stopped because the client was slow, in that order. */
-  readonly #waiting = new Set<StreamWatch>();
+  readonly #waiting = new Set<Subscription>();
   /** Watches that may lack events up to the revision `#checkedRevision`. All others have them. */
-  readonly #unchecked = new Set<StreamWatch>();
+  readonly #unchecked = new Set<Subscription>();
   #checkedRevision = 0;
   /** The number of watches without the compacted ones. */
   #activeCount = 0;
@@ -147,7 +137,7 @@ export class WatchStream implements StreamListener {
   }
 
   /** @returns false if the client is slow. The stream resumes the watch later */
-  sendEvents(watch: StreamWatch, events: readonly WatchEvent[], revision: number): boolean {
+  sendEvents(watch: Subscription, events: readonly WatchEvent[], revision: number): boolean {
     if (!this.canSend(watch)) return false;
     watch.hadEvents = true;
     for (const response of this.context.responses.encode(events, revision, watch)) this.#send(response);
@@ -155,7 +145,7 @@ export class WatchStream implements StreamListener {
   }
 
   /** As `sendEvents`, before there are events. */
-  canSend(watch: StreamWatch): boolean {
+  canSend(watch: Subscription): boolean {
     if (this.#isBlocked) this.#waiting.add(watch);
     return !this.#isBlocked;
   }
@@ -164,7 +154,7 @@ export class WatchStream implements StreamListener {
     this.#end(statusOf(error, this.context.logger));
   }
 
-  sendCompacted(watch: StreamWatch, compactRevision: number): void {
+  sendCompacted(watch: Subscription, compactRevision: number): void {
     this.#activeCount--;
     this.#unchecked.delete(watch);
     this.#answer(watch.watchId, { canceled: true, compactRevision }, 0);
@@ -187,12 +177,12 @@ export class WatchStream implements StreamListener {
       return;
     }
     const { startRevision, prevKv, filters } = request;
-    const watch = new StreamWatch(this, this.#idFor(request.watchId), request, range, by && asOfNow(by));
+    const watch = new Subscription(this, this.#idFor(request.watchId), request, range, by && asOfNow(by));
     const noPut = filters.includes(WatchCreateRequest_FilterType.NOPUT);
     const noDelete = filters.includes(WatchCreateRequest_FilterType.NODELETE);
     const wanted = { ...range, startRevision, prevKv, noPut, noDelete };
     try {
-      watch.begin(member.watch(wanted, watch));
+      watch.source = member.watch(wanted, watch);
     } catch (thrown) {
       if (!(thrown instanceof MemberError) || thrown.code !== 'MEMBER_TOO_MANY_WATCHES') throw thrown;
       this.#refuse(statusOf(thrown, this.context.logger).message, revision);
@@ -254,8 +244,8 @@ export class WatchStream implements StreamListener {
     this.#answer(watchId, { canceled: true }, this.context.member.revision);
   }
 
-  #forget(watch: StreamWatch): void {
-    watch.cancel();
+  #forget(watch: Subscription): void {
+    watch.source.cancel();
     this.#watches.delete(watch.watchId);
     this.#waiting.delete(watch);
     this.#unchecked.delete(watch);
@@ -274,7 +264,7 @@ export class WatchStream implements StreamListener {
       for (const watch of this.#watches.values()) if (!watch.isCompacted) this.#unchecked.add(watch);
     }
     for (const watch of this.#unchecked) {
-      if (!watch.isSynced) return;
+      if (!watch.source.isSynced) return;
       this.#unchecked.delete(watch);
     }
     this.#answer(NO_WATCH, {}, revision);
@@ -287,7 +277,7 @@ export class WatchStream implements StreamListener {
   #notifyProgress(): void {
     for (const watch of this.#watches.values()) {
       if (!watch.progressNotify) continue;
-      const isDue = !watch.hadEvents && watch.isSynced && !this.#isBlocked;
+      const isDue = !watch.hadEvents && watch.source.isSynced && !this.#isBlocked;
       watch.hadEvents = false;
       if (isDue) this.#answer(watch.watchId, {}, this.context.member.revision);
     }
@@ -302,7 +292,7 @@ export class WatchStream implements StreamListener {
     this.#unreadAnswerBytes = 0;
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    for (const watch of waiting) watch.resume();
+    for (const watch of waiting) watch.source.resume();
   }
 
   #answer(watchId: bigint, notice: WatchNotice, revision: number): void {
@@ -323,7 +313,7 @@ export class WatchStream implements StreamListener {
     this.#isOver = true;
     this.#stopProgress?.();
     this.#stopListening();
-    for (const watch of this.#watches.values()) watch.cancel();
+    for (const watch of this.#watches.values()) watch.source.cancel();
     this.#watches.clear();
     this.#waiting.clear();
     this.#unchecked.clear();
@@ -336,14 +326,15 @@ function goText({ code, message }: CallStatus): string {
 }
 
 /** One watch of a stream. A compacted watch keeps its id until the client cancels it. */
-export class StreamWatch implements WatchListener, EventStyle {
+class Subscription implements WatchListener, EventStyle {
   readonly prevKv: boolean;
   readonly fragment: boolean;
   readonly progressNotify: boolean;
   /** Since the last progress notification. */
   hadEvents = false;
   isCompacted = false;
-  #watch: Watch | null = null;
+  /** The watch of the member. Set before the stream lists this one. */
+  source!: Watch;
 
   constructor(
     private readonly stream: WatchStream,
@@ -357,22 +348,6 @@ export class StreamWatch implements WatchListener, EventStyle {
     this.prevKv = request.prevKv;
     this.fragment = request.fragment;
     this.progressNotify = request.progressNotify;
-  }
-
-  begin(watch: Watch): void {
-    this.#watch = watch;
-  }
-
-  get isSynced(): boolean {
-    return this.#watch?.isSynced === true;
-  }
-
-  resume(): void {
-    this.#watch?.resume();
-  }
-
-  cancel(): void {
-    this.#watch?.cancel();
   }
 
   onEvents(events: readonly WatchEvent[], revision: number): boolean {

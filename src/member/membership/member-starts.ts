@@ -1,21 +1,10 @@
-import { isSuperseded, type MemberRecord } from '../../kv/members.js';
+import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
-import type { RaftNode } from '../../raft/node.js';
-import type { Logger, PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
+import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
 import { HEARTBEATS_BEFORE_ELECTION } from '../../raft/raft.js';
 import type { StartRecord } from '../../storage/raft-records.js';
 import { MemberError } from '../errors.js';
-import type { ReplicatedState } from '../replicated-state.js';
-
-/** The parts of a member that MemberStarts uses. */
-export interface StartedMember {
-  readonly memberId: bigint;
-  readonly logger: Logger;
-  readonly node: RaftNode;
-  readonly state: ReplicatedState;
-  peersAndSelf(): readonly MemberRecord[];
-  leave(reason: MemberError): void;
-}
+import type { Member } from '../member.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
 export interface StartStore {
@@ -37,7 +26,7 @@ export class MemberStarts implements StartCheck {
   readonly own: Start;
 
   constructor(
-    private readonly member: StartedMember,
+    private readonly member: Member,
     private readonly store: StartStore,
     random: Random,
   ) {

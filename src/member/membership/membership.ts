@@ -10,82 +10,71 @@ import { refusalOf } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/leader-state.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { Clock, Logger } from '../../raft/ports.js';
+import type { PeerAddress } from '../../raft/ports.js';
 import type { MemberChange as MemberChangeMessage } from '../../rpc/generated/raftkv.commands.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
-import { type CallContext, type MemberChange, type MembershipApi, type PeerAddress, promised } from '../api.js';
+import { type CallContext, type MemberChange, promised } from '../api.js';
 import { MemberError } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../proposals.js';
-import type { ReadBarrier } from '../reads.js';
-import type { ReplicatedState } from '../replicated-state.js';
 import {
   CHANGE_REFUSALS,
   type ChangeAnswer,
   type ChangeRequest,
-  type ReconfigurationHost,
   type ReconfigurationPolicy,
   ReconfigurationQueue,
 } from './reconfiguration.js';
+import type { Member } from '../member.js';
 
 /** How often a membership change without a response is sent to the leader again, in ms. */
 const RETRY_MS = 50;
 /** Election timeouts without a leader after which the cluster counts as unhealthy. */
 const LEADERLESS_TIMEOUTS = 2;
 
-/** The parts of a member that Membership uses. */
-export interface MembershipHost extends ReconfigurationHost {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly barrier: ReadBarrier;
-  readonly isStopped: boolean;
-  /** Timeout of a request. */
-  readonly timeoutMs: number;
-  readonly term: number;
-  members(): readonly MemberRecord[];
-  peersAndSelf(): readonly MemberRecord[];
-  /** Stops the member. */
-  leave(reason: MemberError): void;
-}
-
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
 
 /** Handles membership changes: requests of clients, requests that followers forward to this leader, and the removal of this member itself. */
-export class Membership implements MembershipApi {
+export class Membership {
   readonly #queue: ReconfigurationQueue;
   readonly #peerAddresses: PeerAddresses;
   #isLeaving = false;
 
   constructor(
-    private readonly host: MembershipHost,
+    private readonly member: Member,
     private readonly pending: PendingProposals,
     private readonly policy: ReconfigurationPolicy,
     onPeers: (peers: readonly PeerAddress[]) => void,
   ) {
-    this.#queue = new ReconfigurationQueue(host, policy);
-    this.#peerAddresses = new PeerAddresses(host, onPeers);
+    this.#queue = new ReconfigurationQueue(member, policy);
+    this.#peerAddresses = new PeerAddresses(member, onPeers);
   }
 
+  /** This member receives the log but does not vote. */
   get isLearner(): boolean {
-    const { memberId, state } = this.host;
+    const { memberId, state } = this.member;
     return state.kv.member(memberId)?.isLearner === true;
   }
 
+  /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean {
-    const { kv } = this.host.state;
+    const { kv } = this.member.state;
     return kv.removedMembers.has(id) || kv.member(id) !== undefined;
   }
 
   /** Ids of removed members. They cannot be used again. */
   get removed(): ReadonlySet<bigint> {
-    return this.host.state.kv.removedMembers;
+    return this.member.state.kv.removedMembers;
   }
 
   isRemoved(id: bigint): boolean {
     return this.removed.has(id);
   }
 
+  /**
+   * Changes the members of the cluster, and resolves to the new list. The leader checks first whether the cluster would keep its
+   * majority. Rejects with one of CHANGE_REFUSALS, or as a write does.
+   */
   async change(change: MemberChange, { remainingMs = Infinity }: CallContext = {}): Promise<readonly MemberRecord[]> {
-    const { clock, timeoutMs, node, term } = this.host;
+    const { clock, timeoutMs, node, term } = this.member;
     const refusal = writeRefusal(node, 0, this.pending.size, Infinity);
     if (refusal) throw refusal;
     const now = clock.now();
@@ -93,7 +82,7 @@ export class Membership implements MembershipApi {
       const sequence = this.pending.add(done, now + timeoutMs, term);
       node.raft.start(() => this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)));
     });
-    return this.host.members();
+    return this.member.members();
   }
 
   /** Answers a request that a peer has forwarded to this member as leader. */
@@ -108,7 +97,7 @@ export class Membership implements MembershipApi {
       return memberChangeOf(message);
     } catch (error) {
       if (refusalOf(error) === null) throw error;
-      this.host.logger.warn({ err: error }, 'rejected an unknown membership change');
+      this.member.logger.warn({ err: error }, 'rejected an unknown membership change');
       return null;
     }
   }
@@ -117,7 +106,7 @@ export class Membership implements MembershipApi {
   onApplied(command: Command | null): void {
     if (command) this.#queue.onApplied(command);
     this.#peerAddresses.refresh();
-    if (this.isRemoved(this.host.memberId)) this.onRemoved();
+    if (this.isRemoved(this.member.memberId)) this.onRemoved();
   }
 
   /** Called when the Raft configuration has changed. */
@@ -129,11 +118,11 @@ export class Membership implements MembershipApi {
   onRemoved(): void {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
-    const { node, clock, electionTimeoutMs } = this.host;
+    const { node, clock, electionTimeoutMs } = this.member;
     // Until then, clients of this member get their responses, and its last messages reach the peers.
     node.raft.start(async () => {
       await clock.sleep(electionTimeoutMs);
-      if (!this.host.isStopped) this.host.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
+      if (!this.member.isStopped) this.member.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
     });
   }
 
@@ -148,10 +137,10 @@ export class Membership implements MembershipApi {
 
   /** Sends a change to the leader until there is a response. Does not wait for its commit; the pending proposal does. */
   async #repeatUntilAnswered(sequence: number, change: MemberChange, deadline: number): Promise<void> {
-    const { clock, node, electionTimeoutMs } = this.host;
+    const { clock, node, electionTimeoutMs } = this.member;
     const leaderlessUntil = clock.now() + LEADERLESS_TIMEOUTS * electionTimeoutMs;
     let isRepeated = false;
-    while (!this.host.isStopped && this.pending.has(sequence) && clock.now() < deadline) {
+    while (!this.member.isStopped && this.pending.has(sequence) && clock.now() < deadline) {
       if (node.raft.leaderId !== null) {
         const answer = await this.#requestChange({ bootId: this.pending.bootId, sequence, isRepeated, change });
         if (answer) {
@@ -168,7 +157,7 @@ export class Membership implements MembershipApi {
   }
 
   async #requestChange(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { node } = this.host;
+    const { node } = this.member;
     if (node.raft.role === 'leader') return this.#queue.decide(request);
     const value = { ...request, change: memberChangeMessage(request.change) };
     const response = await node.forwardRequest({ case: 'memberChange', value });
@@ -182,7 +171,7 @@ export class Membership implements MembershipApi {
     if (answer.case === 'refusal') {
       this.pending.settle(sequence, new MemberError(answer.value, 'the leader rejected the membership change'));
     } else if (answer.case === 'done') {
-      this.host.barrier.pass((error) => {
+      this.member.barrier.pass((error) => {
         if (!error) this.pending.settle(sequence, null);
       });
     } else if (!isRepeated) {
@@ -205,17 +194,6 @@ export async function transferLeadership(node: RaftNode, target?: bigint): Promi
   }
 }
 
-/** The parts of a member that PeerAddresses uses. */
-export interface PeerAddressesHost {
-  readonly memberId: bigint;
-  readonly node: RaftNode;
-  readonly state: ReplicatedState;
-  readonly clock: Clock;
-  readonly electionTimeoutMs: number;
-  /** See Member.peersAndSelf. */
-  peersAndSelf(): readonly MemberRecord[];
-}
-
 /**
  * The peer URLs of all other members. Contains members whose addition is not committed yet, because their votes may be needed for it.
  * Removed members stay for some election timeouts, so that they learn of their removal.
@@ -227,13 +205,13 @@ class PeerAddresses {
 
   /** @param onChange called with all addresses when one has changed */
   constructor(
-    private readonly host: PeerAddressesHost,
+    private readonly member: Member,
     private readonly onChange: (peers: readonly PeerAddress[]) => void,
   ) {}
 
   /** Called when the members or the Raft configuration may have changed. */
   refresh(): void {
-    const { clock, electionTimeoutMs } = this.host;
+    const { clock, electionTimeoutMs } = this.member;
     const members = this.#members();
     for (const address of this.#current ?? []) {
       if (members.has(address.id) || this.#removed.has(address.id)) continue;
@@ -252,9 +230,9 @@ class PeerAddresses {
   }
 
   #members(): Map<bigint, PeerAddress> {
-    const { node, state, memberId } = this.host;
+    const { node, state, memberId } = this.member;
     const peers = new Map<bigint, PeerAddress>();
-    for (const { id, peerURLs } of this.host.peersAndSelf()) peers.set(id, { id, peerURLs });
+    for (const { id, peerURLs } of this.member.peersAndSelf()) peers.set(id, { id, peerURLs });
     for (const { payload } of node.raft.log.changesAfter(state.lastApplied)) {
       const change = decodeMemberChange(decodeCommand(payload).request);
       // A member keeps its old URLs until the update is committed. Otherwise it could not receive the entry.

@@ -6,25 +6,17 @@ import {
   type MemberChange,
   type MemberRecord,
   problemOf,
+  type MemberList,
 } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
 import { beginRound, changeConfiguration, changeRefusal } from '../../raft/membership.js';
 import type { Configuration } from '../../raft/messages.js';
-import type { LogPosition } from '../../rpc/generated/raftkv.raft.js';
-import type { RaftNode } from '../../raft/node.js';
+import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { Progress } from '../../raft/leader-state.js';
 import { majorityOf } from '../../raft/configuration.js';
 import type { MemberErrorCode } from '../errors.js';
-import type { ReplicatedState } from '../replicated-state.js';
+import type { Member } from '../member.js';
 
-export interface ChangeRequest {
-  /** Identify the request, also when it is repeated. The command in the log carries them. */
-  readonly bootId: number;
-  readonly sequence: number;
-  /** An earlier attempt got no answer, so the change may have been made. */
-  readonly isRepeated: boolean;
-  readonly change: MemberChange;
-}
+export type ChangeRequest = Omit<MemberChangeRequest, 'change'> & { readonly change: MemberChange };
 
 /** Why a leader rejects a change. */
 export const CHANGE_REFUSALS = [
@@ -39,13 +31,13 @@ export const CHANGE_REFUSALS = [
   'MEMBER_TOO_MANY_REQUESTS',
 ] as const satisfies readonly MemberErrorCode[];
 
-export type ChangeRefusal = (typeof CHANGE_REFUSALS)[number];
+export type RefusalCode = (typeof CHANGE_REFUSALS)[number];
 
 /** The result of MemberChangeResponse in proto/raft.proto. */
 export type ChangeAnswer =
   | { readonly case: 'appended'; readonly value: LogPosition }
   | { readonly case: 'done'; readonly value: boolean }
-  | { readonly case: 'refusal'; readonly value: ChangeRefusal };
+  | { readonly case: 'refusal'; readonly value: RefusalCode };
 
 /** How often a leader checks whether it can append the next change, in ms. */
 const POLL_MS = 20;
@@ -55,15 +47,6 @@ export const MAX_WAITING_CHANGES = 100;
 const MAX_REMEMBERED_CHANGES = 1000;
 /** A learner that holds this part of the leader's log can be promoted, as in etcd. */
 const IN_SYNC_PART = 0.9;
-
-/** What the queue needs of its member. */
-export interface ReconfigurationHost {
-  readonly memberId: bigint;
-  readonly node: RaftNode;
-  readonly state: ReplicatedState;
-  readonly clock: Clock;
-  readonly electionTimeoutMs: number;
-}
 
 export interface ReconfigurationPolicy {
   /** `--strict-reconfig-check`: refuse changes that could cost the cluster its majority. */
@@ -85,13 +68,13 @@ export class ReconfigurationQueue {
   readonly #applied = new Set<string>();
 
   constructor(
-    private readonly host: ReconfigurationHost,
+    private readonly member: Member,
     private readonly policy: ReconfigurationPolicy,
   ) {}
 
   /** Resolves to null when this member does not lead, or stops leading before there is an answer. */
   decide(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { raft } = this.host.node;
+    const { raft } = this.member.node;
     if (raft.role !== 'leader') return Promise.resolve(null);
     if (this.#term !== raft.currentTerm) this.#outcomes.clear();
     this.#term = raft.currentTerm;
@@ -105,18 +88,18 @@ export class ReconfigurationQueue {
     const outcome = this.#last.then(() => this.#decideNext(request, term)).finally(() => this.#waiting--);
     this.#last = Promise.allSettled([outcome]);
     this.#outcomes.set(name, outcome);
-    forgetOldest(this.#outcomes, MAX_REMEMBERED_CHANGES);
+    forgetOldest(this.#outcomes);
     return outcome;
   }
 
   /** Called after each change that was applied here, whichever member asked for it. */
   onApplied(command: { readonly bootId: number; readonly sequence: number }): void {
     this.#applied.add(nameOf(command));
-    forgetOldest(this.#applied, MAX_REMEMBERED_CHANGES);
+    forgetOldest(this.#applied);
   }
 
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
-    const { node, clock } = this.host;
+    const { node, clock } = this.member;
     const { raft } = node;
     let round: number | null = null;
     while (!raft.stopped && raft.role === 'leader' && raft.currentTerm === term) {
@@ -132,15 +115,15 @@ export class ReconfigurationQueue {
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
   #canAppend(): boolean {
-    const { node, state } = this.host;
+    const { node, state } = this.member;
     const { raft } = node;
     return changeRefusal(raft) === null && !state.isInstalling && raft.log.configurationIndex <= state.lastApplied;
   }
 
   /** Null while it depends on members that may still answer `round`. */
   #attempt(request: ChangeRequest, round: number): ChangeAnswer | null {
-    const { raft } = this.host.node;
-    const { kv } = this.host.state;
+    const { raft } = this.member.node;
+    const { kv } = this.member.state;
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (this.#applied.has(nameOf(request)) || (isRepeated && isAlreadyApplied(change, membership)))
@@ -148,7 +131,7 @@ export class ReconfigurationQueue {
 
     const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
     if (refusal) {
-      const oldest = this.host.clock.now() - this.host.electionTimeoutMs;
+      const oldest = this.member.clock.now() - this.member.electionTimeoutMs;
       const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
       return mayPass ? null : { case: 'refusal', value: refusal };
     }
@@ -164,8 +147,8 @@ export class ReconfigurationQueue {
   }
 
   /** @param isAlive whether a peer that has the beginning of the log counts as healthy */
-  #check(change: MemberChange, isAlive: (peer: Progress) => boolean): ChangeRefusal | null {
-    const { node, state, memberId } = this.host;
+  #check(change: MemberChange, isAlive: (peer: Progress) => boolean): RefusalCode | null {
+    const { node, state, memberId } = this.member;
     const { log, progress } = node.raft;
     const view: ClusterView = {
       members: state.kv.members(),
@@ -194,7 +177,7 @@ export interface ClusterView {
  * Why a change would endanger the cluster: etcd's strict reconfig check, in its order. Null when it would not. Unlike etcd it
  * also requires of a promotion that the new configuration has a healthy majority.
  */
-export function checkReconfiguration(change: MemberChange, view: ClusterView, isStrict: boolean): ChangeRefusal | null {
+export function checkReconfiguration(change: MemberChange, view: ClusterView, isStrict: boolean): RefusalCode | null {
   if (change.kind === 'promote') {
     // The leader still sends the log to a member that was just removed, but that one cannot be promoted.
     if (!view.members.some(({ id }) => id === change.id)) return 'MEMBER_NOT_FOUND';
@@ -214,7 +197,7 @@ export function checkReconfiguration(change: MemberChange, view: ClusterView, is
   }
 }
 
-function checkAddition(isLearner: boolean, voters: readonly MemberRecord[], view: ClusterView): ChangeRefusal | null {
+function checkAddition(isLearner: boolean, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
   const started = countStarted(voters, view);
   // A single voter may add a second one, although commits then wait for it.
   const isSecond = started === 1 && voters.length === 1;
@@ -224,7 +207,7 @@ function checkAddition(isLearner: boolean, voters: readonly MemberRecord[], view
   return countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
 }
 
-function checkPromotion(id: bigint, voters: readonly MemberRecord[], view: ClusterView): ChangeRefusal | null {
+function checkPromotion(id: bigint, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
   const majority = majorityOf(voters.length + 1);
   // The learner has started, or it would not be in sync.
   if (countStarted(voters, view) + 1 < majority) return 'MEMBER_NOT_ENOUGH_STARTED';
@@ -235,7 +218,7 @@ function checkPromotion(id: bigint, voters: readonly MemberRecord[], view: Clust
   return view.isHealthy(id) && countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
 }
 
-function checkRemoval(id: bigint, voters: readonly MemberRecord[], view: ClusterView): ChangeRefusal | null {
+function checkRemoval(id: bigint, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
   if (view.members.some((member) => member.id === id && member.isLearner)) return null;
   const remaining = voters.filter((voter) => voter.id !== id);
   const majority = majorityOf(remaining.length);
@@ -257,7 +240,7 @@ function countHealthy(members: readonly MemberRecord[], view: ClusterView): numb
   return members.filter(({ id }) => view.isHealthy(id)).length;
 }
 
-const REFUSALS_BY_PROBLEM: Readonly<Record<ChangeProblem, ChangeRefusal>> = {
+const REFUSALS_BY_PROBLEM: Readonly<Record<ChangeProblem, RefusalCode>> = {
   idExists: 'MEMBER_ID_EXISTS',
   idRemoved: 'MEMBER_NOT_FOUND',
   urlExists: 'MEMBER_URL_EXISTS',
@@ -277,10 +260,7 @@ export function configurationOf(members: readonly MemberRecord[]): Configuration
 }
 
 /** Whether an earlier attempt has already made this change. No id is used twice. */
-function isAlreadyApplied(
-  change: MemberChange,
-  { members, removed }: { readonly members: readonly MemberRecord[]; readonly removed: ReadonlySet<bigint> },
-): boolean {
+function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList): boolean {
   const known = members.find(({ id }) => id === change.id);
   if (change.kind === 'remove') return removed.has(change.id);
   if (known === undefined) return false;
@@ -292,11 +272,7 @@ function nameOf({ bootId, sequence }: { readonly bootId: number; readonly sequen
   return `${bootId}/${sequence}`;
 }
 
-function forgetOldest(
-  kept: { readonly size: number; keys(): Iterator<string>; delete(key: string): boolean },
-  most: number,
-): void {
-  if (kept.size <= most) return;
-  const { value } = kept.keys().next() as { readonly value: string };
-  kept.delete(value);
+function forgetOldest(kept: Set<string> | Map<string, unknown>): void {
+  const [oldest] = kept.keys();
+  if (oldest !== undefined && kept.size > MAX_REMEMBERED_CHANGES) kept.delete(oldest);
 }

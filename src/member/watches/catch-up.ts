@@ -1,7 +1,6 @@
 import type { ChangeLog } from '../../kv/change-log.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Condition } from '../../lib/condition.js';
 import { type HubWatch, type RecentEvents, SharedEvent, type Slice } from './watch.js';
+import type { Member } from '../member.js';
 
 /** The most revisions in one notification, as in etcd. */
 const MAX_SLICE_REVISIONS = 1000;
@@ -12,28 +11,17 @@ export const TURN_BYTES = 1024 * 1024;
 
 /** How much more may be done in this turn of the event loop. */
 export class TurnBudget {
-  #changes: number;
-  #bytes = TURN_BYTES;
+  bytes = TURN_BYTES;
 
-  constructor(changes = TURN_CHANGES) {
-    this.#changes = changes;
-  }
+  constructor(public changes = TURN_CHANGES) {}
 
   get isSpent(): boolean {
-    return this.#changes <= 0 || this.#bytes <= 0;
-  }
-
-  get changes(): number {
-    return this.#changes;
-  }
-
-  get bytes(): number {
-    return this.#bytes;
+    return this.changes <= 0 || this.bytes <= 0;
   }
 
   spend(changes: number, bytes: number): void {
-    this.#changes -= changes;
-    this.#bytes -= bytes;
+    this.changes -= changes;
+    this.bytes -= bytes;
   }
 }
 
@@ -105,22 +93,10 @@ function readRange(log: ChangeLog, recent: RecentEvents, watch: HubWatch, curren
   }
 }
 
-export interface CatchUpTarget {
-  readonly clock: Clock;
-  readonly isStopped: boolean;
-  readonly watches: {
-    /** Whether there are unsynced watches and a store to read from. */
-    readonly hasWork: boolean;
-    readonly mayHaveWork: Condition;
-    /** Does the work of one turn of the event loop. */
-    catchUp(): void;
-  };
-}
-
 /** Runs as long as the member: sends events from history to unsynced watches, a few in each turn of the event loop. */
-export async function runWatchCatchUp(target: CatchUpTarget): Promise<void> {
-  const { clock, watches } = target;
-  while (!target.isStopped) {
+export async function runWatchCatchUp(member: Member): Promise<void> {
+  const { clock, watches } = member;
+  while (!member.isStopped) {
     if (!watches.hasWork) {
       await watches.mayHaveWork.wait();
       continue;

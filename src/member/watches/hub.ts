@@ -6,7 +6,7 @@ import type { Random } from '../../lib/random.js';
 import type { WatchEvent, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
 import { encodeSome, readSlice, TurnBudget } from './catch-up.js';
-import { HubWatch, RecentEvents, type SharedEvent, type Slice, type WatchController } from './watch.js';
+import { HubWatch, RecentEvents, type SharedEvent, type Slice } from './watch.js';
 import { type WatchGroup, WatchIndex } from './watch-index.js';
 
 /** The limit on the memory of all watches of a member. */
@@ -32,11 +32,12 @@ export interface HubOptions {
  * or whose reader was slow, are unsynced: runWatchCatchUp sends them events from history until they have received all, and in the
  * same turn they become synced. The memory of a watch does not depend on how far it lags behind.
  */
-export class WatchHub implements WatchController {
+export class WatchHub {
   /** Null while a snapshot is being installed. */
   #kv: KvStateMachine | null;
-  #revision: number;
-  #notifiedRevision: number;
+  revision: number;
+  /** The last revision whose events all synced watches have received. */
+  notifiedRevision: number;
   readonly #synced: WatchIndex;
   readonly #unsynced = new Set<HubWatch>();
   readonly #slow = new Set<HubWatch>();
@@ -45,8 +46,10 @@ export class WatchHub implements WatchController {
   readonly #recent = new RecentEvents();
   #watchBytes = 0;
   #isClosed = false;
-  #size = 0;
-  #sentEvents = 0;
+  /** The number of watches that are not over. */
+  size = 0;
+  /** Events that listeners have taken, counted once per watch. */
+  sentEvents = 0;
   readonly mayHaveWork = new Condition();
   readonly #maxWatchBytes: number;
   readonly #manyEvents: number;
@@ -61,21 +64,8 @@ export class WatchHub implements WatchController {
     this.#now = () => clock?.now() ?? 0;
     this.#synced = new WatchIndex(random);
     this.#kv = kv;
-    this.#revision = kv.revision;
-    this.#notifiedRevision = kv.revision;
-  }
-
-  get revision(): number {
-    return this.#revision;
-  }
-
-  get notifiedRevision(): number {
-    return this.#notifiedRevision;
-  }
-
-  /** The number of watches that are not over. */
-  get size(): number {
-    return this.#size;
+    this.revision = kv.revision;
+    this.notifiedRevision = kv.revision;
   }
 
   get slowCount(): number {
@@ -87,15 +77,10 @@ export class WatchHub implements WatchController {
     return this.#recent.bytes;
   }
 
-  /** Events that listeners have taken, counted once per watch. */
-  get sentEvents(): number {
-    return this.#sentEvents;
-  }
-
   /** @throws MemberError MEMBER_TOO_MANY_WATCHES, MEMBER_STOPPED */
   watch(request: WatchRequest, listener: WatchListener): HubWatch {
     if (this.#isClosed) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    const next = request.startRevision === 0 ? this.#revision + 1 : request.startRevision;
+    const next = request.startRevision === 0 ? this.revision + 1 : request.startRevision;
     const watch = new HubWatch(this, request, listener, next);
     if (this.#watchBytes + watch.sizeBytes > this.#maxWatchBytes) {
       throw new MemberError(
@@ -104,7 +89,7 @@ export class WatchHub implements WatchController {
       );
     }
     this.#watchBytes += watch.sizeBytes;
-    this.#size++;
+    this.size++;
     this.#place(watch);
     return watch;
   }
@@ -121,7 +106,7 @@ export class WatchHub implements WatchController {
     this.#unsynced.delete(watch);
     this.#slow.delete(watch);
     this.#watchBytes -= watch.sizeBytes;
-    this.#size--;
+    this.size--;
     watch.state = 'over';
     watch.first = null;
     if (this.#unsynced.size === 0) this.#round = [];
@@ -129,11 +114,11 @@ export class WatchHub implements WatchController {
 
   /** Must be called after each applied entry. */
   onApplied(): void {
-    const revision = this.#kv?.revision ?? this.#revision;
-    if (revision === this.#revision) return;
-    this.#revision = revision;
+    const revision = this.#kv?.revision ?? this.revision;
+    if (revision === this.revision) return;
+    this.revision = revision;
     if (!this.#synced.isEmpty) this.#notifySynced(revision);
-    this.#notifiedRevision = revision;
+    this.notifiedRevision = revision;
   }
 
   /** Called before the store is closed to install a snapshot. */
@@ -143,15 +128,15 @@ export class WatchHub implements WatchController {
 
   /** Synced watches that miss events of the snapshot become unsynced, and receive them from its history. */
   onInstalled(kv: KvStateMachine): void {
-    const syncedRevision = this.#notifiedRevision;
+    const syncedRevision = this.notifiedRevision;
     this.#kv = kv;
-    this.#revision = kv.revision;
-    this.#notifiedRevision = kv.revision;
+    this.revision = kv.revision;
+    this.notifiedRevision = kv.revision;
     this.#recent.clear();
     for (const watch of this.#unsynced) watch.first = null;
     for (const watch of [...this.#synced.watches()]) {
       watch.next = Math.max(watch.next, syncedRevision + 1);
-      if (watch.next > this.#revision) continue;
+      if (watch.next > this.revision) continue;
       this.#synced.remove(watch);
       this.#place(watch);
     }
@@ -217,11 +202,7 @@ export class WatchHub implements WatchController {
   #advance(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): void {
     budget.spend(1, 0);
     const { compactRevision } = kv;
-    if (watch.listener.canReceive?.() === false) {
-      this.#unsynced.delete(watch);
-      this.#setSlow(watch);
-      return;
-    }
+    if (watch.listener.canReceive?.() === false) return this.#setSlow(watch);
     if (watch.next < compactRevision) {
       this.cancel(watch);
       watch.listener.onCompacted(compactRevision);
@@ -231,15 +212,11 @@ export class WatchHub implements WatchController {
     if (slice === null) return;
     const { events, through } = slice;
     const isTaken = events.length === 0 || this.#notify(watch, events, through);
-    if (isTaken) this.#sentEvents += events.length;
+    if (isTaken) this.sentEvents += events.length;
     if (watch.state !== 'unsynced') return;
-    if (!isTaken) {
-      this.#unsynced.delete(watch);
-      this.#setSlow(watch);
-      return;
-    }
+    if (!isTaken) return this.#setSlow(watch);
     watch.next = through + 1;
-    if (watch.next <= this.#revision) return;
+    if (watch.next <= this.revision) return;
     this.#unsynced.delete(watch);
     this.#place(watch);
   }
@@ -247,7 +224,7 @@ export class WatchHub implements WatchController {
   /** Null: not complete, to be continued in the next turn. */
   #nextSlice(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): Slice | null {
     const { first } = watch;
-    if (first === null) return readSlice(kv.changes, this.#recent, watch, this.#revision, budget);
+    if (first === null) return readSlice(kv.changes, this.#recent, watch, this.revision, budget);
     if (!encodeSome(first, watch.request.prevKv, budget)) return null;
     watch.first = null;
     return first;
@@ -279,7 +256,7 @@ export class WatchHub implements WatchController {
         continue;
       }
       if (this.#notify(watch, events, revision)) {
-        this.#sentEvents += events.length;
+        this.sentEvents += events.length;
         continue;
       }
       if (watch.state !== 'synced') continue;
@@ -315,7 +292,7 @@ export class WatchHub implements WatchController {
 
   /** Adds the watch to the synced or to the unsynced watches. */
   #place(watch: HubWatch): void {
-    if (watch.next > this.#revision) {
+    if (watch.next > this.revision) {
       watch.state = 'synced';
       this.#synced.add(watch);
       return;
@@ -326,6 +303,7 @@ export class WatchHub implements WatchController {
   }
 
   #setSlow(watch: HubWatch): void {
+    this.#unsynced.delete(watch);
     watch.state = 'slow';
     watch.first = null;
     this.#slow.add(watch);

@@ -2,6 +2,7 @@ import type { Change, ChangeLog } from '../../kv/change-log.js';
 import { endOf, type Key } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import type { Watch, WatchEvent, WatchListener, WatchRequest } from '../api.js';
+import type { WatchHub } from './hub.js';
 
 /** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
 const WATCH_BYTES = 2000;
@@ -16,16 +17,6 @@ const WATCH_BYTES = 2000;
  */
 export type WatchState = 'synced' | 'unsynced' | 'slow' | 'over';
 
-/** The part of the WatchHub that a watch uses. */
-export interface WatchController {
-  /** The current revision. */
-  readonly revision: number;
-  /** The last revision whose events all synced watches have received. */
-  readonly notifiedRevision: number;
-  resume(watch: HubWatch): void;
-  cancel(watch: HubWatch): void;
-}
-
 /** A watch with its state. Only the WatchHub changes it. */
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
@@ -36,7 +27,7 @@ export class HubWatch implements Watch {
 
   /** @param next the first revision that the watch has not received. May be too low while the watch is synced */
   constructor(
-    private readonly hub: WatchController,
+    private readonly hub: WatchHub,
     readonly request: WatchRequest,
     readonly listener: WatchListener,
     public next: number,
