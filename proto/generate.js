@@ -7,7 +7,7 @@
 //   unless the field has the option jstype = JS_NUMBER.
 // - Keys of requests (fields key, range_end, and name if it is bytes) are strings with one character per byte; other bytes are Buffers.
 // - A field of a message type is undefined when it is absent. A oneof is { case: 'fieldName', value }, or undefined.
-import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -364,6 +364,7 @@ export const METHODS: ReadonlyMap<string, Method> = new Map(
 );
 `,
   );
+  for (const name of readdirSync(TARGET)) if (!written.has(name)) rmSync(join(TARGET, name), { force: true });
   for (const [name, text] of written) writeIfChanged(join(TARGET, name), text);
 }
 

@@ -83,7 +83,6 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
 };
 
 export const NO_LEADER = STATUSES.MEMBER_NO_LEADER;
-export const TOO_MANY_OPERATIONS = STATUSES.KV_TOO_MANY_OPERATIONS;
 export const SERVER_STOPPED = STATUSES.MEMBER_STOPPED;
 export const BAD_MEMBER_URLS = etcd(Status.INVALID_ARGUMENT, 'given member URLs are invalid');
 export const NOT_FOR_LEARNERS = { code: Status.FAILED_PRECONDITION, message: EtcdError.notForLearners };

@@ -15,7 +15,7 @@ import { withClient } from './connect.js';
 import { explainEndpoint } from './failure.js';
 import { globalFlags } from './globals.js';
 import { checkKeyFiles, readConfig } from './installation.js';
-import { hexId, humanBytes } from './print.js';
+import { shortHexId, humanBytes } from './print.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -56,7 +56,7 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
     const { memberId } = await identityAtStart(read.config);
     found = { config: read.config, memberId };
     const warnings = read.warnings.map((found) => warning('configuration', found, ''));
-    return [ok('configuration', `member ${read.config.name} (${hexId(memberId)})`), ...warnings];
+    return [ok('configuration', `member ${read.config.name} (${shortHexId(memberId)})`), ...warnings];
   });
   findings.push(...checked);
   return found === null ? findings : [...findings, ...(await checkMember(found, globals))];
@@ -278,7 +278,7 @@ export function judgeCluster(views: readonly MemberView[], alarms: readonly Alar
         warning(
           'member',
           `${name} is a learner`,
-          `\`raftkv member promote ${hexId(member.ID)}\` once it has caught up`,
+          `\`raftkv member promote ${shortHexId(member.ID)}\` once it has caught up`,
         ),
       );
     else findings.push(ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`));
@@ -293,7 +293,7 @@ export function judgeCluster(views: readonly MemberView[], alarms: readonly Alar
         'upgrade all, one by one',
       ),
     );
-  return [...findings, ...alarms.map(({ memberID, alarm }) => judgeAlarm(hexId(memberID), alarm))];
+  return [...findings, ...alarms.map(({ memberID, alarm }) => judgeAlarm(shortHexId(memberID), alarm))];
 }
 
 function judgeAlarm(id: string, alarm: number): Finding {

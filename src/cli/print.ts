@@ -16,7 +16,7 @@ export function plainMessage(type: MessageType<unknown>, message: object, hex = 
     const plainValue = (one: unknown): unknown => {
       if (field.message !== undefined) return plainMessage(field.message, one as object, hex);
       if (field.kind === 'bytes') return Buffer.from(one as string, 'latin1');
-      return hex && field.isBig === true ? hexId(one as bigint) : one;
+      return hex && field.isBig === true ? shortHexId(one as bigint) : one;
     };
     const converted = isRepeated === true ? (value as unknown[]).map(plainValue) : plainValue(value);
     if (oneof === undefined) plain[name] = converted;
@@ -66,7 +66,7 @@ export function fieldLines(type: MessageType<unknown>, message: object, hex: boo
 function fieldText({ kind, enumType, isBig }: Field, value: unknown, hex: boolean): string {
   if (kind === 'bytes') return quote(Buffer.from(value as string, 'latin1'));
   if (kind === 'string') return quote(value as string);
-  if (hex && isBig === true) return hexId(value as bigint);
+  if (hex && isBig === true) return shortHexId(value as bigint);
   const names = Object.entries(enumType?.values ?? {});
   return names.find(([, number]) => number === value)?.[0] ?? String(value);
 }
@@ -103,7 +103,7 @@ export function hexEscaped(bytes: Buffer): string {
 }
 
 /** The ID of a member or a cluster, as etcd prints it. */
-export function hexId(id: bigint): string {
+export function shortHexId(id: bigint): string {
   return id.toString(16);
 }
 

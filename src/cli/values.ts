@@ -1,7 +1,8 @@
-import { prefixEnd, toBuffer, ZERO_BYTE } from '../client/ranges.js';
+import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
 import type { Invocation } from './command.js';
 import { ExitCode, Failure } from './failure.js';
+import { keyOf } from '../client/messages.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */
 
@@ -13,7 +14,7 @@ export function integerOf(call: Invocation, flag: string): number {
 }
 
 /** An integer argument. */
-export function wholeNumber(text = ''): number {
+export function parseWholeNumber(text = ''): number {
   const value = parseGoInteger(text);
   if (value !== null) return value;
   throw new Failure(ExitCode.error, `expected a whole number, found "${text}"`);
@@ -44,18 +45,13 @@ export function leaseOf(text?: string): bigint {
   return BigInt.asIntN(64, idOf(text));
 }
 
-/** Keys in requests have one character per byte. */
-export function keyOf(key: string | Buffer): string {
-  return toBuffer(key).toString('latin1');
-}
-
-export interface KeyRange {
+export interface RangeFields {
   readonly key: string;
   readonly rangeEnd: string;
 }
 
 /** The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd`: only the key. */
-export function rangeOf(call: Invocation, [key = '', rangeEnd]: readonly string[]): KeyRange {
+export function rangeFields(call: Invocation, [key = '', rangeEnd]: readonly string[]): RangeFields {
   const prefix = call.isSet('prefix');
   const fromKey = call.isSet('from-key');
   if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {

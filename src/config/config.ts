@@ -1,7 +1,7 @@
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
-import { type Environment, type GatheredOptions, parseFlags, readEnvironment } from './flags.js';
+import { type Environment, type GatheredOptions, parseServerFlags, readEnvironment } from './flags.js';
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
@@ -25,7 +25,7 @@ export async function loadConfig(sources: ConfigSources): Promise<LoadedConfig> 
 
 /** @throws ConfigError when a source cannot be read, or contains an unknown or unsupported option */
 export async function gatherOptions(sources: Pick<ConfigSources, 'args' | 'environment'>): Promise<GatheredOptions> {
-  const flags = parseFlags(sources.args);
+  const flags = parseServerFlags(sources.args);
   const environment = readEnvironment(sources.environment);
   const path = (flags.get('config-file') ?? environment.given.get('config-file'))?.text;
   const file = path === undefined ? null : (await import('./file.js')).readConfigFile(path);

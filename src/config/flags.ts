@@ -17,7 +17,7 @@ const FLAGS_WITHOUT_OPTION: readonly string[] = ['config-file', 'feature-gates']
 const FLAGS: readonly string[] = [...FLAGS_WITHOUT_OPTION, ...optionKeys.map((key) => options[key].flag)];
 
 /** Reads flags as Go's flag package does: `--name n1`, `--name=n1` and `-name n1`. @throws ConfigError */
-export function parseFlags(argv: readonly string[]): Map<string, Given> {
+export function parseServerFlags(argv: readonly string[]): Map<string, Given> {
   const { flags, args, dashed } = splitCommandLine(argv, {
     read: readServerFlag,
     missingValue: (word) => new ConfigError(`${word} needs a value: write ${word}=VALUE`),

@@ -49,7 +49,7 @@ export class HpackDecoder {
   }
 
   /** Reads an indexed field, or a literal one with or without indexing (RFC 7541, 6). */
-  #field(): Field {
+  #field(): HeaderField {
     const first = this.#peek();
     if ((first & 0x80) !== 0) return this.#entry(this.#integer(7));
     if ((first & 0xe0) === 0x20) throw malformed('a size of the table after a field');
@@ -64,7 +64,7 @@ export class HpackDecoder {
     return { name, value };
   }
 
-  #entry(index: number): Field {
+  #entry(index: number): HeaderField {
     const dynamicIndex = index - STATIC_TABLE.length;
     const entry = dynamicIndex > 0 ? this.#table.at(dynamicIndex) : STATIC_TABLE[index - 1];
     if (!entry) throw malformed(`index ${index} is not in the table`);
@@ -113,15 +113,15 @@ function malformed(problem: string): ConnectionError {
 }
 
 /** A header field. The strings have one character per byte. */
-export interface Field {
+export interface HeaderField {
   readonly name: string;
   readonly value: string;
 }
 
-const field = (name: string, value = ''): Field => ({ name, value });
+const field = (name: string, value = ''): HeaderField => ({ name, value });
 
 /** RFC 7541, appendix A. The first entry has index 1. */
-export const STATIC_TABLE: readonly Field[] = [
+export const STATIC_TABLE: readonly HeaderField[] = [
   field(':authority'),
   field(':method', 'GET'),
   field(':method', 'POST'),
@@ -185,12 +185,12 @@ export function integer(pattern: number, prefixBits: number, value: number): Buf
 /** The dynamic table of RFC 7541, 2.3.2. */
 export class DynamicTable {
   /** The newest is last. There are at most 128, since each counts at least 32 bytes. */
-  readonly #fields: Field[] = [];
+  readonly #fields: HeaderField[] = [];
   #sizeBytes = 0;
   #limitBytes = DEFAULT_TABLE_BYTES;
 
   /** @param index 1 is the newest field */
-  at(index: number): Field | undefined {
+  at(index: number): HeaderField | undefined {
     return this.#fields[this.#fields.length - index];
   }
 

@@ -3,7 +3,7 @@ import { GrowingBuffer } from '../lib/growing-buffer.js';
 import { type CallStatus, Status } from './handlers.js';
 
 /** The prefix of a message: the compressed flag and the length. */
-export const PREFIX_BYTES = 5;
+export const MESSAGE_PREFIX_BYTES = 5;
 const EMPTY = Buffer.alloc(0);
 
 /** A view may keep this many bytes in memory in addition to twice its own size. */
@@ -47,7 +47,7 @@ export class MessageReader {
 
   push(bytes: Buffer, start: number, end: number): void {
     for (let at = start; at < end;) {
-      const wanted = this.#length ?? PREFIX_BYTES;
+      const wanted = this.#length ?? MESSAGE_PREFIX_BYTES;
       const size = Math.min(end - at, wanted - this.#received.length);
       this.#received.append(bytes.subarray(at, at + size), wanted);
       at += size;

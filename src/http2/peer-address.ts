@@ -11,6 +11,6 @@ export function addressOf(connection: object): string {
 }
 
 /** The address without its port. */
-export function hostOf(address: string): string {
+export function withoutPort(address: string): string {
   return address.replace(/:\d+$/, '');
 }

@@ -9,7 +9,7 @@ import {
   MAX_WINDOW,
   StreamError,
 } from './frames.js';
-import { PREFIX_BYTES } from './incoming-messages.js';
+import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { ReplyMemory } from './limits.js';
 import type { Output } from './output.js';
 import { Queue } from '../lib/queue.js';
@@ -75,7 +75,7 @@ export class Sender {
    */
   send(call: SendingCall, message: Uint8Array, isExcess = false): void {
     const { outgoing } = call;
-    const size = PREFIX_BYTES + message.length;
+    const size = MESSAGE_PREFIX_BYTES + message.length;
     const fitsNow = outgoing.bytes === 0 && size <= MAX_FRAME_BYTES && size <= this.#window && size <= outgoing.window;
     if (fitsNow && !this.#output.isCongested) {
       this.#writeMessage(call, message, size);
@@ -221,7 +221,7 @@ export class Sender {
 }
 
 function prefixOf(message: Uint8Array): Buffer {
-  const prefix = Buffer.alloc(PREFIX_BYTES);
+  const prefix = Buffer.alloc(MESSAGE_PREFIX_BYTES);
   prefix.writeUInt32BE(message.length, 1);
   return prefix;
 }

@@ -3,7 +3,7 @@ import type { FlowControl } from '../member/api.js';
 import { Call } from './call.js';
 import type { CallMeter } from './call-meters.js';
 import { type CallStatus, Status, type UnaryContext, type UnaryHandler, type UnaryReply } from './handlers.js';
-import { PREFIX_BYTES, viewOrCopy } from './incoming-messages.js';
+import { MESSAGE_PREFIX_BYTES, viewOrCopy } from './incoming-messages.js';
 import type { RequestHead } from './request-headers.js';
 import type { ServerConnection } from './server-connection.js';
 
@@ -30,14 +30,14 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
 
   /** Has a fast path for the usual case: the whole request is in one frame. */
   override receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
-    const length = end - start - PREFIX_BYTES;
+    const length = end - start - MESSAGE_PREFIX_BYTES;
     const isWhole = isLast && length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length;
     if (!isWhole || !this.isUntouched || this.connection.server.limit.refusalOfLength(length)) {
       super.receive(bytes, start, end, isLast);
       return;
     }
     this.count(end - start, true);
-    if (!this.isOver) this.#run(viewOrCopy(bytes, start + PREFIX_BYTES, end));
+    if (!this.isOver) this.#run(viewOrCopy(bytes, start + MESSAGE_PREFIX_BYTES, end));
   }
 
   protected get waitingBytes(): number {

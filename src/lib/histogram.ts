@@ -18,15 +18,6 @@ export class Histogram {
     this.count++;
     this.sum += figure;
   }
-
-  /** The observations of both histograms, which must have the same bounds. */
-  plus(other: Histogram): Histogram {
-    const sum = new Histogram(this.bounds);
-    for (const place of sum.counts.keys()) sum.counts[place] = (this.counts[place] ?? 0) + (other.counts[place] ?? 0);
-    sum.count = this.count + other.count;
-    sum.sum = this.sum + other.sum;
-    return sum;
-  }
 }
 
 /** One histogram for each name, for successes and for failures. It exists from the first observation on. */

@@ -28,7 +28,7 @@ export function memberStatus({ node, state, membership, memberId, clusterId, dbS
 }
 
 /** Describes this member to its peers, and all members to clients. */
-export class ClusterStatus {
+export class StatusReporter {
   readonly #startedAt: number;
 
   constructor(

@@ -29,7 +29,7 @@ import {
   promised,
   TRUSTED,
 } from './api.js';
-import { ClusterStatus, memberStatus } from './cluster-status.js';
+import { StatusReporter, memberStatus } from './cluster-status.js';
 import { commandVersionOf, requireUpToDate } from './command-version.js';
 import { AppliedWaiters, ReplicatedState, SlowApplies } from './replicated-state.js';
 import { AS_ROOT, authOf, withRevision, Tokens } from './auth.js';
@@ -71,7 +71,7 @@ export class Member implements MemberApi {
   readonly maintenance: Maintenance;
   readonly membership: Membership;
   readonly starts: MemberStarts;
-  readonly #clusterStatus: ClusterStatus;
+  readonly #clusterStatus: StatusReporter;
   /** Answers the requests of peers. */
   readonly peerHandler: PeerHandler & PeerCallHandler;
   readonly timeoutMs: number;
@@ -126,7 +126,7 @@ export class Member implements MemberApi {
     disk.state.kv.auth.listener = tokens;
     this.auth = authOf(this.#state, tokens);
     this.maintenance = new Maintenance(this, () => disk.state.compact(), ports.peerClient ?? null);
-    this.#clusterStatus = new ClusterStatus(this, ports.peerClient ?? null);
+    this.#clusterStatus = new StatusReporter(this, ports.peerClient ?? null);
     const callPeer: PeerCallHandler['callPeer'] = async (request) => {
       const response = this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
       return response ? { memberId: this.memberId, response } : null;

@@ -85,15 +85,3 @@ export async function requireUnused(dataDir: string): Promise<void> {
   const { assertUnlocked } = await import('../storage/level-disk.js');
   await assertUnlocked(dataDir);
 }
-
-/** The process that uses a data directory, such as `process 123`. Null if there is none. */
-export async function holderOf(dataDir: string): Promise<string | null> {
-  const { DirectoryLockedError } = await import('../storage/errors.js');
-  try {
-    await requireUnused(dataDir);
-    return null;
-  } catch (thrown) {
-    if (thrown instanceof DirectoryLockedError) return thrown.holder;
-    throw thrown;
-  }
-}

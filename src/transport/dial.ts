@@ -6,7 +6,7 @@ import { secureConnection } from '../tls/client-handshake.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import { type ConnectionIds, type PeerSecret, proveToListener } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
-import { addressOf, authorityOf, hostOf } from './peer-urls.js';
+import { dialTargetOf, authorityOf, hostOf } from './peer-urls.js';
 
 /** An attempt to connect is given up when nothing has arrived for this time: TCP repeats lost packets at ever longer intervals. */
 const SILENCE_MS = 2_000;
@@ -37,7 +37,7 @@ export async function dial(
   ids: ConnectionIds,
   signal: AbortSignal,
 ): Promise<Dialed> {
-  const socket = connect({ ...addressOf(url), noDelay: true, autoSelectFamilyAttemptTimeout: ADDRESS_MS });
+  const socket = connect({ ...dialTargetOf(url), noDelay: true, autoSelectFamilyAttemptTimeout: ADDRESS_MS });
   // Node.js never removes the listener of its own `signal` option, so the sockets of all attempts would stay in memory.
   socket.once(
     'close',

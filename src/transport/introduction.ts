@@ -5,13 +5,13 @@ import type { StartCheck } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 
 /** Who this member is. Its peers learn it when a connection opens. */
-export interface OwnIdentity {
+export interface IntroducedMember {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
   readonly starts: StartCheck;
 }
 
-export function introductionTo(peer: MemberId, isForEntries: boolean, own: OwnIdentity): Introduction {
+export function introductionTo(peer: MemberId, isForEntries: boolean, own: IntroducedMember): Introduction {
   const { clusterId, memberId, starts } = own;
   const knownStart = starts.latestOf(peer);
   return { clusterId, fromId: memberId, toId: peer, version: VERSION, start: starts.own, knownStart, isForEntries };
@@ -20,7 +20,7 @@ export function introductionTo(peer: MemberId, isForEntries: boolean, own: OwnId
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(
   { clusterId, fromId, toId }: Introduction,
-  { memberId, ...own }: OwnIdentity,
+  { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
@@ -30,7 +30,10 @@ export function mismatchOf(
 }
 
 /** Compares the starts of both members. Call this only for a member of the cluster: this member stops if a later start of it exists. */
-export function staleStartOf({ fromId, start, knownStart }: Introduction, { starts }: OwnIdentity): CallStatus | null {
+export function staleStartOf(
+  { fromId, start, knownStart }: Introduction,
+  { starts }: IntroducedMember,
+): CallStatus | null {
   if (start && starts.onIntroduction(fromId, start, knownStart)) return null;
   return { code: Status.PERMISSION_DENIED, message: 'a later start of one of the members is known' };
 }

@@ -12,7 +12,9 @@ export function urlsById(members: readonly PeerAddress[]): PeerUrls {
 export const PEER_URL = /^(https?:\/\/[^/\s]+:\d+|unixs?:\/\/.+)$/i;
 
 /** Where to connect to for a peer URL. */
-export function addressOf(url: string): { readonly path: string } | { readonly host: string; readonly port: number } {
+export function dialTargetOf(
+  url: string,
+): { readonly path: string } | { readonly host: string; readonly port: number } {
   const path = /^unixs?:\/\/(.+)$/i.exec(url)?.[1];
   return path === undefined ? { host: hostOf(url), port: Number(/:(\d+)\/?$/.exec(url)?.[1]) } : { path };
 }

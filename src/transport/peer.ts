@@ -10,7 +10,7 @@ import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
-import { hex, introductionTo, mismatchOf, type OwnIdentity, staleStartOf } from './introduction.js';
+import { hex, introductionTo, mismatchOf, type IntroducedMember, staleStartOf } from './introduction.js';
 import { MAX_MESSAGE_BYTES, receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
@@ -26,7 +26,7 @@ const KEEPALIVE_MS = 2_000;
 /** etcd's text. A member that gets it from another member of its cluster stops. */
 export const REMOVED = 'the member has been permanently removed from the cluster';
 
-export interface PeerOptions extends OwnIdentity, PeerSecurity {
+export interface PeerOptions extends IntroducedMember, PeerSecurity {
   readonly logger: Logger;
   /** Called when a peer responds that this member was removed from the cluster. */
   readonly onRemoved?: () => void;

@@ -16,7 +16,7 @@ import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { type CallContext, type ServiceTable, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
 import { StatusError } from '../errors.js';
-import { hostOf } from '../../http2/peer-address.js';
+import { withoutPort } from '../../http2/peer-address.js';
 import { type ResponseEncoder, unary } from './handler.js';
 import type { Passwords } from '../auth/passwords.js';
 import type { Issued, TokenScheme } from '../auth/simple-tokens.js';
@@ -79,7 +79,7 @@ export function authService(
       if (user?.hasPassword === false) throw new KvError('KV_AUTH_NO_PASSWORD_USER', 'the user has no password');
       if (!(await passwords.verify(password, user?.passwordHash ?? null, call))) {
         const fields = { user: shortText(name), peerAddress: call.peerAddress };
-        failures.warn(`${shortText(name)} ${hostOf(call.peerAddress)}`, fields, 'authentication failed');
+        failures.warn(`${shortText(name)} ${withoutPort(call.peerAddress)}`, fields, 'authentication failed');
         throw authFailed();
       }
       try {

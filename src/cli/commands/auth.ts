@@ -7,7 +7,7 @@ import { type Command, type Flags, toggle, value } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { readNewPassword } from '../stdio.js';
-import { rangeOf, type KeyRange } from '../values.js';
+import { rangeFields, type RangeFields } from '../values.js';
 
 const ROOT = 'root';
 
@@ -190,7 +190,7 @@ const roleCommands = [
           ExitCode.badArguments,
           `invalid permission type: ${type}; choose one of read, write, readwrite`,
         );
-      return { name, perm: { permType, ...permittedRange(rangeOf(call, range)) } };
+      return { name, perm: { permType, ...permittedRange(rangeFields(call, range)) } };
     },
     simple: (_, { args }) => `Role ${args[0]} updated`,
   }),
@@ -200,10 +200,10 @@ const roleCommands = [
     flags: rangeFlags,
     examples: ['raftkv role revoke-permission app --prefix app/'],
     method: AuthService.RoleRevokePermission,
-    request: (call) => ({ role: call.args[0] ?? '', ...permittedRange(rangeOf(call, call.args.slice(1))) }),
+    request: (call) => ({ role: call.args[0] ?? '', ...permittedRange(rangeFields(call, call.args.slice(1))) }),
     simple(_, call) {
       const [role, key = '', ...end] = call.args;
-      const { rangeEnd } = rangeOf(call, [key, ...end]);
+      const { rangeEnd } = rangeFields(call, [key, ...end]);
       const shown =
         rangeEnd === ''
           ? `key ${key}`
@@ -214,7 +214,7 @@ const roleCommands = [
 ];
 
 /** A permission cannot have an empty key. */
-function permittedRange({ key, rangeEnd }: KeyRange): KeyRange {
+function permittedRange({ key, rangeEnd }: RangeFields): RangeFields {
   return { key: key || '\0', rangeEnd };
 }
 

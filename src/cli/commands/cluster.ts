@@ -17,14 +17,14 @@ import { Status } from '../../rpc/status.js';
 import { type Command, type Globals, type Invocation, toggle, value } from '../command.js';
 import { printMessage, request, withClient, withEndpoint } from '../connect.js';
 import { ExitCode, explainEndpoint, Failure } from '../failure.js';
-import { fieldLines, hexId, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
+import { fieldLines, shortHexId, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { idOf, integerOf, isLinearizable } from '../values.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
 /** As Go writes %16x. */
-const padded = (id: bigint): string => hexId(id).padStart(16);
+const padded = (id: bigint): string => shortHexId(id).padStart(16);
 
 const peerUrls = value('comma-separated peer URLs of the member');
 
@@ -46,7 +46,7 @@ export function joiningSettings(
   members: readonly Member[],
 ): Record<string, string> {
   // A member without a name has not started yet.
-  const nameOf = (other: Member): string => (other.ID === ID ? name : other.name || hexId(other.ID));
+  const nameOf = (other: Member): string => (other.ID === ID ? name : other.name || shortHexId(other.ID));
   return {
     RAFTKV_NAME: name,
     RAFTKV_INITIAL_CLUSTER: members.flatMap((other) => other.peerURLs.map((url) => `${nameOf(other)}=${url}`)).join(),
@@ -73,7 +73,7 @@ const memberCommands = [
     simple: ({ members }, { globals }) => {
       const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
         return [
-          hexId(ID),
+          shortHexId(ID),
           name === '' ? 'unstarted' : 'started',
           name,
           peerURLs.join(),
@@ -181,7 +181,7 @@ async function askEach<Response>(
 
 /** The columns of the status of an endpoint, as etcdctl has them. */
 const STATUS: readonly (readonly [head: string, value: (status: StatusResponse) => string | number | boolean])[] = [
-  ['ID', ({ header }) => hexId(header?.memberId ?? 0n)],
+  ['ID', ({ header }) => shortHexId(header?.memberId ?? 0n)],
   ['VERSION', ({ version }) => version],
   ['STORAGE VERSION', ({ storageVersion }) => storageVersion],
   ['DB SIZE', ({ dbSize }) => humanBytes(dbSize)],
@@ -372,7 +372,7 @@ const maintenanceCommands: readonly Command[] = [
           });
           if (leader === 0n || header?.memberId !== leader) return false;
           const response = await client.call(MaintenanceService.MoveLeader, { targetID });
-          const line = `Leadership transferred from ${hexId(leader)} to ${hexId(targetID)}\n`;
+          const line = `Leadership transferred from ${shortHexId(leader)} to ${shortHexId(targetID)}\n`;
           const isSimple = globals.format === 'simple';
           return writeOut(isSimple ? [line] : printMessage(globals, MaintenanceService.MoveLeader.response, response));
         });

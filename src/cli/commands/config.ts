@@ -1,7 +1,7 @@
 import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
 import { type Command, toggle } from '../command.js';
 import { ExitCode } from '../failure.js';
-import { hexId, toJson } from '../print.js';
+import { shortHexId, toJson } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 // These modules need much code of the server.
@@ -23,7 +23,7 @@ const check: Command = {
     const { config, warnings } = await readConfig(call);
     await checkKeyFiles(config);
     const { memberId, clusterId } = await identityAtStart(config);
-    const [member, cluster] = [hexId(memberId), hexId(clusterId)];
+    const [member, cluster] = [shortHexId(memberId), shortHexId(clusterId)];
     if (call.globals.format === 'json')
       await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
     else {

@@ -17,7 +17,8 @@ import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { hexEscaped, type Output } from '../print.js';
 import { note, readStdin, writeOut } from '../stdio.js';
-import { integerOf, isLinearizable, keyOf, leaseOf, rangeOf, ttlSecondsOf, wholeNumber } from '../values.js';
+import { integerOf, isLinearizable, leaseOf, rangeFields, ttlSecondsOf, parseWholeNumber } from '../values.js';
+import { keyOf } from '../../client/messages.js';
 
 /** Prints keys and values, a line each. */
 export function keyLines(kvs: readonly KeyValue[], call: Invocation): Output {
@@ -57,7 +58,7 @@ export function getRequest(call: Invocation): Input<RangeRequest> {
   const sortTarget = choice('sort-by', SortTarget, SortTarget.KEY);
   const sortOrder = choice('order', SortOrder, sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND);
   return {
-    ...rangeOf(call, call.args),
+    ...rangeFields(call, call.args),
     limit: integerOf(call, 'limit'),
     revision: integerOf(call, 'rev'),
     serializable: !isLinearizable(call),
@@ -189,7 +190,7 @@ export const delFlags: Flags = {
 
 /** @throws Failure */
 export function delRequest(call: Invocation): Input<DeleteRangeRequest> {
-  return { ...rangeOf(call, call.args), prevKv: call.isSet('prev-kv') };
+  return { ...rangeFields(call, call.args), prevKv: call.isSet('prev-kv') };
 }
 
 export const printDel = (deleted: number, prevKvs: readonly KeyValue[], call: Invocation): Output => [
@@ -228,7 +229,7 @@ const compaction = request({
   flags: { physical: toggle('wait until the compaction has removed all old revisions') },
   examples: ['raftkv compaction 1200', 'raftkv compaction --physical 1200  # wait for the compaction'],
   method: KVService.Compact,
-  request: (call) => ({ revision: wholeNumber(call.args[0]), physical: call.isSet('physical') }),
+  request: (call) => ({ revision: parseWholeNumber(call.args[0]), physical: call.isSet('physical') }),
   simple: (_, { args }) => `compacted revision ${args[0]}`,
 });
 

@@ -11,8 +11,9 @@ import { printMessage, withCoordinator } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { interruption, type Program, startProgram } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
-import { keyOf, ttlSecondsOf } from '../values.js';
+import { ttlSecondsOf } from '../values.js';
 import { keyLines } from './keys.js';
+import { keyOf } from '../../client/messages.js';
 
 /** Share of the TTL that the command has to exit. A lock is at risk when a tenth of its TTL remains: the command must be gone before. */
 const GRACE_PART = 0.08;

@@ -5,7 +5,7 @@ import { EtcdError } from '../../rpc/status.js';
 import { type Command, toggle, value } from '../command.js';
 import { withClient } from '../connect.js';
 import { ExitCode, explain, Failure } from '../failure.js';
-import { hexId, toJson } from '../print.js';
+import { shortHexId, toJson } from '../print.js';
 import { interruption } from '../processes.js';
 import { writeOut } from '../stdio.js';
 import { durationOf, idOf } from '../values.js';
@@ -46,12 +46,12 @@ export function planReplacement(views: readonly MemberView[], { failedId, name, 
   if (failed?.status) reject(`member ${shownName(failed.member)} is running at ${failed.endpoint}; stop it first`);
   if (others.every(({ member }) => member.isLearner))
     reject(
-      `member ${hexId(failedId)} is the only voting member; create a new cluster with \`raftkv snapshot restore\``,
+      `member ${shortHexId(failedId)} is the only voting member; create a new cluster with \`raftkv snapshot restore\``,
     );
   // The failed member may have been removed already. Or the ID is wrong, which is likely when another member is down.
   if (failed === undefined && !joined?.member.isLearner && stopped.length > 0)
     reject(
-      `no member has the ID ${hexId(failedId)}, but ${stopped.map(({ member }) => `${member.name} (${hexId(member.ID)})`).join()} does not answer`,
+      `no member has the ID ${shortHexId(failedId)}, but ${stopped.map(({ member }) => `${member.name} (${shortHexId(member.ID)})`).join()} does not answer`,
     );
   const taken = others.find(
     ({ member }) => member.name === name || member.peerURLs.some((url) => peerURLs.includes(url)),
@@ -90,8 +90,8 @@ export const replaceMember: Command = {
     const deadline = performance.now() + durationOf('--wait', call.text('wait'));
     const plan = planReplacement(await viewMembers(call.globals, true), wanted);
     const tell = async (step: string, member: bigint, text: string, more: object = {}): Promise<void> => {
-      const json = `${toJson({ step, id: hexId(member), ...more })}\n`;
-      await writeOut([call.globals.format === 'json' ? json : `Member ${hexId(member)} ${text}\n`]);
+      const json = `${toJson({ step, id: shortHexId(member), ...more })}\n`;
+      await writeOut([call.globals.format === 'json' ? json : `Member ${shortHexId(member)} ${text}\n`]);
     };
     if (call.isSet('dry-run')) {
       await writeOut([`steps: ${plan.steps.join(', ') || 'none'}\n`]);
@@ -144,7 +144,7 @@ export const replaceMember: Command = {
           await until('the new member has not caught up', () => client.call(ClusterService.MemberPromote, { ID }));
           await tell('promoted', ID, 'has caught up and is a voting member now');
         }
-        await tell('done', ID, `has replaced ${hexId(failedId)}`, {
+        await tell('done', ID, `has replaced ${shortHexId(failedId)}`, {
           verdict: verdict(await viewMembers(globals)).line,
         });
       });

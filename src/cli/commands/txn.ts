@@ -14,7 +14,7 @@ import { ExitCode, Failure } from '../failure.js';
 import { invocation, parseFlags } from '../parse.js';
 import type { Output } from '../print.js';
 import { linesOfStdin, note } from '../stdio.js';
-import { keyOf, leaseOf } from '../values.js';
+import { leaseOf } from '../values.js';
 import {
   delFlags,
   delRequest,
@@ -26,6 +26,7 @@ import {
   putFlags,
   putRequest,
 } from './keys.js';
+import { keyOf } from '../../client/messages.js';
 
 const SECTIONS = ['compares:', 'success requests (get, put, del):', 'failure requests (get, put, del):'];
 

@@ -8,7 +8,7 @@ import { ExitCode, Failure } from '../failure.js';
 import { fieldLines, type Output, plainMessage, quote, toJson } from '../print.js';
 import { startProgram } from '../processes.js';
 import { writeOut } from '../stdio.js';
-import { integerOf, rangeOf } from '../values.js';
+import { integerOf, rangeFields } from '../values.js';
 import { keyLines } from './keys.js';
 
 function print({ header, events }: WatchResponse, call: Invocation): Output {
@@ -82,7 +82,7 @@ export const watch: Command = {
         ExitCode.badArguments,
         'watch takes a key, an optional range_end, and an optional command after --',
       );
-    const range = rangeOf(call, end === undefined ? [key] : [key, end]);
+    const range = rangeFields(call, end === undefined ? [key] : [key, end]);
     const from = Buffer.from(range.key || '\0', 'latin1');
     const options = {
       rangeEnd: Buffer.from(range.rangeEnd, 'latin1'),
