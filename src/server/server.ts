@@ -18,7 +18,6 @@ import { Member } from '../member/member.js';
 import { isPublished } from '../member/background-tasks.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
-import type { Disk } from '../storage/disk.js';
 import { openDataDirectory } from '../storage/level-disk.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
@@ -28,7 +27,10 @@ import { chooseFreePorts, openClientListeners, requireFreePorts } from './listen
 import { PeerNetwork } from './peers.js';
 import { ScheduledBackups } from './scheduled-backups.js';
 import { openClientTls, openPeerTls } from './tls.js';
+import { onAbort } from '../lib/on-abort.js';
 
+const API = { component: 'api' };
+const TRANSPORT = { component: 'transport' };
 /** Interval at which a starting member checks whether it is ready. */
 const READY_POLL_MS = 10;
 
@@ -104,7 +106,8 @@ class Resources {
 export async function startServer(config: ServerConfig, logger: Logger, hooks: ServerHooks): Promise<Server> {
   const resources = new Resources();
   try {
-    return await start(config, logger, hooks, resources);
+    hooks.signal?.throwIfAborted();
+    return await start({ ...hooks, config: await chooseFreePorts(config), logger, resources });
   } catch (thrown) {
     await resources.close().catch((error: unknown) => {
       logger.error({ err: asError(error) }, 'failed to clean up after a failed start');
@@ -113,46 +116,99 @@ export async function startServer(config: ServerConfig, logger: Logger, hooks: S
   }
 }
 
-async function start(
-  given: ServerConfig,
-  logger: Logger,
-  { onFailure, signal }: ServerHooks,
-  resources: Resources,
-): Promise<Server> {
-  signal?.throwIfAborted();
-  const peerLogger = logger.child({ component: 'transport' });
-  const apiLogger = logger.child({ component: 'api' });
-  const config = await chooseFreePorts(given);
-  const clientTls = await openClientTls(config, apiLogger);
-  const peerTls = await openPeerTls(config, otherPeerUrls(config), peerLogger);
-  const secret = readPeerSecret(config, '--peer-secret-file');
-  const jwtKeys = config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null;
-  // Check the ports before the identity is stored: it depends on the peer URLs.
-  await requireFreePorts(config);
+/** What the steps of a start share. */
+interface Startup extends ServerHooks {
+  readonly config: ServerConfig;
+  readonly logger: Logger;
+  readonly resources: Resources;
+}
 
+/** Each step needs the results of those before it. A stop closes in the reverse order: clients, peers, member, data. */
+async function start(startup: Startup): Promise<Server> {
+  const { config, logger, resources, signal } = startup;
+  // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
+  const keys = await readKeys(startup);
+  await requireFreePorts(config);
+  const data = await openData(startup, keys);
+  const running = await startMember(startup, keys, data);
+  const { member, peers, peerUrls } = running;
+  const { services, ready, urls } = await serveClients(startup, keys, data, running);
+  resources.add(() => transferLeadership(member, logger));
+  resources.add(() => services.health.setServing(false));
+  signal?.throwIfAborted();
+
+  let stopping: Promise<void> | null = null;
+  return {
+    member,
+    tables: services.tables,
+    ...urls,
+    peerUrls,
+    ready,
+    reaches: (peer) => peers.meters.of(peer).isActive,
+    reopenFiles: () => data.audit?.reopen(),
+    stop: () => (stopping ??= resources.close()),
+  };
+}
+
+type Keys = Awaited<ReturnType<typeof readKeys>>;
+type Data = Awaited<ReturnType<typeof openData>>;
+type Running = Awaited<ReturnType<typeof startMember>>;
+
+async function readKeys({ config, logger }: Startup) {
+  return {
+    clientTls: await openClientTls(config, logger.child(API)),
+    peerTls: await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT)),
+    secret: readPeerSecret(config, '--peer-secret-file'),
+    jwtKeys: config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null,
+  };
+}
+
+/** Opens the data directory and the audit log, and finds out which member this is. */
+async function openData({ config, logger, resources, signal }: Startup, { peerTls, secret }: Keys) {
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
   await applyForceNewCluster(config, directory.disk, logger);
-  const identity = await ownIdentity(config, directory.disk, { tls: peerTls?.client ?? null, secret }, peerLogger);
+  const security = { tls: peerTls?.client ?? null, secret };
+  const identity = await ownIdentity(config, directory.disk, security, logger.child(TRANSPORT));
   const ids = { memberId: identity.memberId.toString(16), clusterId: identity.clusterId.toString(16) };
   logger.info(ids, 'starting as member of a cluster');
   signal?.throwIfAborted();
   const audit = await openAudit(config, logger);
   resources.add(() => audit?.close());
+  return { directory, identity, audit };
+}
 
+/** Starts the member and connects it to its peers. `failed` is aborted when it fails. */
+async function startMember(startup: Startup, { peerTls, secret }: Keys, { directory, identity }: Data) {
+  const { config, logger, resources, signal } = startup;
   const failed = new AbortController();
   // A peer can report the removal while the member is still starting.
-  const onRemoved = () =>
+  const onRemoved = (): void =>
     void starting.then(
       ({ membership }) => membership.onRemoved(),
       () => undefined,
     );
-  const peers = new PeerNetwork(config, identity, peerTls, secret, onRemoved, peerLogger);
-  resources.add(() => peers.transport.close());
-  const starting = startMember(config, identity, directory.disk, peers, logger, (error) => {
-    failed.abort();
-    onFailure(error);
+  const peers = new PeerNetwork(config, identity, peerTls, secret, onRemoved, logger.child(TRANSPORT));
+  const { transport } = peers;
+  resources.add(() => transport.close());
+  const starting = Member.start(memberOptions(config, identity), {
+    clock: new TickClock(),
+    wallClock: Date.now,
+    random: new SystemRandom(),
+    disk: directory.disk,
+    transport,
+    peerClient: transport,
+    logger,
+    onPeers: peers.setPeers,
+    onFailure: (error) => {
+      failed.abort();
+      startup.onFailure(error);
+    },
+    beforeStart: async (loaded) => {
+      await peers.connect(loaded);
+      if (config.initialCorruptCheck && !loaded.state.isDamaged) await checkBeforeStart(loaded, transport);
+    },
   });
   const member = await starting;
   resources.add(() => member.stop());
@@ -161,54 +217,39 @@ async function start(
     logIgnoredOptions(config, identity, member.members(), logger);
     void otherClusterError(config, member, peers.security).then((error) => error && member.leave(error));
   }
-  const limits = connectionLimitsOfProcess();
-  const peerServer = await peers.listen(member, limits.peers);
+  const peerServer = await peers.listen(member, connectionLimitsOfProcess().peers);
   resources.add(() => peerServer.close());
+  return { member, peers, peerUrls: peerServer.addresses, failed: failed.signal };
+}
 
-  const services = await openServices(config, member, { audit, jwtKeys }, resources, apiLogger);
+/** Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the member fails. */
+async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data: Data, running: Running) {
+  const { config, logger, resources } = startup;
+  const { member, peers, failed } = running;
+  const services = await openServices(config, member, { audit: data.audit, jwtKeys }, resources, logger.child(API));
   const backups = scheduledBackups(config, member, logger);
   const ready = untilReady(member);
-  const { disconnectClients, ...urls } = await openClientListeners(
-    config,
-    {
-      serving: untilServing(member, ready, logger),
-      member,
-      backups: backups?.counts ?? null,
-      tables: services.tables,
-      clientRequests: services.clientRequests,
-      disk: directory.meters,
-      peers: peers.meters,
-      tls: clientTls?.server ?? null,
-      logger: apiLogger,
-      limits,
-    },
-    (close) => resources.add(close),
-  );
-  if (backups !== null) {
-    resources.add(() => backups.stop());
-    backups.start();
-  }
-  resources.add(() => transferLeadership(member, logger));
-  resources.add(() => services.health.setServing(false));
-  onAbort(failed.signal, () => {
-    services.health.setServing(false);
-    disconnectClients().catch((error: unknown) => {
-      logger.error({ err: asError(error) }, 'failed to disconnect clients');
-    });
-  });
-  signal?.throwIfAborted();
-
-  let stopping: Promise<void> | null = null;
-  return {
+  const parts = {
+    ...services,
+    serving: untilServing(member, ready, logger),
     member,
-    tables: services.tables,
-    ...urls,
-    peerUrls: peerServer.addresses,
-    ready,
-    reaches: (peer) => peers.meters.of(peer).isActive,
-    reopenFiles: () => audit?.reopen(),
-    stop: () => (stopping ??= resources.close()),
+    backups: backups?.counts ?? null,
+    disk: data.directory.meters,
+    peers: peers.meters,
+    tls: clientTls?.server ?? null,
+    logger: logger.child(API),
+    limits: connectionLimitsOfProcess(),
   };
+  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) => resources.add(close));
+  resources.add(() => backups?.stop());
+  backups?.start();
+  onAbort(failed, () => {
+    services.health.setServing(false);
+    disconnectClients().catch((error: unknown) =>
+      logger.error({ err: asError(error) }, 'failed to disconnect clients'),
+    );
+  });
+  return { services, ready, urls };
 }
 
 /** The services for clients. */
@@ -245,32 +286,6 @@ async function openDirectory(
     logger.error({ dataDir }, 'the machine crashed while --unsafe-no-fsync was set, data may be lost');
   }
   return directory;
-}
-
-function startMember(
-  config: ServerConfig,
-  identity: OwnIdentity,
-  disk: Disk,
-  peers: PeerNetwork,
-  logger: Logger,
-  onFailure: (error: Error) => void,
-): Promise<Member> {
-  const { transport } = peers;
-  return Member.start(memberOptions(config, identity), {
-    clock: new TickClock(),
-    wallClock: Date.now,
-    random: new SystemRandom(),
-    disk,
-    transport,
-    peerClient: transport,
-    logger,
-    onPeers: peers.setPeers,
-    onFailure,
-    beforeStart: async (loaded) => {
-      await peers.connect(loaded);
-      if (config.initialCorruptCheck && !loaded.state.isDamaged) await checkBeforeStart(loaded, transport);
-    },
-  });
 }
 
 function memberOptions(
@@ -338,11 +353,6 @@ async function openAudit({ auditLog, name }: ServerConfig, logger: Logger): Prom
   if (auditLog === null) return null;
   const { AuditLog } = await import('./audit-log.js');
   return AuditLog.open({ path: auditLog, member: name, logger });
-}
-
-function onAbort(signal: AbortSignal, listener: () => void): void {
-  if (signal.aborted) listener();
-  else signal.addEventListener('abort', listener, { once: true });
 }
 
 /** With a transfer, the next leader takes over within a round trip instead of after an election timeout. */
