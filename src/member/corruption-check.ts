@@ -27,8 +27,6 @@ export class CorruptionChecker {
   /** The latest compact revision at which all members had the same hash. */
   #equalThrough = 0;
   #isAnswering = false;
-  /** Number of completed comparisons, for tests. */
-  comparisons = 0;
 
   constructor(
     private readonly member: Member,
@@ -82,10 +80,7 @@ export class CorruptionChecker {
       .catch((thrown: unknown) =>
         logger.warn({ err: asError(thrown) }, 'members could not be compared, trying again later'),
       )
-      .finally(() => {
-        this.#isUnderWay = false;
-        this.comparisons++;
-      });
+      .finally(() => (this.#isUnderWay = false));
   }
 
   #raiseAlarm(memberId: MemberId): void {

@@ -26,8 +26,6 @@ export class Maintenance {
   readonly corruption: CorruptionChecker;
   readonly #noSpaceAlarm: NoSpaceAlarm;
   readonly #compactor: AutoCompactor | null;
-  /** Number of completed maintenance rounds, for tests. */
-  rounds = 0;
   #defragmentation: Promise<void> | null = null;
 
   constructor(
@@ -104,7 +102,6 @@ export class Maintenance {
       this.corruption.step();
       await this.disk.step();
       await this.#noSpaceAlarm.step();
-      this.rounds++;
     }
   }
 }

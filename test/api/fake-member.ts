@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
 import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
@@ -16,9 +17,6 @@ import {
   type MemberChange,
   type MemberRecord,
   type MemberStatus,
-  type Watch,
-  type WatchListener,
-  type WatchRequest,
 } from '../../src/member/api.js';
 import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
 import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
@@ -45,11 +43,8 @@ export class FakeMember implements MemberApi {
   transferOutcome: Error | null = null;
   records: readonly MemberRecord[] = [];
   grantOutcome: Outcome<LeaseGranted> = { id: 7n, ttlSeconds: 60, revision: 41 };
-  renewalOutcomes: Outcome<LeaseRenewed>[] = [];
   timeToLiveOutcome: Outcome<LeaseTimeToLive> = { ttlSeconds: -1, grantedTtlSeconds: 0, keys: [], revision: 41 };
   leaseIds: readonly bigint[] = [];
-  readonly watches: FakeWatch[] = [];
-  watchOutcome: Error | null = null;
 
   readonly authStore = new AuthStore();
   /** Users by the digest of their token. */
@@ -90,10 +85,9 @@ export class FakeMember implements MemberApi {
 
   readonly memberChanges: MemberChange[] = [];
   changeOutcome: Outcome<readonly MemberRecord[]> = [];
-  readonly takenIds = new Set<bigint>();
   readonly membership: MemberApi['membership'] & { isLearner: boolean } = {
     isLearner: false,
-    isTaken: (id) => this.takenIds.has(id),
+    isTaken: () => false,
     change: (change) => {
       this.memberChanges.push(change);
       return settled(this.changeOutcome);
@@ -159,7 +153,7 @@ export class FakeMember implements MemberApi {
 
   leaseKeepAlive(id: bigint): Promise<LeaseRenewed> {
     this.asked.push({ method: `keepAlive ${id}`, request: Buffer.alloc(0) });
-    return settled(this.renewalOutcomes.shift() ?? { ttlSeconds: 60, revision: 41 });
+    return settled({ ttlSeconds: 60, revision: 41 });
   }
 
   leaseTimeToLive(id: bigint, withKeys: boolean): Promise<LeaseTimeToLive> {
@@ -171,12 +165,7 @@ export class FakeMember implements MemberApi {
     return this.leaseIds;
   }
 
-  watch(request: WatchRequest, listener: WatchListener): Watch {
-    if (this.watchOutcome) throw this.watchOutcome;
-    const watch = new FakeWatch(request, listener);
-    this.watches.push(watch);
-    return watch;
-  }
+  watch: MemberApi['watch'] = () => assert.fail('the fake member has no keys');
 
   status(): MemberStatus {
     return {
@@ -206,27 +195,6 @@ export class FakeMember implements MemberApi {
   async transferLeadership(target?: bigint): Promise<void> {
     this.transfers.push(target);
     if (this.transferOutcome) throw this.transferOutcome;
-  }
-}
-
-/** A watch whose events the test sends. */
-export class FakeWatch implements Watch {
-  syncedRevision = 0;
-  isSynced = true;
-  isCancelled = false;
-  resumes = 0;
-
-  constructor(
-    readonly request: WatchRequest,
-    readonly listener: WatchListener,
-  ) {}
-
-  resume(): void {
-    this.resumes++;
-  }
-
-  cancel(): void {
-    this.isCancelled = true;
   }
 }
 

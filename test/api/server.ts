@@ -1,6 +1,6 @@
 import { type IncomingHttpHeaders, request } from 'node:http';
 import { after } from 'node:test';
-import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
+import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
 import { type OpenListener, type ClientListenerOptions, listenForClients } from '../../src/api/http/listen.js';
 import type { Status } from '../../src/http2/handlers.js';
@@ -86,18 +86,10 @@ export function dial(hostAndPort: string): Client {
 
 const asIs = (bytes: Buffer): Buffer => bytes;
 
-export interface CallOptions {
-  readonly metadata?: Record<string, string>;
-  readonly timeoutMs?: number;
-}
-
 /** Makes a unary call with an encoded request. Rejects with the ServiceError of grpc-js. */
-export function callRaw(client: Client, path: string, content: Buffer, options: CallOptions = {}): Promise<Buffer> {
-  const metadata = new Metadata();
-  for (const [key, value] of Object.entries(options.metadata ?? {})) metadata.set(key, value);
-  const callOptions = options.timeoutMs === undefined ? {} : { deadline: Date.now() + options.timeoutMs };
+export function callRaw(client: Client, path: string, content: Buffer): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    client.makeUnaryRequest(path, asIs, asIs, content, metadata, callOptions, (error, reply) => {
+    client.makeUnaryRequest(path, asIs, asIs, content, (error, reply) => {
       if (error) reject(error);
       else resolve(reply as Buffer);
     });
@@ -105,10 +97,10 @@ export function callRaw(client: Client, path: string, content: Buffer, options: 
 }
 
 /** Makes a unary call. Request and response are objects with the field names of the proto files. */
-export async function call(client: Client, path: string, request: object, options: CallOptions = {}): Promise<object> {
+export async function call(client: Client, path: string, request: object): Promise<object> {
   const method = protoMethods.get(path);
   if (!method) throw new Error(`${path} is not in proto/`);
-  return method.responseDeserialize(await callRaw(client, path, method.requestSerialize(request), options));
+  return method.responseDeserialize(await callRaw(client, path, method.requestSerialize(request)));
 }
 
 /** A predicate for assert.rejects: checks the status and the exact text. */

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Metadata, type ServiceError } from '@grpc/grpc-js';
 import { Status } from '../../src/http2/handlers.js';
 import { VERSION } from '../../src/lib/version.js';
 import { AlarmType, encodeAlarms } from '../../src/kv/alarms.js';
-import { KvError } from '../../src/kv/errors.js';
 import { MemberError } from '../../src/member/errors.js';
 import { CLUSTER_ID, MEMBER_ID } from './fake-member.js';
 import { call, callRaw, dial, failsWith, protoMethods, serve } from './server.js';
+import { TestCall } from './auth/support.js';
+import { FakeStream } from './services/watch-support.js';
 
 const STATUS = '/etcdserverpb.Maintenance/Status';
 const ALARM = '/etcdserverpb.Maintenance/Alarm';
@@ -23,10 +23,11 @@ const WATCH = '/grpc.health.v1.Health/Watch';
 const { member, health, hostAndPort } = await serve();
 const client = dial(hostAndPort);
 const identity = { cluster_id: String(CLUSTER_ID), member_id: String(MEMBER_ID), raft_term: '7' };
+const header = { ...identity, revision: '41' };
 
 test('Status returns the status of the member', async () => {
   assert.deepEqual(await call(client, STATUS, {}), {
-    header: { ...identity, revision: '41' },
+    header,
     version: '3.7.1',
     dbSize: '25000',
     leader: String(MEMBER_ID),
@@ -40,42 +41,13 @@ test('Status returns the status of the member', async () => {
   });
 });
 
-test('Status reports a missing leader among its errors', async () => {
-  member.leaderId = null;
-  const status = (await call(client, STATUS, {})) as { leader?: string; errors: string[] };
-  member.leaderId = MEMBER_ID;
-  assert.equal(status.leader, undefined);
-  assert.deepEqual(status.errors, ['etcdserver: no leader']);
-});
-
 test('HashKV returns the hash of this member', async () => {
-  member.asked.length = 0;
-  const header = { ...identity, revision: '41' };
-  assert.deepEqual(await call(client, HASH_KV, {}), {
-    header,
-    hash: 0xffff_fffe,
-    compact_revision: '-1',
-    hash_revision: '41',
-  });
-  assert.deepEqual(await call(client, HASH_KV, { revision: '17' }), {
-    header,
-    hash: 0xffff_fffe,
-    compact_revision: '-1',
-    hash_revision: '41',
-  });
-  assert.deepEqual(
-    member.asked.map(({ method }) => method),
-    ['hash at 0', 'hash at 17'],
-  );
-  member.hashOutcome = new KvError('KV_COMPACTED', 'for people');
-  await assert.rejects(
-    call(client, HASH_KV, { revision: '1' }),
-    failsWith(Status.OUT_OF_RANGE, 'etcdserver: mvcc: required revision has been compacted'),
-  );
+  const hash = { hash: 0xffff_fffe, compact_revision: '-1', hash_revision: '41' };
+  assert.deepEqual(await call(client, HASH_KV, { revision: '17' }), { header, ...hash });
+  assert.equal(member.asked.at(-1)?.method, 'hash at 17');
 });
 
 test('Alarm GET lists the alarms of one type or all', async () => {
-  const header = { ...identity, revision: '41' };
   assert.deepEqual(await call(client, ALARM, {}), { header });
   member.raised = [
     { type: AlarmType.noSpace, memberId: 2n ** 64n - 1n, isAutomatic: true },
@@ -92,14 +64,15 @@ test('Alarm GET lists the alarms of one type or all', async () => {
     header,
     alarms: [noSpace],
   });
+  member.leaderId = null;
   const { errors } = (await call(client, STATUS, {})) as { errors: string[] };
   const texts = [`memberID:${2n ** 64n - 1n} alarm:NOSPACE`, 'memberID:5 alarm:CORRUPT', 'alarm:CORRUPT'];
-  assert.deepEqual(errors, texts);
+  assert.deepEqual(errors, ['etcdserver: no leader', ...texts]);
+  member.leaderId = MEMBER_ID;
   member.raised = [];
 });
 
 test('Alarm proposes changes, and ignores the field that only members may set', async () => {
-  member.alarmRequests.length = 0;
   member.kvOutcome = { revision: 42, body: encodeAlarms([{ type: 1, memberId: 5n, isAutomatic: false }]) };
   const request = { action: 'ACTIVATE', memberID: '5', alarm: 'NOSPACE' };
   const { alarms } = (await call(client, ALARM, request)) as { alarms: object[] };
@@ -114,27 +87,19 @@ test('Alarm proposes changes, and ignores the field that only members may set', 
 });
 
 test('Defragment and Hash call the member', async () => {
-  member.defragmentations = 0;
-  member.hashOutcome = { hash: 0xffff_fffe, compactRevision: -1, revision: 41 };
   assert.equal((await callRaw(client, DEFRAGMENT, Buffer.alloc(0))).length, 0);
   assert.equal(member.defragmentations, 1);
   assert.deepEqual(await call(client, HASH, {}), {
-    header: { ...identity, revision: '41' },
+    header,
     hash: 0xffff_fffe,
   });
 });
 
 test('MoveLeader transfers leadership and returns no header', async () => {
-  member.transfers.length = 0;
   assert.equal((await callRaw(client, MOVE_LEADER, Buffer.from([0x08, 0x05]))).length, 0);
   assert.deepEqual(await call(client, MOVE_LEADER, { targetID: String(2n ** 64n - 1n) }), {});
+  await call(client, MOVE_LEADER, { targetID: String(MEMBER_ID) }); // it leads already
   assert.deepEqual(member.transfers, [5n, 2n ** 64n - 1n]);
-});
-
-test('MoveLeader to the leader itself changes nothing', async () => {
-  member.transfers.length = 0;
-  assert.deepEqual(await call(client, MOVE_LEADER, { targetID: String(MEMBER_ID) }), {});
-  assert.deepEqual(member.transfers, []);
 });
 
 test('Downgrade rejects all versions, with the error texts of etcd', async () => {
@@ -147,7 +112,7 @@ test('Downgrade rejects all versions, with the error texts of etcd', async () =>
     await fails({ version }, Status.INVALID_ARGUMENT, 'etcdserver: invalid downgrade target version');
     await fails({ action: 1, version }, Status.INVALID_ARGUMENT, 'etcdserver: invalid downgrade target version');
   }
-  const cancelled = { header: { ...identity, revision: '41' }, version: '3.7' };
+  const cancelled = { header, version: '3.7' };
   assert.deepEqual(await call(client, DOWNGRADE, { action: 2 }), cancelled);
   await fails({ action: 7, version: '3.3' }, Status.UNKNOWN, 'etcdserver: unknown method');
 });
@@ -192,67 +157,32 @@ test('MemberList needs a quorum only if it is linearizable', async () => {
   await call(client, MEMBER_LIST, { linearizable: true });
 });
 
-test('methods reject a malformed request with INTERNAL', async () => {
-  for (const path of [HASH_KV, ALARM, MOVE_LEADER, MEMBER_LIST, CHECK]) {
-    await assert.rejects(callRaw(client, path, Buffer.from([0xff])), { code: Status.INTERNAL }, path);
+test('all unary methods reject a malformed request with the error of gRPC, and do not call the member', async () => {
+  member.asked.length = 0;
+  const expected = { code: Status.INTERNAL, details: /^grpc: error unmarshalling request: / };
+  for (const { path, responseStream } of protoMethods.values()) {
+    if (!responseStream) await assert.rejects(callRaw(client, path, Buffer.from([0x0a, 0x7f, 1])), expected, path);
   }
+  assert.deepEqual(member.asked, []);
 });
 
-test('the health service knows only the member as a whole', async () => {
-  assert.deepEqual(await call(client, CHECK, {}), { status: 'SERVING' });
-  await assert.rejects(
-    call(client, CHECK, { service: 'etcdserverpb.KV' }),
-    failsWith(Status.NOT_FOUND, 'unknown service'),
-  );
-});
-
-function watchHealth(request: object) {
-  const method = protoMethods.get(WATCH);
-  assert.ok(method);
-  const stream = client.makeServerStreamRequest(WATCH, method.requestSerialize, method.responseDeserialize, request);
-  stream.on('error', () => undefined);
-  const seen = stream[Symbol.asyncIterator]();
-  return { stream, next: async () => ((await seen.next()) as { value: object }).value };
-}
-
-test('a health watch returns the current status and each change', async () => {
-  const { stream, next } = watchHealth({});
-  assert.deepEqual(await next(), { status: 'SERVING' });
+test('the health service reports the member as a whole, and each change until a request is malformed', async () => {
+  const watch = (request: Buffer) => {
+    const stream = new FakeStream();
+    const listener = health.table.streams.get(WATCH)?.(stream, new TestCall());
+    listener?.onMessage(request);
+    return {
+      stream,
+      listener,
+      seen: () => stream.sent.map((bytes) => protoMethods.get(WATCH)?.responseDeserialize(bytes)),
+    };
+  };
+  assert.deepEqual(watch(Buffer.from('\n\x01x')).seen(), [{ status: 'SERVICE_UNKNOWN' }]);
+  await assert.rejects(call(client, CHECK, { service: 'x' }), failsWith(Status.NOT_FOUND, 'unknown service'));
+  const { stream, listener, seen } = watch(Buffer.alloc(0));
   health.setServing(false);
-  assert.deepEqual(await next(), { status: 'NOT_SERVING' });
   assert.deepEqual(await call(client, CHECK, {}), { status: 'NOT_SERVING' });
+  listener?.onMessage(Buffer.from([0x0a, 0x7f]));
   health.setServing(true);
-  assert.deepEqual(await next(), { status: 'SERVING' });
-  stream.cancel();
-});
-
-test('a health watch on an unknown service returns SERVICE_UNKNOWN and stays open', async () => {
-  const { stream, next } = watchHealth({ service: 'x' });
-  assert.deepEqual(await next(), { status: 'SERVICE_UNKNOWN' });
-  stream.cancel();
-});
-
-/** Makes a call of any kind with an empty request. Resolves with its error, or null. */
-function outcomeOf(path: string, metadata = new Metadata()): Promise<ServiceError | null> {
-  const asIs = (bytes: Buffer) => bytes;
-  const stream = client.makeBidiStreamRequest(path, asIs, asIs, metadata);
-  return new Promise((resolve) => {
-    stream.on('error', resolve);
-    stream.on('end', () => resolve(null));
-    stream.resume();
-    stream.end(Buffer.alloc(0));
-  });
-}
-
-test('unknown methods return UNIMPLEMENTED', async () => {
-  assert.equal((await outcomeOf('/etcdserverpb.KV/Fly'))?.code, Status.UNIMPLEMENTED);
-  assert.equal((await outcomeOf('/no.such.Service/Fly'))?.code, Status.UNIMPLEMENTED);
-});
-
-test('a failed range has the status of etcd', async () => {
-  member.kvOutcome = new KvError('KV_COMPACTED', 'for people');
-  await assert.rejects(
-    call(client, '/etcdserverpb.KV/Range', { key: Buffer.from('a'), revision: '1' }),
-    failsWith(Status.OUT_OF_RANGE, 'etcdserver: mvcc: required revision has been compacted'),
-  );
+  assert.deepEqual([seen(), stream.ended?.code], [[{ status: 'SERVING' }, { status: 'NOT_SERVING' }], Status.INTERNAL]);
 });

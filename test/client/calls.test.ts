@@ -4,7 +4,7 @@ import { ChannelError } from '../../src/client/channel.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError } from '../../src/client/errors.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
-import { ManualClock } from '../coordination/manual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 import { ScriptedChannel } from './scripted-channel.js';
 
 /* Which member gets a call, and when it is repeated. */

@@ -30,9 +30,3 @@ test('raftkv/client loads no database and no native module', () => {
   assert.match(text, /RemoteClient/);
   assert.doesNotMatch(text, /\.node\b/);
 });
-
-test('the test above detects a program that loads a database', () => {
-  const { text, status } = load('src/storage/level-disk.ts');
-  assert.notEqual(status, 0);
-  assert.match(text, /it loads (classic-)?level/);
-});

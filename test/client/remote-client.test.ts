@@ -41,10 +41,11 @@ test('names every endpoint and its error if none can be connected', async (t) =>
 });
 
 test('a call without an answer ends at its timeout or with its signal', async (t) => {
-  const member = await FakeMember.start(t, { 'KV/Put': silence, 'KV/Range': silence });
+  const member = await FakeMember.start(t, { 'KV/Put': silence, 'KV/Range': silence, 'KV/DeleteRange': ok({}) });
   const client = new RemoteClient({ endpoints: [member.endpoint] });
   t.after(() => client.close());
-  await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 100 }), { code: 'CLIENT_TIMEOUT', maybeApplied: true });
+  await client.del('k'); // connects, so that the length of the timeout does not matter
+  await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 1 }), { code: 'CLIENT_TIMEOUT', maybeApplied: true });
   const stop = new AbortController();
   const waiting = client.get('k', {}, { signal: stop.signal });
   setImmediate(() => stop.abort());

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError } from '../../src/client/errors.js';
 import type { WatchOptions, WatchResponse, Watcher } from '../../src/client/types.js';
-import { ManualClock } from '../coordination/manual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 import { ScriptedChannel, type ScriptedStream } from './scripted-channel.js';
 
 let clock: ManualClock;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { settle } from './manual-clock.js';
+import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
 /* How calls end if the cluster does not answer, and when the coordinator is closed. */

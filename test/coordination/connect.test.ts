@@ -13,7 +13,8 @@ test('connect fails at its timeout if no endpoint can be connected, and names th
     for (const socket of sockets) socket.destroy();
   });
   const endpoints = ['127.0.0.1:1', `127.0.0.1:${(silent.address() as AddressInfo).port}`];
-  await assert.rejects(connect({ endpoints, defaultTimeoutMs: 300 }), (error: Error) => {
+  // The error is the same whether the timeout passes before or after the first refusal.
+  await assert.rejects(connect({ endpoints, defaultTimeoutMs: 1 }), (error: Error) => {
     assert.equal((error as { code?: string }).code, 'CLIENT_UNREACHABLE');
     for (const endpoint of endpoints) assert.ok(error.message.includes(endpoint), error.message);
     return true;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Coordinator } from '../../src/coordination/coordinator.js';
-import { settle } from './manual-clock.js';
+import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
 async function leaseOf(coordinator: Coordinator, ttlMs: number) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Lock } from '../../src/coordination/recipes/lock.js';
-import { settle } from './manual-clock.js';
+import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
 async function held(promise: Promise<Lock>): Promise<Lock> {

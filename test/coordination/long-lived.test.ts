@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LeaderTerm } from '../../src/coordination/recipes/election.js';
 import type { WatchEvent } from '../../src/coordination/types.js';
-import { settle } from './manual-clock.js';
+import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
 /* What goes on until it is ended: elections, registrations, mirrors. On a clock moved by hand. */

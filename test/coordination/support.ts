@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { type Coordinator, createCoordinator } from '../../src/coordination/coordinator.js';
 import { FakeChannel, FakeCluster } from './fake-cluster.js';
-import { ManualClock } from './manual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 
 /** Several coordinators with their own clients, one cluster in memory, and a clock that the test advances. */
 export interface World {

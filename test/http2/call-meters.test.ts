@@ -1,21 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type CallMeter, CallMeters } from '../../src/http2/call-meters.js';
-import { type ServerStream, Status } from '../../src/http2/handlers.js';
+import { Status } from '../../src/http2/handlers.js';
 import { MemberError } from '../../src/member/errors.js';
-import { atEnd, callRaw, dial, serve } from '../api/server.js';
-
-const asIs = (bytes: Buffer): Buffer => bytes;
+import { callRaw, dial, serve } from '../api/server.js';
+import { until } from '../until.js';
+import { callOf, openCall, opening } from './raw-client.js';
+import { serveTest, STREAM } from './served.js';
 
 /** The number of calls by status code, without zeros. */
 const endings = (meter: CallMeter) =>
   Object.fromEntries(Object.entries(meter.handled).filter(([, count]) => count > 0));
-
-/** Resolves when that many calls were counted as ended. The client may receive the response earlier. */
-async function ended(meter: CallMeter, calls: number): Promise<void> {
-  const count = () => meter.handled.reduce((sum, one) => sum + one, 0);
-  while (count() < calls) await new Promise((resolve) => setImmediate(resolve));
-}
 
 test('counts calls by status, and their messages and bytes', async () => {
   const meters = new CallMeters(true);
@@ -27,49 +22,25 @@ test('counts calls by status, and their messages and bytes', async () => {
   await assert.rejects(callRaw(client, '/etcdserverpb.KV/Put', Buffer.alloc(0)));
   member.kvOutcome = new MemberError('MEMBER_TIMEOUT', 'for people');
   await assert.rejects(callRaw(client, '/etcdserverpb.KV/Put', request));
-  await ended(put, 3);
+  await until('all calls are counted', () => put.handling?.count === 3);
   assert.deepEqual(endings(put), { [Status.OK]: 1, [Status.INVALID_ARGUMENT]: 1, [Status.UNAVAILABLE]: 1 });
-  const { started, received, receivedBytes, sent, sentBytes, handling, service, method, kind } = put;
+  const { started, received, receivedBytes, sent, sentBytes, service, method, kind } = put;
   assert.deepEqual([started, received, receivedBytes, sent, sentBytes], [3, 3, 6, 1, reply.length]);
-  assert.equal(handling?.count, 3);
   assert.deepEqual([service, method, kind], ['etcdserverpb.KV', 'Put', 'unary']);
 });
 
 test('counts the messages of a stream in both directions, and its status when it ends', async () => {
   const meters = new CallMeters();
-  let end: ServerStream | null = null;
-  const path = '/test.T/S';
-  const streams = new Map([
-    [
-      path,
-      (stream: ServerStream) => {
-        end = stream;
-        return { onMessage: (message: Buffer) => void stream.send(message), onEnd() {}, onCancel() {} };
-      },
-    ],
-  ]);
-  const { hostAndPort } = await serve({ meters, tables: [{ unary: new Map(), streams }] });
-  const client = dial(hostAndPort);
-  const meter = meters.of(path, true);
-
-  const call = client.makeBidiStreamRequest(path, asIs, asIs);
-  atEnd(() => call.cancel());
-  call.on('error', () => undefined);
-  const echoed = new Promise((resolve) => call.once('data', resolve));
-  call.write(Buffer.from('abc'));
-  await echoed;
-  assert.deepEqual([meter.started, meter.received, meter.receivedBytes, meter.sent], [1, 1, 3, 1]);
-  assert.deepEqual(endings(meter), {});
-  (end as ServerStream | null)?.end(null);
-  await ended(meter, 1);
-
-  const second = client.makeBidiStreamRequest(path, asIs, asIs);
-  second.on('error', () => undefined);
-  const heard = new Promise((resolve) => second.once('data', resolve));
-  second.write(Buffer.from('d'));
-  await heard;
-  second.cancel();
-  await ended(meter, 2);
+  const { dial, seen } = await serveTest({ meters });
+  const meter = meters.of(STREAM, true);
+  const client = await dial();
+  client.send(opening, openCall(1, STREAM), callOf(3, STREAM, 'abc'));
+  await until('the message has arrived', () => seen.requests.length === 1);
+  seen.streams[0]?.send(Buffer.from('d'));
+  assert.deepEqual([meter.started, meter.received, meter.receivedBytes, meter.sent, endings(meter)], [2, 1, 3, 1, {}]);
+  seen.streams[0]?.end(null);
+  client.socket.destroy();
+  await until('the other stream is cancelled', () => seen.events.includes('cancel'));
   assert.deepEqual(endings(meter), { [Status.OK]: 1, [Status.CANCELLED]: 1 });
   assert.equal(meter.kind, 'bidi_stream');
   assert.equal(meter.handling, null);

@@ -31,6 +31,7 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, serveTest, STREAM, WAIT } from './served.js';
+import { stopTime } from '../manual-clock.js';
 
 const { dial, seen } = await serveTest();
 const limit = MAX_REQUEST_BYTES + 512 * 1024;
@@ -162,92 +163,45 @@ test('accepts a request of the maximum size', async () => {
   client.send(openCall(1, ECHO), frame(SETTINGS, 0, 0, setting(4, 2 ** 31 - 1)));
   client.send(frame(8, 0, 0, uint32(2 ** 30)));
   const content = message(Buffer.alloc(limit, 'x'));
-  let at = 0;
-  // Sends only as much as the flow control windows permit.
-  let [connection, stream] = [65_535, 65_535];
-  let looked = 0;
-  while (at < content.length) {
-    for (; looked < client.frames.length; looked++) {
-      const { type, stream: id, payload } = client.frames[looked] as (typeof client.frames)[0];
-      if (type === 8 && id === 0) connection += payload.readUInt32BE(0);
-      if (type === 8 && id === 1) stream += payload.readUInt32BE(0);
-      if (type === SETTINGS && payload.length > 0) stream += payload.readUInt32BE(2) - 65_535;
-    }
-    const size = Math.min(16_384, connection, stream, content.length - at);
-    if (size === 0) {
-      await client.until(() => client.frames.length > looked);
-      continue;
-    }
-    client.send(frame(DATA, at + size === content.length ? END_STREAM : 0, 1, content.subarray(at, at + size)));
-    at += size;
-    connection -= size;
-    stream -= size;
-  }
+  client.send(...dataFrames(1, content, 16_384));
   const { status, body } = await client.outcome(1);
   assert.equal(status, 0);
   assert.ok(body.equals(content));
 });
 
+/** A call whose DATA are these bytes. */
+const withData = (bytes: Buffer, ...headers: [string, string][]): Buffer =>
+  Buffer.concat([openCall(1, ECHO, ...headers), ...dataFrames(1, bytes, 16_384)]);
+const compressed = (bytes: Buffer | string, encoding: string) =>
+  withData(message(bytes, 1), ['grpc-encoding', encoding]);
+const { INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED } = Status;
+
 const failures: [string, Buffer, number, string | RegExp][] = [
-  ['an unknown method', callOf(1, '/test.T/Fly'), Status.UNIMPLEMENTED, 'unknown method Fly for service test.T'],
-  ['an unknown service', callOf(1, '/no.Such/Fly'), Status.UNIMPLEMENTED, 'unknown service no.Such'],
-  ['a malformed path', callOf(1, '/x'), Status.UNIMPLEMENTED, 'malformed method name: "/x"'],
-  [
-    'no message',
-    frame(HEADERS, END_HEADERS | END_STREAM, 1, headersOf(ECHO)),
-    Status.UNIMPLEMENTED,
-    /needs one request/,
-  ],
-  [
-    'two messages',
-    Buffer.concat([openCall(1, ECHO), frame(DATA, END_STREAM, 1, Buffer.concat([message('a'), message('b')]))]),
-    Status.UNIMPLEMENTED,
-    /has one request/,
-  ],
-  [
-    'an incomplete message',
-    Buffer.concat([openCall(1, ECHO), frame(DATA, END_STREAM, 1, message('abc').subarray(0, 6))]),
-    Status.INTERNAL,
-    /within a message/,
-  ],
-  [
-    'an incomplete message prefix',
-    Buffer.concat([openCall(1, ECHO), frame(DATA, END_STREAM, 1, Buffer.alloc(3))]),
-    Status.INTERNAL,
-    /within a message/,
-  ],
+  ['an unknown method', callOf(1, '/test.T/Fly'), UNIMPLEMENTED, 'unknown method Fly for service test.T'],
+  ['an unknown service', callOf(1, '/no.Such/Fly'), UNIMPLEMENTED, 'unknown service no.Such'],
+  ['a malformed path', callOf(1, '/x'), UNIMPLEMENTED, 'malformed method name: "/x"'],
+  ['no message', frame(HEADERS, END_HEADERS | END_STREAM, 1, headersOf(ECHO)), UNIMPLEMENTED, /needs one request/],
+  ['two messages', withData(Buffer.concat([message('a'), message('b')])), UNIMPLEMENTED, /has one request/],
+  ['an incomplete message', withData(message('abc').subarray(0, 6)), INTERNAL, /within a message/],
+  ['an incomplete message prefix', withData(Buffer.alloc(3)), INTERNAL, /within a message/],
   [
     'a message length above the limit',
     Buffer.concat([openCall(1, ECHO), frame(DATA, 0, 1, Buffer.from([0, 0xff, 0xff, 0xff, 0xff]))]),
-    Status.RESOURCE_EXHAUSTED,
+    RESOURCE_EXHAUSTED,
     `grpc: received message larger than max (4294967295 vs. ${limit})`,
   ],
   [
-    'a compressed message without an encoding',
-    Buffer.concat([openCall(1, ECHO), frame(DATA, END_STREAM, 1, message('a', 1))]),
-    Status.INTERNAL,
-    /compressed flag set/,
+    'a message above the limit after decompression',
+    compressed(gzipSync(Buffer.alloc(limit + 1)), 'gzip'),
+    RESOURCE_EXHAUSTED,
+    `grpc: received message after decompression larger than max (${limit})`,
   ],
-  [
-    'an unknown encoding',
-    Buffer.concat([openCall(1, ECHO, ['grpc-encoding', 'snappy']), frame(DATA, END_STREAM, 1, message('a', 1))]),
-    Status.UNIMPLEMENTED,
-    'grpc: Decompressor is not installed for grpc-encoding "snappy"',
-  ],
-  [
-    'a message that cannot be decompressed',
-    Buffer.concat([openCall(1, ECHO, ['grpc-encoding', 'gzip']), frame(DATA, END_STREAM, 1, message('a', 1))]),
-    Status.INTERNAL,
-    /failed to decompress/,
-  ],
-  [
-    'an invalid compressed flag',
-    Buffer.concat([openCall(1, ECHO), frame(DATA, END_STREAM, 1, message('a', 2))]),
-    Status.INTERNAL,
-    /unexpected payload format 2/,
-  ],
-  ['a malformed timeout', callOf(1, ECHO, '', ['grpc-timeout', '5 minutes']), Status.INTERNAL, /grpc-timeout/],
-  ['a timeout of nine digits', callOf(1, ECHO, '', ['grpc-timeout', '123456789m']), Status.INTERNAL, /grpc-timeout/],
+  ['a compressed message without an encoding', withData(message('a', 1)), INTERNAL, /compressed flag set/],
+  ['an unknown encoding', compressed('a', 'snappy'), UNIMPLEMENTED, /not installed for grpc-encoding "snappy"/],
+  ['a message that cannot be decompressed', compressed('a', 'gzip'), INTERNAL, /failed to decompress/],
+  ['an invalid compressed flag', withData(message('a', 2)), INTERNAL, /unexpected payload format 2/],
+  ['a malformed timeout', callOf(1, ECHO, '', ['grpc-timeout', '5 minutes']), INTERNAL, /grpc-timeout/],
+  ['a timeout of nine digits', callOf(1, ECHO, '', ['grpc-timeout', '123456789m']), INTERNAL, /grpc-timeout/],
 ];
 for (const [name, said, code, expected] of failures) {
   test(`${name} fails with status ${code}, and the connection stays open`, async () => {
@@ -324,15 +278,6 @@ test('decompresses messages and keeps their order among uncompressed ones', asyn
   assert.deepEqual(own.events, ['message', 'message', 'message', 'message', 'message', 'end']);
 });
 
-test('stops decompressing a message at the size limit', async () => {
-  const client = await connected();
-  const bomb = message(gzipSync(Buffer.alloc(limit + 1)), 1);
-  client.send(openCall(1, ECHO, ['grpc-encoding', 'gzip']), ...dataFrames(1, bomb, 16_384));
-  const { status, message: told } = await client.outcome(1);
-  assert.equal(status, Status.RESOURCE_EXHAUSTED);
-  assert.equal(told, `grpc: received message after decompression larger than max (${limit})`);
-});
-
 test('the handler can read the metadata of a call', async () => {
   const client = await connected();
   client.send(
@@ -354,27 +299,15 @@ test('the handler can read the metadata of a call', async () => {
   );
 });
 
-test('percent-encodes status texts and truncates long ones', async () => {
-  const { dial: dialOwn, seen: own } = await serveTest();
-  const client = await dialOwn();
-  client.send(opening, callOf(1, WAIT), callOf(3, WAIT));
-  await until('both calls are open', () => own.replies.length === 2);
-  own.replies[0]?.({ code: Status.UNKNOWN, message: '100 % sûr\r\n"~"' });
-  own.replies[1]?.({ code: Status.UNKNOWN, message: 'x'.repeat(100_000) });
-  assert.equal((await client.outcome(1)).message, '100 %25 s%C3%BBr%0D%0A"~"');
-  const { message: long } = await client.outcome(3);
-  assert.ok(long.length >= 1_000 && long.length < 16_384);
-});
-
-test('truncates a long status text between two characters', async () => {
+test('percent-encodes status texts, and truncates long ones between two characters', async () => {
   const { dial: dialOwn, seen: own } = await serveTest();
   const client = await dialOwn();
   client.send(opening, callOf(1, WAIT), callOf(3, WAIT));
   await until('both calls are open', () => own.replies.length === 2);
   own.replies[0]?.({ code: Status.UNKNOWN, message: '€'.repeat(4_000) });
-  own.replies[1]?.({ code: Status.UNKNOWN, message: 'e'.repeat(5_000) });
+  own.replies[1]?.({ code: Status.UNKNOWN, message: '100 % sûr\r\n"~"' });
   assert.equal(decodeURIComponent((await client.outcome(1)).message), '€'.repeat(1_333));
-  assert.equal((await client.outcome(3)).message, 'e'.repeat(4_000));
+  assert.equal((await client.outcome(3)).message, '100 %25 s%C3%BBr%0D%0A"~"');
   assert.ok(client.frames.every(({ payload }) => payload.length <= 16_384));
 });
 
@@ -400,23 +333,25 @@ test('accepts all units of grpc-timeout', async () => {
   assert.equal(seen.contexts.at(-1)?.remainingMs, Infinity);
 });
 
-test('a call whose deadline passes ends with DEADLINE_EXCEEDED, and its handler is notified', async () => {
+test('a call whose deadline passes ends with DEADLINE_EXCEEDED, and its handler is notified', async (t) => {
   const { dial: dialOwn, seen: own } = await serveTest();
   const client = await dialOwn();
-  const began = performance.now();
-  client.send(opening, callOf(1, WAIT, '', ['grpc-timeout', '50m']), openCall(3, STREAM, ['grpc-timeout', '60m']));
-  // A call without a request message.
-  client.send(openCall(5, WAIT, ['grpc-timeout', '1n']));
+  const clock = stopTime(t);
+  // The first call has no request message.
+  client.send(opening, openCall(1, WAIT, ['grpc-timeout', '1n']));
+  client.send(callOf(3, WAIT, '', ['grpc-timeout', '50m']), openCall(5, STREAM, ['grpc-timeout', '60m']));
+  await until('the calls have arrived', () => own.streams.length === 1);
+  assert.deepEqual(own.events, ['call']);
+  clock.jump(61);
   for (const stream of [1, 3, 5]) {
     const { status, message: told } = await client.outcome(stream);
     assert.deepEqual([status, told], [Status.DEADLINE_EXCEEDED, 'context deadline exceeded']);
   }
-  assert.ok(performance.now() - began >= 60);
   assert.deepEqual(own.events, ['call', 'cancel', 'cancel']);
   own.replies[0]?.(null, Buffer.from('too late'));
   client.send(callOf(7, ECHO));
   assert.equal((await client.outcome(7)).status, 0);
-  assert.equal((await client.outcome(1)).body.length, 0);
+  assert.equal((await client.outcome(3)).body.length, 0);
 });
 
 test('notifies the handler once when a call is reset or its connection is lost', async () => {

@@ -28,6 +28,7 @@ import {
   WINDOW_UPDATE,
 } from './raw-client.js';
 import { ECHO, grpcServer, STREAM, testTable, WAIT } from './served.js';
+import { stopTime } from '../manual-clock.js';
 
 const CALLER = { authority: 'peer:2380', isSecure: false } as const;
 /** No test waits for it. */
@@ -126,11 +127,13 @@ test('a stream carries messages until the server ends it with a status', async (
   assert.deepEqual(seen.requests.map(String), ['one', 'two', '']);
 });
 
-test('ends a call at its deadline, and cancels it at the server', async () => {
+test('ends a call at its deadline, and cancels it at the server', async (t) => {
+  const clock = stopTime(t);
   const { client, accept } = unserved();
   const call = codeOf(client.call(WAIT, Buffer.alloc(0), 50));
   const server = await accept();
   server.send(frame(SETTINGS));
+  clock.jump(51);
   assert.equal(await call, `${Status.DEADLINE_EXCEEDED} no response in time`);
   await server.until(() => server.of(1, RST_STREAM).length > 0);
   assert.match(server.of(1, HEADERS)[0]?.headers?.get('grpc-timeout') ?? '', /^\d+m$/);
@@ -247,7 +250,8 @@ test('close ends all calls, also those that wait for the connection', async () =
   assert.equal(signals[0]?.aborted, true);
 });
 
-test('pauses after a failed attempt to connect', async () => {
+test('pauses after a failed attempt to connect', async (t) => {
+  stopTime(t);
   let attempts = 0;
   const client = clientOf(async () => {
     attempts++;

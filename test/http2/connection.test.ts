@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mock, test } from 'node:test';
+import { test } from 'node:test';
 import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { until } from '../until.js';
@@ -21,6 +21,7 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, grpcServer, serveTest, STREAM, testTable, WAIT } from './served.js';
+import { stopTime } from '../manual-clock.js';
 
 const HELD = '/t/Held';
 
@@ -86,20 +87,18 @@ test('a client may reset calls that have just ended by their deadline', async ()
   assert.equal((await client.outcome(2_001)).status, 0);
 });
 
-test('pings idle clients and disconnects one that does not answer', async () => {
+test('pings idle clients and disconnects one that does not answer', async (t) => {
   const { dial } = await serveTest({ keepaliveIntervalMs: 60_000, keepaliveTimeoutMs: 20_000 });
   const [alive, dead] = [await dial(), await dial()];
   for (const client of [alive, dead]) client.send(opening, callOf(1, ECHO));
   for (const client of [alive, dead]) await client.outcome(1);
-  const now = performance.now.bind(performance);
-  let ahead = 61_000;
-  const clock = mock.method(performance, 'now', () => now() + ahead);
+  const clock = stopTime(t);
+  clock.jump(61_000);
   for (const client of [alive, dead]) await client.until(() => client.of(0, PING).length === 1);
   alive.send(frame(PING, ACK, 0, Buffer.alloc(8)), callOf(3, ECHO));
   await alive.outcome(3);
-  ahead += 21_000;
+  clock.jump(21_000);
   await until('the silent client is disconnected', () => dead.isClosed);
-  clock.mock.restore();
   alive.send(callOf(5, ECHO));
   assert.equal((await alive.outcome(5)).status, 0);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
-import { mock, test } from 'node:test';
+import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { PingPolicy } from '../../src/http2/flood-guard.js';
@@ -36,6 +36,7 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, grpcServer, serveTest, STREAM, testTable, WAIT } from './served.js';
+import { stopTime } from '../manual-clock.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -215,7 +216,8 @@ test('reads do not wait for streams that the client does not read', async () => 
   assert.equal((await client.outcome(9)).status, 0);
 });
 
-test('drops a client that reads nothing for ten seconds while large reads of others wait', async () => {
+test('drops a client that reads nothing for ten seconds while large reads of others wait', async (t) => {
+  const clock = stopTime(t);
   const { dial } = await serveTest({ replies: new ReplyMemory(MIB), tables: reads });
   const [stuck, honest] = [await dial(), await dial()];
   stuck.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
@@ -223,10 +225,8 @@ test('drops a client that reads nothing for ten seconds while large reads of oth
   honest.send(opening, readingAgain, callOf(1, '/t/Read', '100000'), callOf(3, '/t/Read', '1000'));
   assert.equal((await honest.outcome(3)).status, 0);
   assert.equal(honest.of(1).length, 0);
-  const now = performance.now.bind(performance);
-  const clock = mock.method(performance, 'now', () => now() + 11_000);
+  clock.jump(11_000);
   await until('the connection is closed', () => stuck.isClosed);
-  clock.mock.restore();
   assert.equal((await honest.outcome(1)).status, 0);
 });
 
@@ -288,11 +288,12 @@ test('a small request does not keep the whole input buffer in memory', async () 
   await server.drain(SERVER_STOPPED);
 });
 
-test('reads from other clients after a chunk that took long', async () => {
+test('reads from other clients after a chunk that took long', async (t) => {
+  const clock = stopTime(t);
   const [near, far] = duplexPair();
   const wasPaused: boolean[] = [];
   const slow: UnaryHandler = (_request, _call, reply) => {
-    for (const end = performance.now() + 10; performance.now() < end;);
+    clock.jump(10);
     process.nextTick(() => wasPaused.push(near.isPaused()));
     reply(null, Buffer.alloc(0));
   };
@@ -318,7 +319,8 @@ const floods: [string, Buffer][] = [
   ['malformed calls', repeat(2_000, (place) => frame(HEADERS, 5, 2 * place + 1))],
 ];
 for (const [name, flood] of floods) {
-  test(`a flood of ${name} ends the connection`, async () => {
+  test(`a flood of ${name} ends the connection`, async (t) => {
+    stopTime(t);
     const { dial } = await serveTest();
     const client = await dial();
     client.send(opening, flood);

@@ -7,10 +7,11 @@ import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { heapBytes } from '../api/heap.js';
-import { memberHome, peers, until } from './support.js';
+import { memberHome, peers, put, startLeader } from './support.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { until } from '../until.js';
 
-test('a member without a leader limits the number of pending writes', { timeout: 60_000 }, async (t) => {
+test('a member without a leader limits the number of pending writes', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member } = await home.start();
   const request = PutRequest.encode({ key: 'k' });
@@ -30,7 +31,7 @@ test('a member without a leader limits the number of pending writes', { timeout:
   );
 });
 
-test('a follower keeps at most 64 MiB of forwarded writes in memory', { timeout: 60_000 }, async (t) => {
+test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) => {
   const term = 5;
   let forwarded = 0;
   const transport = peers({
@@ -44,25 +45,19 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', { timeout:
   const entries = [makeEntry(1, term, Buffer.alloc(0))];
   const position = { prevLogIndex: 0, prevLogTerm: 0, leaderCommit: 1, round: 0 };
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
-  const put = () => {
-    const request = PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) });
-    member.propose(CommandKind.put, request, {}, () => undefined);
-  };
   heapBytes();
   const before = process.memoryUsage().arrayBuffers;
   for (let i = 1; i <= 100; i++) {
-    put();
-    await until(() => forwarded >= i);
+    put(member, 'k', Buffer.alloc(1024 * 1024)).catch(() => undefined);
+    await until('the write is forwarded', () => forwarded >= i);
   }
   heapBytes();
   const kept = (process.memoryUsage().arrayBuffers - before) / 1024 / 1024;
   assert.ok(kept < 90, `${kept.toFixed()} MiB`);
-  await member.stop();
 });
 
-test('applies slow commands in separate turns of the event loop', { timeout: 60_000 }, async (t) => {
-  const { member, clock } = await (await memberHome(t, [1n])).start();
-  await until(() => member.isLeader);
+test('applies slow commands in separate turns of the event loop', async (t) => {
+  const { member, clock } = await startLeader(t);
   let turn = 0;
   const turns: number[] = [];
   const count = 5;
@@ -70,7 +65,7 @@ test('applies slow commands in separate turns of the event loop', { timeout: 60_
     member.propose(CommandKind.put, PutRequest.encode({ key: 'k' }), {}, (error) => {
       assert.equal(error, null);
       turns.push(turn);
-      clock.putForward(MAX_TURN_MS);
+      clock.jump(MAX_TURN_MS);
     });
   }
   while (turns.length < count) {

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { VERSION } from '../../src/lib/version.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { PeerRequest, PeerResponse } from '../../src/rpc/generated/raftkv.raft.js';
-import { memberHome, until } from './support.js';
+import { memberHome } from './support.js';
+import { until } from '../until.js';
 
 test('describes members that respond, do not respond, and do not know the request', async (t) => {
   const other = await (await memberHome(t, [1n])).start();
@@ -20,7 +21,7 @@ test('describes members that respond, do not respond, and do not know the reques
   };
   const home = await memberHome(t, [1n, 2n, 3n, 4n]);
   const { member } = await home.start(undefined, {}, { peerClient });
-  await until(() => other.member.isLeader);
+  await until('it leads', () => other.member.isLeader);
   const described = await member.describeMembers();
   assert.deepEqual(
     described.map(({ id, status }) => [id, status?.version, status?.role === 'leader']),
@@ -32,5 +33,4 @@ test('describes members that respond, do not respond, and do not know the reques
     ],
   );
   assert.equal(described[1]?.status?.compactRevision, -1);
-  await Promise.all([member.stop(), other.member.stop()]);
 });

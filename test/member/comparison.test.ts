@@ -1,16 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
-import { CommandKind as Kind } from '../../src/kv/commands.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { checkBeforeStart, type ComparedMember, membersThatDiffer } from '../../src/member/corruption-check.js';
-import type { Member } from '../../src/member/member.js';
 import type { PeerClient } from '../../src/raft/ports.js';
-import { memberHome, MovableClock, peers, until } from './support.js';
-import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
-
-const HOUR_MS = 3_600_000;
+import { put, startLeader } from './support.js';
+import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { ManualClock } from '../manual-clock.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { until } from '../until.js';
 
 const differing: readonly (readonly [
   what: string,
@@ -42,7 +41,7 @@ function compared(): ComparedMember {
   return {
     memberId: 0xa1n,
     revision: 9,
-    clock: new MovableClock(),
+    clock: new ManualClock(),
     logger: silentLogger,
     isStopped: false,
     timeoutMs: 1000,
@@ -70,94 +69,39 @@ test('starts if no peer returns a different hash of the same revisions', async (
   }
 });
 
-function put(member: Member, key: string): Promise<unknown> {
-  return new Promise((resolve) =>
-    member.propose(Kind.put, PutRequest.encode({ key, value: Buffer.from('v') }), {}, resolve),
-  );
-}
-
-/** A leader with two peers that accept all its requests. Their hashes come from `hashOf`. */
-async function leaderAmong(
-  t: Parameters<typeof memberHome>[0],
-  hashOf: (peer: bigint, own: KeySpaceHash) => KeySpaceHash,
-  everyMs: { intervalMs: number | null; compactionIntervalMs: number | null },
-) {
-  const home = await memberHome(t, [1n, 2n, 3n]);
-  let leader: Member | null = null;
-  const transport = peers({
-    requestVote: (_peer, { term, preVote }) => Promise.resolve({ term: preVote ? term - 1 : term, voteGranted: true }),
-    appendEntries: (_peer, { term }) =>
-      Promise.resolve({ term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false }),
+for (const comparison of [
+  { intervalMs: 500, compactionIntervalMs: null },
+  { intervalMs: null, compactionIntervalMs: 500 },
+]) {
+  const what = comparison.intervalMs === null ? 'each compaction once' : 'the current data';
+  test(`the leader compares ${what}, and raises the alarm CORRUPT for a member that differs`, async (t) => {
+    let asked = 0;
+    let damagedFrom = Infinity;
+    const callPeer: PeerClient['callPeer'] = async (memberId, { request }) => {
+      if (request?.case !== 'hash' || request.value.revision === 1) return null;
+      asked++;
+      const own = await member.hashKV(request.value.revision);
+      const hash = memberId === 3n && own.compactRevision >= damagedFrom ? { ...own, hash: own.hash ^ 1 } : own;
+      return { memberId, response: { case: 'hash', value: { hash } } };
+    };
+    const { member, clock } = await startLeader(t, { comparison }, { peerClient: { callPeer } }, [1n, 2n, 3n]);
+    const corrupt = () => member.maintenance.alarms(AlarmType.corrupt).map(({ memberId }) => memberId);
+    const compact = async () =>
+      member.compact(CompactionRequest.encode({ revision: (await put(member, 'key')).revision }));
+    await compact();
+    await until('both peers were asked', () => asked >= 2);
+    await clock.sleep(3 * MAINTENANCE_POLL_MS);
+    assert.deepEqual([corrupt(), asked > 2], [[], comparison.intervalMs !== null]);
+    damagedFrom = member.revision + 1;
+    await compact();
+    await until('the alarm is raised', () => corrupt().length > 0);
+    assert.deepEqual(corrupt(), [3n]);
+    await assert.rejects(put(member, 'key'), { code: 'KV_CORRUPT' });
   });
-  const peerClient: PeerClient = {
-    callPeer: async (peer, { originId, request }) => {
-      assert.equal(originId, 1n);
-      if (request?.case !== 'hash') return null;
-      const hash = hashOf(peer, await (leader as Member).hashKV(request.value.revision));
-      return { memberId: peer, response: { case: 'hash', value: { hash } } };
-    },
-  };
-  const started = await home.start(transport, { comparison: everyMs }, { peerClient });
-  leader = started.member;
-  const { member } = started;
-  await until(() => member.isLeader);
-  return started;
 }
-
-const corrupt = (member: Member) => member.maintenance.alarms(AlarmType.corrupt).map(({ memberId }) => memberId);
-test('the leader raises the CORRUPT alarm for a member with other data, and puts are rejected', async (t) => {
-  let differs = false;
-  const hashOf = (peer: bigint, own: KeySpaceHash) => (differs && peer === 3n ? { ...own, hash: own.hash ^ 1 } : own);
-  const { member, clock } = await leaderAmong(t, hashOf, { intervalMs: HOUR_MS, compactionIntervalMs: null });
-  await put(member, 'key');
-  clock.putForward(HOUR_MS);
-  await until(() => member.maintenance.corruption.comparisons > 0);
-  assert.deepEqual(corrupt(member), []);
-  differs = true;
-  clock.putForward(HOUR_MS);
-  await until(() => corrupt(member).length > 0);
-  assert.deepEqual(corrupt(member), [3n]);
-  assert.equal(((await put(member, 'key')) as { code?: string }).code, 'KV_CORRUPT');
-  await member.stop();
-});
-
-test('compares the hashes of each compaction once, and finds the member that differs', async (t) => {
-  let asked = 0;
-  let differs = false;
-  const hashOf = (peer: bigint, own: KeySpaceHash) => {
-    asked++;
-    return differs && peer === 2n ? { ...own, hash: own.hash ^ 1 } : own;
-  };
-  const times = { intervalMs: null, compactionIntervalMs: 60_000 };
-  const { member, clock } = await leaderAmong(t, hashOf, times);
-  const compact = async () => {
-    await put(member, 'key');
-    const { revision } = member;
-    await put(member, 'key');
-    await member.compact(CompactionRequest.encode({ revision }));
-    const seen = member.maintenance.rounds;
-    await until(() => member.maintenance.rounds > seen + 1);
-  };
-  await compact();
-  clock.putForward(60_000);
-  await until(() => member.maintenance.corruption.comparisons === 1);
-  assert.equal(asked, 2);
-  clock.putForward(60_000);
-  const { rounds } = member.maintenance;
-  await until(() => member.maintenance.rounds > rounds + 1);
-  assert.equal(asked, 2, 'the same compaction was compared again');
-  differs = true;
-  await compact();
-  clock.putForward(60_000);
-  await until(() => corrupt(member).length > 0);
-  assert.deepEqual(corrupt(member), [2n]);
-  await member.stop();
-});
 
 test('returns a hash to peers, one at a time, if it has the revision', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start();
-  await until(() => member.isLeader);
+  const { member } = await startLeader(t);
   for (let count = 0; count < 5; count++) await put(member, 'key');
   const ask = async (revision: number) => {
     const reply = await member.peerHandler.callPeer({
@@ -173,5 +117,4 @@ test('returns a hash to peers, one at a time, if it has the revision', async (t)
   assert.equal(await ask(revision + 1), undefined);
   await member.compact(CompactionRequest.encode({ revision }));
   assert.equal(await ask(revision - 1), undefined);
-  await member.stop();
 });

@@ -1,20 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
-import { CommandKind as Kind } from '../../src/kv/commands.js';
 import type { Member } from '../../src/member/member.js';
-import { memberHome, peers, until } from './support.js';
-import { CompactionRequest, PutRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { put, startLeader } from './support.js';
+import { CompactionRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { promised } from '../../src/member/api.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { until } from '../until.js';
 
+const retentionMs = 3_600_000;
 const VALUE = Buffer.alloc(64 * 1024, 'v');
-
-function put(member: Member, key: string, value = VALUE): Promise<string> {
-  return new Promise((resolve) => {
-    member.propose(Kind.put, PutRequest.encode({ key, value }), {}, (error) =>
-      resolve(error ? ((error as { code?: string }).code ?? error.message) : 'done'),
-    );
-  });
-}
 
 const isAlarmed = (member: Member) => member.maintenance.alarms(AlarmType.noSpace).length > 0;
 
@@ -25,56 +20,33 @@ const limits = [
 
 for (const { of, options } of limits) {
   test(`rejects puts at the limit of ${of}, and accepts them again after a compaction`, async (t) => {
-    const home = await memberHome(t, [1n]);
-    const { member, failures } = await home.start(peers(), options);
-    await until(() => member.isLeader);
-    let outcome = 'done';
-    for (let count = 0; count < 300 && outcome === 'done'; count++) outcome = await put(member, 'key');
-    assert.equal(outcome, 'KV_NO_SPACE');
-    await until(() => isAlarmed(member));
-    assert.equal(await put(member, 'other'), 'KV_NO_SPACE');
-    assert.deepEqual(
-      await new Promise((resolve) => member.range(RangeRequest.encode({ key: 'key' }), {}, (error) => resolve(error))),
-      null,
-    );
+    const { member, failures } = await startLeader(t, options);
+    const fill = async () => {
+      for (let count = 0; count < 300; count++) await put(member, 'key', VALUE);
+    };
+    await assert.rejects(fill, { code: 'KV_NO_SPACE' });
+    await until('the alarm is raised', () => isAlarmed(member));
+    await assert.rejects(put(member, 'other'), { code: 'KV_NO_SPACE' });
+    await promised((done) => member.range(RangeRequest.encode({ key: 'key' }), {}, done));
     // Old revisions use the space. After the compaction the member frees it and clears the alarm.
     await member.compact(CompactionRequest.encode({ revision: member.revision }));
-    await until(() => !isAlarmed(member));
-    assert.equal(await put(member, 'other'), 'done');
+    await until('the alarm is cleared', () => !isAlarmed(member));
+    await put(member, 'other');
     await member.stop();
     assert.deepEqual(failures, []);
   });
 }
 
 test('rejects a value that does not fit into the quota, without an alarm', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start(peers(), { quotaBytes: 512 * 1024 });
-  await until(() => member.isLeader);
-  assert.equal(await put(member, 'key', Buffer.alloc(1024 * 1024, 'v')), 'KV_NO_SPACE');
-  assert.equal(await put(member, 'key'), 'done');
+  const { member } = await startLeader(t, { quotaBytes: 512 * 1024 });
+  await assert.rejects(put(member, 'key', Buffer.alloc(1024 * 1024, 'v')), { code: 'KV_NO_SPACE' });
+  await put(member, 'key');
   assert.equal(isAlarmed(member), false);
-  await member.stop();
-});
-
-test('counts compactions and defragmentations', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start();
-  await until(() => member.isLeader);
-  for (let count = 0; count < 5; count++) await put(member, 'key');
-  const request = CompactionRequest.encode({ revision: member.revision, physical: true });
-  await member.compact(request);
-  await member.maintenance.defragment();
-  const { maintenance, kv } = member.meters();
-  assert.deepEqual([maintenance.compactions.count, maintenance.defragmentations.count], [1, 1]);
-  assert.equal(kv.compacted, 4);
-  await member.stop();
 });
 
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start();
-  await until(() => member.isLeader);
-  for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key');
+  const { member, home } = await startLeader(t);
+  for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
   const size = async () => {
     await member.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();
@@ -89,56 +61,45 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
   await member.maintenance.defragment();
   const left = await size();
   assert.ok(left.dbSizeInUseBytes >= expected && left.dbSizeBytes < 1.1 * left.dbSizeInUseBytes, JSON.stringify(left));
+  const { maintenance, kv } = member.meters();
+  assert.deepEqual([maintenance.compactions.count, maintenance.defragmentations.count, kv.compacted], [1, 1, 94]);
   await member.stop();
 
   const { member: again } = await home.start();
   await again.measure();
   assert.ok(again.status().dbSizeInUseBytes >= expected);
-  await again.stop();
 });
 
 test('does not clear an alarm that an operator has raised', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start(peers(), { quotaBytes: 4 * 1024 * 1024 });
-  await until(() => member.isLeader);
+  const { member } = await startLeader(t, { quotaBytes: 4 * 1024 * 1024 });
   const set = (action: number) => member.maintenance.setAlarm({ action, memberId: 1n, type: AlarmType.noSpace });
   await set(AlarmAction.activate);
   await member.maintenance.defragment();
   await member.measure();
-  assert.equal(await put(member, 'key'), 'KV_NO_SPACE');
+  await assert.rejects(put(member, 'key'), { code: 'KV_NO_SPACE' });
   // The alarm is checked before the TTL, which is too large.
   await assert.rejects(member.leaseGrant(9_000_000_001, 1n), { code: 'KV_NO_SPACE' });
   await set(AlarmAction.deactivate);
-  assert.equal(await put(member, 'key'), 'done');
-  await member.stop();
+  await put(member, 'key');
 });
 
 test('periodic auto compaction removes revisions older than the retention', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const retentionMs = 3_600_000;
-  const { member, clock } = await home.start(peers(), { autoCompaction: { mode: 'periodic', retentionMs } });
-  await until(() => member.isLeader);
+  const { member, clock } = await startLeader(t, { autoCompaction: { mode: 'periodic', retentionMs } });
   await put(member, 'key');
   const old = member.revision;
-  await until(() => member.maintenance.rounds > 0);
-  const first = member.maintenance.rounds;
+  await clock.sleep(3 * MAINTENANCE_POLL_MS);
   await put(member, 'key');
-  clock.putForward(retentionMs / 2);
-  await until(() => member.maintenance.rounds > first + 1);
+  clock.jump(retentionMs / 2);
+  await clock.sleep(3 * MAINTENANCE_POLL_MS);
   assert.equal(member.meters().compactRevision, -1);
-  clock.putForward(retentionMs);
-  await until(() => member.meters().compactRevision > 0);
+  clock.jump(retentionMs);
+  await until('the history is compacted', () => member.meters().compactRevision > 0);
   assert.ok(member.meters().compactRevision >= old);
-  await member.stop();
 });
 
 test('revision auto compaction keeps the configured number of revisions', async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member, clock } = await home.start(peers(), { autoCompaction: { mode: 'revision', retainedRevisions: 3 } });
-  await until(() => member.isLeader);
+  const { member, clock } = await startLeader(t, { autoCompaction: { mode: 'revision', retainedRevisions: 3 } });
   for (let count = 0; count < 10; count++) await put(member, `key${count}`);
-  clock.putForward(300_000);
-  await until(() => member.meters().compactRevision > 0);
-  assert.equal(member.meters().compactRevision, member.revision - 3);
-  await member.stop();
+  clock.jump(300_000);
+  await until('the history is compacted', () => member.meters().compactRevision === member.revision - 3);
 });

@@ -9,9 +9,9 @@ import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-records.js';
-import { memberHome, until } from './support.js';
+import { memberHome, startLeader } from './support.js';
+import { until } from '../until.js';
 
-const TIMEOUT = { timeout: 20_000 };
 const PEER: Start = { number: 1, id: 5n };
 
 /** A data directory, as far as it matters here. */
@@ -100,12 +100,12 @@ test('a data directory is refused after a later start was published, however oft
   );
 });
 
-test('numbers only the starts that were published', TIMEOUT, async (t) => {
+test('numbers only the starts that were published', async (t) => {
   const home = await memberHome(t, [1n]);
   for (const number of [1, 2]) {
     const { member } = await home.start();
     assert.equal(member.starts.own.number, number);
-    await until(() => isPublished(member));
+    await until('the start is published', () => isPublished(member));
     await member.stop();
   }
   const cutOff = await memberHome(t, [1n, 2n, 3n]);
@@ -116,14 +116,14 @@ test('numbers only the starts that were published', TIMEOUT, async (t) => {
   }
 });
 
-test('a member that learns of a later start from a peer stops, and does not start again', TIMEOUT, async (t) => {
+test('a member that learns of a later start from a peer stops, and does not start again', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member, failures } = await home.start();
   assert.equal(member.starts.onIntroduction(2n, PEER, undefined), true);
   assert.equal(member.starts.onIntroduction(2n, PEER, member.starts.own), true);
   assert.equal(member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }), false);
   assert.equal(member.starts.onIntroduction(3n, PEER, undefined), false, 'it takes part no more');
-  await until(() => failures.length > 0);
+  await until('the member has stopped', () => failures.length > 0);
   await member.stop();
   assert.deepEqual(
     failures.map((error) => (error as { code?: string }).code),
@@ -132,18 +132,16 @@ test('a member that learns of a later start from a peer stops, and does not star
   await assert.rejects(home.start(), { code: 'MEMBER_DATA_LOST' });
 });
 
-test('a member stops when a copy of its data directory has published a later start', TIMEOUT, async (t) => {
-  const home = await memberHome(t, [1n]);
-  const { member, failures } = await home.start();
-  await until(() => isPublished(member));
+test('a member stops when a copy of its data directory has published a later start', async (t) => {
+  const { member, failures, home } = await startLeader(t);
   const start = { number: 2, id: 99n };
   member.propose(CommandKind.publishMember, Member.encode({ id: 1n, name: 'copy', start }), {}, () => undefined);
-  await until(() => failures.length > 0);
+  await until('the member has stopped', () => failures.length > 0);
   await member.stop();
   await assert.rejects(home.start(), { code: 'MEMBER_DATA_COPIED' });
 });
 
-test('a member takes part in consensus when its peers have answered, or cannot be reached', TIMEOUT, async (t) => {
+test('a member takes part in consensus when its peers have answered, or cannot be reached', async (t) => {
   const asked = new Map<bigint, (reply: null) => void>();
   const peerClient = { callPeer: (peer: bigint) => new Promise<null>((resolve) => asked.set(peer, resolve)) };
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start(undefined, {}, { peerClient });
@@ -158,7 +156,6 @@ test('a member takes part in consensus when its peers have answered, or cannot b
   assert.equal(raft.isParticipating, false);
   assert.equal(vote, undefined);
   asked.get(3n)?.(null);
-  await until(() => raft.isParticipating);
-  await until(() => vote?.voteGranted === true);
-  await member.stop();
+  await until('it takes part', () => raft.isParticipating);
+  await until('it votes', () => vote?.voteGranted === true);
 });

@@ -3,32 +3,32 @@ import { test, type TestContext } from 'node:test';
 import { COMMAND_HEADER_BYTES, CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import type { Done } from '../../src/member/api.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { isPublished } from '../../src/member/background-tasks.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance.js';
 import type { Member } from '../../src/member/member.js';
 import { PendingProposals } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { MemberId } from '../../src/raft/messages.js';
-import { ELECTION_TIMEOUT_MS, LONG_MS, memberHome, peers, until } from './support.js';
+import { LONG_MS, memberHome, peers, put, startLeader } from './support.js';
+import { until } from '../until.js';
 
-const TIMEOUT = { timeout: 30_000 };
 /** A PutRequest with key `k`. */
 const PUT = Buffer.from([0x0a, 1, 0x6b]);
 const NO_OP = Buffer.alloc(0);
 const CLUSTER = [1n, 2n, 3n];
 
-/** Member 1 of three, and the leaders to which it has forwarded the put, in order. They do not respond. */
-async function follower(t: TestContext): Promise<{ member: Member; sentTo: MemberId[] }> {
+/** Member 1 of three, and the puts that it has forwarded. The leaders do not respond. */
+async function follower(t: TestContext) {
   const sentTo: MemberId[] = [];
+  const payloads: Buffer[] = [];
   const transport = peers({
     forwardProposals: async (peer, { proposals }) => {
       const puts = proposals.filter(({ payload }) => decodeCommand(payload).kind === CommandKind.put);
       sentTo.push(...puts.map(() => peer));
+      payloads.push(...puts.map(({ payload }) => payload));
       return null;
     },
   });
-  const { member } = await (await memberHome(t, CLUSTER)).start(transport);
-  return { member, sentTo };
+  return { ...(await (await memberHome(t, CLUSTER)).start(transport)), sentTo, payloads };
 }
 
 /** The leader of `term` appends and commits the entry at `index`. */
@@ -50,99 +50,63 @@ async function lead(
     leaderCommit: index,
     round: 0,
   });
-  await until(() => member.node.raft.lastApplied >= index);
+  await until('it is applied', () => member.node.raft.lastApplied >= index);
 }
 
-test('does not forward a write whose deadline passed before a leader was known', TIMEOUT, async (t) => {
-  const payloads: Buffer[] = [];
-  const transport = peers({
-    forwardProposals: async (_peer, { proposals }) => {
-      payloads.push(...proposals.map(({ payload }) => payload.subarray(COMMAND_HEADER_BYTES)));
-      return null;
-    },
-  });
-  const { member } = await (await memberHome(t, CLUSTER)).start(transport);
+test('does not forward a write whose deadline passed before a leader was known', async (t) => {
+  const { member, clock, payloads } = await follower(t);
   const expired = Buffer.from([0x0a, 1, 0x61]);
-  member.propose(CommandKind.put, expired, { remainingMs: ELECTION_TIMEOUT_MS / 2 }, () => {});
+  member.propose(CommandKind.put, expired, { remainingMs: 100 }, () => {});
   member.propose(CommandKind.put, PUT, {}, () => {});
-  await new Promise((resume) => setTimeout(resume, ELECTION_TIMEOUT_MS));
+  await clock.sleep(200);
   await lead(member, 2n, member.term + 1, 1);
-  await until(() => payloads.length > 0);
-  assert.ok(payloads.some((payload) => payload.equals(PUT)));
-  assert.ok(!payloads.some((payload) => payload.equals(expired)));
-  await member.stop();
+  await until('the write is forwarded', () => payloads.length > 0);
+  assert.ok(payloads.some((payload) => payload.subarray(COMMAND_HEADER_BYTES).equals(PUT)));
+  assert.ok(!payloads.some((payload) => payload.subarray(COMMAND_HEADER_BYTES).equals(expired)));
 });
 
-test(
-  'forwards a lost write to the next leader, after that leader has committed an entry of its own term',
-  TIMEOUT,
-  async (t) => {
-    const { member, sentTo } = await follower(t);
-    const { term } = member;
-    await lead(member, 2n, term + 1, 1);
-    member.propose(CommandKind.put, PUT, {}, () => {});
-    await until(() => sentTo.length === 1);
-    await lead(member, 2n, term + 1, 2);
-    await new Promise((resume) => setTimeout(resume, ELECTION_TIMEOUT_MS / 4));
-    assert.deepEqual(sentTo, [2n]); // the leader has not changed, and may have appended the write
-    await lead(member, 3n, term + 2, 3);
-    await until(() => sentTo.length === 2);
-    assert.deepEqual(sentTo, [2n, 3n]);
-    await member.stop();
-  },
-);
-
-test('does not forward a write again if the failed leader had replicated it', TIMEOUT, async (t) => {
-  const payloads: Buffer[] = [];
-  const transport = peers({
-    forwardProposals: async (_peer, { proposals }) => {
-      payloads.push(...proposals.map(({ payload }) => payload));
-      return null;
-    },
-  });
-  const { member } = await (await memberHome(t, CLUSTER)).start(transport);
+test('forwards a lost write to the next leader, after that leader has committed an entry of its own term', async (t) => {
+  const { member, clock, sentTo } = await follower(t);
   const { term } = member;
   await lead(member, 2n, term + 1, 1);
-  const sentPuts = () => payloads.filter((payload) => decodeCommand(payload).kind === CommandKind.put);
+  member.propose(CommandKind.put, PUT, {}, () => {});
+  await until('the write is forwarded', () => sentTo.length === 1);
+  await lead(member, 2n, term + 1, 2);
+  await clock.sleep(200);
+  assert.deepEqual(sentTo, [2n]); // the leader has not changed, and may have appended the write
+  await lead(member, 3n, term + 2, 3);
+  await until('the write is forwarded', () => sentTo.length === 2);
+  assert.deepEqual(sentTo, [2n, 3n]);
+});
+
+test('does not forward a write again if the failed leader had replicated it', async (t) => {
+  const { member, clock, payloads } = await follower(t);
+  const { term } = member;
+  await lead(member, 2n, term + 1, 1);
   const done = new Promise((resolve) => member.propose(CommandKind.put, PUT, {}, resolve));
-  await until(() => sentPuts().length === 1);
-  await lead(member, 2n, term + 1, 2, sentPuts()[0]);
+  await until('the write is forwarded', () => payloads.length === 1);
+  await lead(member, 2n, term + 1, 2, payloads[0]);
   assert.equal(await done, null);
   await lead(member, 3n, term + 2, 3);
-  await new Promise((resume) => setTimeout(resume, ELECTION_TIMEOUT_MS / 4));
-  assert.equal(sentPuts().length, 1);
-  await member.stop();
+  await clock.sleep(200);
+  assert.equal(payloads.length, 1);
 });
 
-test('a write times out while the disk does not respond', TIMEOUT, async (t) => {
-  const { member, disk, clock } = await (await memberHome(t, [1n])).start();
-  await until(() => isPublished(member));
-  await new Promise((done) => member.propose(CommandKind.put, PUT, {}, done));
+test('a write times out while the disk does not respond', async (t) => {
+  const { member, disk, clock } = await startLeader(t);
+  await put(member, 'k');
   disk.writes = 'wait';
-  clock.putForward(FLUSH_INTERVAL_MS);
-  await until(() => disk.waitingWrites > 0); // the flush is blocked
-  const outcome = new Promise((done) => member.propose(CommandKind.put, PUT, {}, done));
-  clock.putForward(LONG_MS);
-  assert.equal(((await outcome) as { code?: string } | null)?.code, 'MEMBER_TIMEOUT');
+  clock.jump(FLUSH_INTERVAL_MS);
+  await until('a write waits', () => disk.waitingWrites > 0); // the flush is blocked
+  const outcome = put(member, 'k');
+  clock.jump(LONG_MS);
+  await assert.rejects(outcome, { code: 'MEMBER_TIMEOUT' });
   disk.writes = 'succeed';
-  await member.stop();
 });
 
-test('a leadership transfer times out if the target does not start an election', TIMEOUT, async (t) => {
-  const transport = peers({
-    requestVote: async (_peer, { term, preVote }) => ({ term: preVote ? term - 1 : term, voteGranted: true }),
-    appendEntries: async (_peer, { term }) => ({
-      term,
-      success: true,
-      hintIndex: 0,
-      hintTerm: 0,
-      needsSnapshot: false,
-    }),
-  });
-  const { member } = await (await memberHome(t, CLUSTER)).start(transport);
-  await until(() => isPublished(member));
+test('a leadership transfer times out if the target does not start an election', async (t) => {
+  const { member } = await startLeader(t, {}, {}, CLUSTER);
   await assert.rejects(member.transferLeadership(2n), { code: 'MEMBER_TIMEOUT' });
-  await member.stop();
 });
 
 function pendingWrite(): { pending: PendingProposals; sequence: number; errors: unknown[]; sent: () => number } {

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CommandKind } from '../../src/kv/commands.js';
 import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/reads.js';
 import type { Member } from '../../src/member/member.js';
 import type { FlowControl } from '../../src/member/api.js';
-import { memberHome } from './support.js';
-import { PutRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
-
-const TIMEOUT = { timeout: 30_000 };
-const turn = () => new Promise((resolve) => setImmediate(resolve));
+import { put, startLeader } from './support.js';
+import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { until } from '../until.js';
 
 /** A caller whose free buffer space the test sets. */
 class Caller implements FlowControl {
@@ -30,23 +27,6 @@ class Caller implements FlowControl {
   }
 }
 
-/** Runs `use` with the leader of a single-member cluster. */
-async function withMember(t: Parameters<typeof memberHome>[0], use: (member: Member) => Promise<void>): Promise<void> {
-  const { member } = await (await memberHome(t, [1n])).start();
-  try {
-    await member.linearizableRead();
-    await use(member);
-  } finally {
-    await member.stop();
-  }
-}
-
-const put = (member: Member, key: string, bytes: number) =>
-  new Promise<void>((resolve, reject) => {
-    const request = PutRequest.encode({ key, value: Buffer.alloc(bytes) });
-    member.propose(CommandKind.put, request, {}, (error) => (error ? reject(error) : resolve()));
-  });
-
 const ALL = RangeRequest.encode({ key: 'k', rangeEnd: 'l', serializable: true });
 
 /** Reads all keys, and records the size of the response. */
@@ -56,60 +36,57 @@ function ask(member: Member, caller: FlowControl, answers: (number | string)[]):
   );
 }
 
-test('a read waits until its caller can receive the response, and then returns the current data', TIMEOUT, (t) =>
-  withMember(t, async (member) => {
-    await put(member, 'k1', 1000);
-    const caller = new Caller();
-    const answers: (number | string)[] = [];
-    caller.room = -1;
-    ask(member, caller, answers);
-    caller.wake();
-    // There is space for a response, but not for this one.
-    caller.room = 100;
-    caller.wake();
-    assert.deepEqual([answers.length, caller.waiting.length], [0, 1]);
-    await put(member, 'k2', 1000);
-    caller.room = Infinity;
-    caller.wake();
-    assert.ok(Number(answers[0]) > 2000);
-  }),
-);
+test('a read waits until its caller can receive the response, and then returns the current data', async (t) => {
+  const { member } = await startLeader(t);
+  await put(member, 'k1', Buffer.alloc(1000));
+  const caller = new Caller();
+  const answers: (number | string)[] = [];
+  caller.room = -1;
+  ask(member, caller, answers);
+  caller.wake();
+  // There is space for a response, but not for this one.
+  caller.room = 100;
+  caller.wake();
+  assert.deepEqual([answers.length, caller.waiting.length], [0, 1]);
+  await put(member, 'k2', Buffer.alloc(1000));
+  caller.room = Infinity;
+  caller.wake();
+  assert.ok(Number(answers[0]) > 2000);
+});
 
-test('does not execute the read of a cancelled call', TIMEOUT, (t) =>
-  withMember(t, async (member) => {
-    await put(member, 'k1', 1000);
-    const caller = new Caller();
-    const answers: (number | string)[] = [];
-    caller.room = -1;
-    ask(member, caller, answers);
-    caller.isCancelled = true;
-    caller.room = Infinity;
-    caller.wake();
-    ask(member, caller, answers);
-    assert.deepEqual([answers, caller.waiting.length], [[], 0]);
-  }),
-);
+test('does not execute the read of a cancelled call', async (t) => {
+  const { member } = await startLeader(t);
+  await put(member, 'k1', Buffer.alloc(1000));
+  const caller = new Caller();
+  const answers: (number | string)[] = [];
+  caller.room = -1;
+  ask(member, caller, answers);
+  caller.isCancelled = true;
+  caller.room = Infinity;
+  caller.wake();
+  ask(member, caller, answers);
+  assert.deepEqual([answers, caller.waiting.length], [[], 0]);
+});
 
-test('limits the number of concurrent long reads, and answers all of them', TIMEOUT, (t) =>
-  withMember(t, async (member) => {
-    await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`, 10)));
-    const answers: (number | string)[] = [];
-    const callers = Array.from({ length: 3 * MAX_LONG_READS }, () => new Caller());
-    for (const caller of callers) ask(member, caller, answers);
-    // Cancels half of the calls, both running and waiting ones.
-    for (const [place, caller] of callers.entries()) caller.isCancelled = place % 2 === 0;
-    while (answers.length < callers.length / 2) await turn();
-    // A later read starts, so all earlier ones were released. It waits while its caller has no space.
-    const late = new Caller();
-    late.room = 64 * 1024;
-    ask(member, late, answers);
-    while (late.waiting.length === 0) await turn();
-    late.room = Infinity;
-    late.wake();
-    while (answers.length <= callers.length / 2) await turn();
-    assert.equal(new Set(answers).size, 1);
-  }),
-);
+test('limits the number of concurrent long reads, and answers all of them', async (t) => {
+  const { member } = await startLeader(t);
+  await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`, Buffer.alloc(10))));
+  const answers: (number | string)[] = [];
+  const callers = Array.from({ length: 3 * MAX_LONG_READS }, () => new Caller());
+  for (const caller of callers) ask(member, caller, answers);
+  // Cancels half of the calls, both running and waiting ones.
+  for (const [place, caller] of callers.entries()) caller.isCancelled = place % 2 === 0;
+  await until('the others are answered', () => answers.length === callers.length / 2);
+  // A later read starts, so all earlier ones were released. It waits while its caller has no space.
+  const late = new Caller();
+  late.room = 64 * 1024;
+  ask(member, late, answers);
+  await until('the read waits', () => late.waiting.length > 0);
+  late.room = Infinity;
+  late.wake();
+  await until('it is answered', () => answers.length > callers.length / 2);
+  assert.equal(new Set(answers).size, 1);
+});
 
 test('LongReads starts reads in the order of their requests', () => {
   const reads = new LongReads();

@@ -3,24 +3,24 @@ import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import { SlowApplies } from '../../src/member/replicated-state.js';
-import { VirtualClock } from '../raft/support/virtual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 import { recordingLogger, type LogLine } from '../lib/recording-logger.js';
 
 const command = decodeCommand(encodeCommand(CommandKind.txn, 1, 1, Buffer.alloc(40)));
 
 test('counts and logs each command whose own apply time is too long', () => {
-  const clock = new VirtualClock();
+  const clock = new ManualClock();
   const lines: LogLine[] = [];
   const slow = new SlowApplies(clock, recordingLogger(lines));
-  clock.advance(1000);
+  clock.jump(1000);
   slow.begin();
   for (const [index, tookMs] of [60, 60, 101, 60].entries()) {
-    clock.advance(tookMs);
+    clock.jump(tookMs);
     slow.onApplied(index + 1, command, { revision: 2, body: Buffer.alloc(9) });
   }
-  clock.advance(10_000);
+  clock.jump(10_000);
   slow.begin();
-  clock.advance(150);
+  clock.jump(150);
   slow.onApplied(5, command, new KvError('KV_KEY_NOT_FOUND', 'etcdserver: key not found'));
   assert.equal(slow.count, 2);
   const common = { command: 'txn', expectedMs: 100, requestBytes: 40 };

@@ -1,72 +1,66 @@
 import type { TestContext } from 'node:test';
-import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
-import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Transport } from '../../src/raft/ports.js';
-import type { Database, Disk } from '../../src/storage/disk.js';
+import type { Disk } from '../../src/storage/disk.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { CommandKind } from '../../src/kv/commands.js';
+import { type KvResult, promised } from '../../src/member/api.js';
+import { isPublished } from '../../src/member/background-tasks.js';
+import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { ManualClock } from '../manual-clock.js';
+import { until } from '../until.js';
 
-export const ELECTION_TIMEOUT_MS = 100;
 /** Longer than the timeout of any request. */
 export const LONG_MS = 60_000;
 
-/** The system clock, which a test can advance. */
-export class MovableClock extends SystemClock {
-  #aheadMs = 0;
+/** How far the clock of a member advances in a turn of the event loop, at most. */
+const TICK_MS = 10;
+/** Operations in progress on all disks. Clocks stand still meanwhile, so neither a slow disk nor a busy machine causes a timeout. */
+let diskOperations = 0;
 
-  override now(): number {
-    return super.now() + this.#aheadMs;
-  }
-
-  putForward(ms: number): void {
-    this.#aheadMs += ms;
-  }
+/** Returns `target` with some methods replaced. Counts the calls of the others in `diskOperations`. */
+function counted<T extends object>(target: T, replaced: Partial<T> = {}): T {
+  const get = (_: T, name: string | symbol): unknown => {
+    if (Object.hasOwn(replaced, name)) return Reflect.get(replaced, name);
+    const found: unknown = Reflect.get(target, name);
+    if (typeof found !== 'function') return found;
+    return (...args: unknown[]) => {
+      const result: unknown = found.apply(target, args);
+      if (!(result instanceof Promise)) return result;
+      diskOperations++;
+      return result.finally(() => diskOperations--);
+    };
+  };
+  return new Proxy(target, { get });
 }
 
-/** A disk whose writes a test can make fail, or wait. */
-export class FaultyDisk {
+/** Makes the writes of a disk fail, or wait. */
+class FaultyDisk {
   writes: 'succeed' | 'fail' | 'wait' = 'succeed';
   waitingWrites = 0;
   /** The error of failing writes. */
   failure = new Error('EIO: i/o error');
-  /** Free space, if the test sets it. */
-  freeBytes: number | null = null;
+  freeBytes = 2 ** 40;
 
-  constructor(private readonly disk: Disk) {}
-
-  /** The disk that the member uses. */
-  get asDisk(): Disk {
-    const { disk } = this;
-    return {
-      path: disk.path,
-      open: async (name, options) => this.#wrap(await disk.open(name, options)),
-      exists: (name) => disk.exists(name),
-      replace: (name, by) => disk.replace(name, by),
-      remove: (name) => disk.remove(name),
-      readFile: (name) => disk.readFile(name),
-      writeFile: (name, content) => disk.writeFile(name, content),
-      sizeOf: (name) => disk.sizeOf(name),
-      freeBytes: async () => this.freeBytes ?? (await disk.freeBytes()),
+  wrap(disk: Disk): Disk {
+    const open: Disk['open'] = async (...args) => {
+      const database = await counted(disk).open(...args);
+      return counted(database, { write: (...batch) => this.#write(() => counted(database).write(...batch)) });
     };
+    return counted(disk, { open, freeBytes: async () => this.freeBytes });
   }
 
-  #wrap(database: Database): Database {
-    return {
-      get: (key) => database.get(key),
-      snapshot: () => database.snapshot(),
-      compact: () => database.compact(),
-      close: () => database.close(),
-      write: (operations, options) => {
-        if (this.writes === 'fail') return Promise.reject(this.failure);
-        if (this.writes !== 'wait') return database.write(operations, options);
-        this.waitingWrites++;
-        return until(() => this.writes !== 'wait').then(() => database.write(operations, options));
-      },
-    };
+  async #write(write: () => Promise<void>): Promise<void> {
+    if (this.writes === 'fail') throw this.failure;
+    if (this.writes === 'wait') {
+      this.waitingWrites++;
+      await until('the disk works again', () => this.writes !== 'wait');
+    }
+    return write();
   }
 }
 
@@ -86,26 +80,39 @@ export function peers(responses: Partial<Transport> = {}): Transport {
   };
 }
 
+/** Peers that grant all votes and accept all entries. */
+export const agreeingPeers = peers({
+  requestVote: async (_peer, { term, preVote }) => ({ term: preVote ? term - 1 : term, voteGranted: true }),
+  appendEntries: async (_peer, { term }) => ({ term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false }),
+});
+
 export interface Started {
   readonly member: Member;
   readonly disk: FaultyDisk;
-  readonly clock: MovableClock;
+  readonly clock: ManualClock;
   /** The errors with which the member stopped by itself. */
   readonly failures: Error[];
 }
 
-/** A data directory for member 1 of `ids`, which a test can start repeatedly. */
+/** A data directory for member 1 of `ids`, which a test can start repeatedly. The member stops after the test. */
 export async function memberHome(t: TestContext, ids: readonly bigint[]) {
+  const members: Member[] = [];
+  const clock = new ManualClock();
+  const ticking = setInterval(() => diskOperations === 0 && clock.tick(TICK_MS), 1);
+  // Registered first, so that the member stops before its directory is removed.
+  t.after(async () => {
+    await Promise.allSettled(members.map((member) => member.stop()));
+    clearInterval(ticking);
+    await directory.close();
+  });
   const directory = await openDataDirectory(await temporaryDirectory(t));
-  t.after(() => directory.close());
   return {
     async start(
       transport = peers(),
       more: Partial<MemberOptions> = {},
       ports: Partial<MemberPorts> = {},
     ): Promise<Started> {
-      const disk = new FaultyDisk(directory.disk);
-      const clock = new MovableClock();
+      const disk = new FaultyDisk();
       const failures: Error[] = [];
       const member = await Member.start(
         {
@@ -115,25 +122,41 @@ export async function memberHome(t: TestContext, ids: readonly bigint[]) {
           name: 'm1',
           clientURLs: [],
           initialMembers: ids.map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
-          raft: { ...defaultRaftOptions, electionTimeoutMs: ELECTION_TIMEOUT_MS, heartbeatIntervalMs: 10 },
           ...more,
         },
         {
           clock,
           random: new SystemRandom(),
-          disk: disk.asDisk,
+          disk: disk.wrap(directory.disk),
           transport,
           logger: silentLogger,
           onFailure: (error) => failures.push(error),
           ...ports,
         },
       );
+      members.push(member);
       return { member, disk, clock, failures };
     },
   };
 }
 
-/** Waits until `holds`. */
-export async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await new Promise((resume) => setTimeout(resume, 5));
+/** Starts member 1 of `ids`, and waits until it leads and has published its start. */
+export async function startLeader(
+  t: TestContext,
+  options: Partial<MemberOptions> = {},
+  ports: Partial<MemberPorts> = {},
+  ids = [1n],
+) {
+  const home = await memberHome(t, ids);
+  const started = await home.start(ids.length > 1 ? agreeingPeers : peers(), options, ports);
+  await until('the start is published', () => isPublished(started.member));
+  return { ...started, home };
+}
+
+export function write(member: Member, kind: CommandKind, request: Buffer): Promise<KvResult> {
+  return promised((done) => member.propose(kind, request, {}, done));
+}
+
+export function put(member: Member, key: string, value = Buffer.from('v')): Promise<KvResult> {
+  return write(member, CommandKind.put, PutRequest.encode({ key, value }));
 }

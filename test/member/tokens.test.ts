@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_TOKENS, Tokens } from '../../src/member/auth.js';
-import { ManualClock } from '../coordination/manual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 
 const TTL_MS = 300_000;
 

@@ -9,37 +9,28 @@ import {
 } from '../../src/kv/commands.js';
 import { lowestVersion } from '../../src/lib/version.js';
 import { isPublished } from '../../src/member/background-tasks.js';
-import type { KvResult } from '../../src/kv/results.js';
-import { promised } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
-import type { Member as RunningMember } from '../../src/member/member.js';
 import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { memberHome, until } from './support.js';
+import { memberHome, put, startLeader } from './support.js';
+import { until } from '../until.js';
 
-const TIMEOUT = { timeout: 20_000 };
 const LATER_KIND = 60;
 
-/** Resolves to the revision of the change. */
-async function put(member: RunningMember, key: string): Promise<number> {
-  const request = PutRequest.encode({ key });
-  return (await promised<KvResult>((done) => member.propose(CommandKind.put, request, {}, done))).revision;
-}
-
-test('members ignore a committed command that they do not know, and log it', TIMEOUT, async (t) => {
+test('members ignore a committed command that they do not know, and log it', async (t) => {
   const home = await memberHome(t, [1n]);
   const lines: LogLine[] = [];
   const { member, failures } = await home.start(undefined, {}, { logger: recordingLogger(lines) });
-  await until(() => isPublished(member));
+  await until('the start is published', () => isPublished(member));
   const unknown = Buffer.alloc(COMMAND_HEADER_BYTES);
   unknown[0] = LATER_KIND;
   for (const payload of [unknown, Buffer.from('no command')]) {
     const { lastIndex } = member.node.raft.log;
     member.node.propose(payload, Infinity, () => undefined);
-    await until(() => member.state.lastApplied > lastIndex);
+    await until('it is applied', () => member.state.lastApplied > lastIndex);
   }
-  assert.equal(await put(member, 'key'), 2);
+  assert.equal((await put(member, 'key')).revision, 2);
   const reasons = lines
     .filter(({ message }) => /^ignored a command/.test(message))
     .map(({ fields }) => fields['reason']);
@@ -48,19 +39,16 @@ test('members ignore a committed command that they do not know, and log it', TIM
   await member.stop();
 
   const again = await home.start();
-  await until(() => again.member.revision === 2);
-  assert.equal(await put(again.member, 'key'), 3);
+  await until('it is applied', () => again.member.revision === 2);
+  assert.equal((await put(again.member, 'key')).revision, 3);
   assert.deepEqual([...failures, ...again.failures], []);
-  await again.member.stop();
 });
 
-test('a new kind of command is refused until all members understand it', TIMEOUT, async (t) => {
+test('a new kind of command is refused until all members understand it', async (t) => {
   INTRODUCED_IN.set(CommandKind.compact, 2);
   t.after(() => INTRODUCED_IN.delete(CommandKind.compact));
-  const home = await memberHome(t, [1n]);
-  const { member } = await home.start(undefined, { tuning: { commandVersion: 1 } });
-  await until(() => isPublished(member));
-  assert.equal(await put(member, 'key'), 2);
+  const { member, home } = await startLeader(t, { tuning: { commandVersion: 1 } });
+  assert.equal((await put(member, 'key')).revision, 2);
   assert.equal(member.status().clusterVersion, '3.4.0');
   const compaction = CompactionRequest.encode({ revision: 2 });
   await assert.rejects(member.compact(compaction), {
@@ -71,12 +59,12 @@ test('a new kind of command is refused until all members understand it', TIMEOUT
   const payload = encodeCommand(CommandKind.compact, 1, 1, compaction);
   const { lastIndex } = member.node.raft.log;
   member.node.propose(payload, Infinity, () => undefined);
-  await until(() => member.state.lastApplied > lastIndex);
+  await until('it is applied', () => member.state.lastApplied > lastIndex);
   assert.equal(member.compactRevision, -1);
   await member.stop();
 
   const upgraded = await home.start(undefined, { tuning: { commandVersion: 2 } });
-  await until(() => isPublished(upgraded.member));
+  await until('the start is published', () => isPublished(upgraded.member));
   assert.equal(upgraded.member.commandVersion, 2);
   assert.equal(upgraded.member.status().clusterVersion, '3.7.0');
   await upgraded.member.compact(compaction);
@@ -85,43 +73,35 @@ test('a new kind of command is refused until all members understand it', TIMEOUT
   // The way back is closed, and nothing was changed.
   await assert.rejects(home.start(undefined, { tuning: { commandVersion: 1 } }), { code: 'MEMBER_OUTDATED' });
   const { member: last } = await home.start(undefined, { tuning: { commandVersion: 3 } });
-  await until(() => last.compactRevision === 2);
-  await last.stop();
+  await until('the history is compacted', () => last.compactRevision === 2);
 });
 
-test(
-  'a member that is too old for its cluster stops before the next command, and a newer one continues',
-  TIMEOUT,
-  async (t) => {
-    const home = await memberHome(t, [1n]);
-    const { member, failures } = await home.start();
-    await until(() => isPublished(member));
-    const published = Member.encode({
-      id: 1n,
-      name: 'm1',
-      commandVersion: COMMAND_VERSION + 1,
-      start: member.starts.own,
-    });
-    const { lastIndex } = member.node.raft.log;
-    member.node.propose(encodeCommand(CommandKind.publishMember, 1, 1, published), Infinity, () => undefined);
-    const putRequest = PutRequest.encode({ key: 'key' });
-    member.node.propose(encodeCommand(CommandKind.put, 1, 2, putRequest), Infinity, () => undefined);
-    await until(() => failures.length > 0);
-    assert.equal((failures[0] as MemberError).code, 'MEMBER_OUTDATED');
-    assert.equal(member.state.lastApplied, lastIndex + 1);
-    await member.stop();
+test('a member that is too old for its cluster stops before the next command, and a newer one continues', async (t) => {
+  const { member, failures, home } = await startLeader(t);
+  const published = Member.encode({
+    id: 1n,
+    name: 'm1',
+    commandVersion: COMMAND_VERSION + 1,
+    start: member.starts.own,
+  });
+  const { lastIndex } = member.node.raft.log;
+  member.node.propose(encodeCommand(CommandKind.publishMember, 1, 1, published), Infinity, () => undefined);
+  const putRequest = PutRequest.encode({ key: 'key' });
+  member.node.propose(encodeCommand(CommandKind.put, 1, 2, putRequest), Infinity, () => undefined);
+  await until('the member has stopped', () => failures.length > 0);
+  assert.equal((failures[0] as MemberError).code, 'MEMBER_OUTDATED');
+  assert.equal(member.state.lastApplied, lastIndex + 1);
+  await member.stop();
 
-    const again = await home.start();
-    await until(() => again.failures.length > 0);
-    assert.equal((again.failures[0] as MemberError).code, 'MEMBER_OUTDATED');
-    assert.equal(again.member.revision, 1);
-    await again.member.stop();
+  const again = await home.start();
+  await until('the member has stopped', () => again.failures.length > 0);
+  assert.equal((again.failures[0] as MemberError).code, 'MEMBER_OUTDATED');
+  assert.equal(again.member.revision, 1);
+  await again.member.stop();
 
-    const newer = await home.start(undefined, { tuning: { commandVersion: COMMAND_VERSION + 1 } });
-    await until(() => newer.member.revision === 2);
-    await newer.member.stop();
-  },
-);
+  const newer = await home.start(undefined, { tuning: { commandVersion: COMMAND_VERSION + 1 } });
+  await until('it is applied', () => newer.member.revision === 2);
+});
 
 test('the cluster version is the lowest version of its members', () => {
   assert.equal(lowestVersion(['0.1.0']), '0.1.0');

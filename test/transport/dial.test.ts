@@ -3,9 +3,9 @@ import dns from 'node:dns';
 import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { NO_IDS } from '../../src/tls/peer-secret.js';
 import { dial, PortClosedError } from '../../src/transport/dial.js';
+import { until } from '../until.js';
 
 /** Longer than Node.js gives each address of a host by default. */
 const SLOW_MS = 400;
@@ -39,7 +39,7 @@ test('the first of two addresses may take long to connect', async (t) => {
   }
 });
 
-test('nothing remains in memory of connections that failed or were closed', { timeout: 60_000 }, async (t) => {
+test('nothing remains in memory of connections that failed or were closed', async () => {
   const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -48,7 +48,7 @@ test('nothing remains in memory of connections that failed or were closed', { ti
   stream.resume();
   await new Promise((resolve) => server.close(resolve));
   await assert.rejects(dial(url, {}, NO_IDS, signal), PortClosedError);
-  while (getEventListeners(signal, 'abort').length > 0) await nextTurn(undefined, { signal: t.signal });
+  await until('the signal has no listener', () => getEventListeners(signal, 'abort').length === 0);
 });
 
 test('closing a client ends an attempt to connect', async (t) => {

@@ -4,7 +4,6 @@ import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import { type PeerServer, type PeerServerOptions, startPeerServer } from '../../src/transport/server.js';
 import { GrpcTransport, type GrpcTransportOptions } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { until } from '../until.js';
 import { sampleReplies } from './messages.js';
 
 export const CLUSTER = 7n;
@@ -106,10 +105,3 @@ export class TestMember {
 
 /** No test waits for it. */
 export const LONG_MS = 3_600_000;
-
-/** Repeats `attempt` until it does not resolve to null. */
-export async function eventually<T>(attempt: () => Promise<T | null> | T | null): Promise<T> {
-  let result: T | null = null;
-  await until('a condition holds', async () => (result = await attempt()) !== null);
-  return result as T;
-}

@@ -12,32 +12,12 @@ import {
   type RpcName,
   type Rpcs,
 } from '../../src/transport/messages.js';
-import { anyMessage, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
+import { appendEntriesArgs, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
 
-function argsRoundTrip<N extends RpcName>(name: N): void {
-  fc.assert(
-    fc.property(anyMessage[name].args, (args) => assert.deepEqual(decodeArgs(name, encodeArgs(name, args)), args)),
-  );
-}
-
-function replyRoundTrips<N extends RpcName>(name: N): void {
-  fc.assert(
-    fc.property(anyMessage[name].reply, (reply) =>
-      assert.deepEqual(decodeReply(name, encodeReply(name, reply)), reply),
-    ),
-  );
-}
-
-for (const name of RPC_NAMES) {
-  test(`${name}: decoding gives the message that was encoded`, () => {
-    argsRoundTrip(name);
-    replyRoundTrips(name);
-  });
-}
-
+// test/rpc checks the generated codecs, and transport.test.ts sends a message of each kind.
 test('AppendEntries, encoded by hand, is what the generated codec reads and writes', () => {
   fc.assert(
-    fc.property(anyMessage.appendEntries.args, (args) => {
+    fc.property(appendEntriesArgs, (args) => {
       const { entries, ...rest } = args;
       const request = { case: 'appendEntries', value: { ...rest, records: encodeRecords(entries) } } as const;
       const expected = { number: 7, request, response: undefined, introduction: undefined };

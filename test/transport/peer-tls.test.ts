@@ -7,8 +7,9 @@ import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
 import { Authority, type Pair } from '../tls/certificates.js';
 import { recordingLogger } from '../lib/recording-logger.js';
-import { eventually, knowing, TestMember } from './member.js';
+import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
+import { until } from '../until.js';
 
 const ALICE = 0x8e9en;
 const BOB = 0xfd42n;
@@ -246,9 +247,17 @@ test('two members work together if only one of them has TLS', async (t) => {
   const plainUrl = await plain.listen(knowing(PEER));
   secure.transport.setPeers([{ id: ALICE, peerURLs: [plainUrl] }]);
   plain.transport.setPeers([{ id: PEER, peerURLs: [secureUrl] }]);
-  await eventually(() => secure.transport.readIndex(ALICE, sampleArgs(PEER).readIndex));
-  await eventually(() => plain.transport.readIndex(PEER, sampleArgs(ALICE).readIndex));
-  await eventually(() => plain.reasons.includes('its certificate is signed by an unknown authority') || null);
+  await until(
+    'the peer replies',
+    async () => (await secure.transport.readIndex(ALICE, sampleArgs(PEER).readIndex)) !== null,
+  );
+  await until(
+    'the peer replies',
+    async () => (await plain.transport.readIndex(PEER, sampleArgs(ALICE).readIndex)) !== null,
+  );
+  await until('the reason is logged', () =>
+    plain.reasons.includes('its certificate is signed by an unknown authority'),
+  );
 });
 
 for (const scheme of ['http', 'https']) {
@@ -273,7 +282,7 @@ for (const scheme of ['http', 'https']) {
         .on('error', () => undefined)
         .on('close', () => closed++);
     }
-    await eventually(() => closed === 8 || null); // two are left beside those of the member
+    await until('the silent connections are closed', () => closed === 8); // two are left beside those of the member
     assert.ok((await call()) && (await append()));
     assert.deepEqual(
       member.lines.filter(({ message }) => message === 'peer is unreachable'),

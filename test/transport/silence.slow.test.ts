@@ -5,8 +5,9 @@ import { test } from 'node:test';
 import { NO_IDS } from '../../src/tls/peer-secret.js';
 import { dial } from '../../src/transport/dial.js';
 import { LossyProxy } from './lossy-proxy.js';
-import { eventually, knowing, TestMember } from './member.js';
+import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
+import { until } from '../until.js';
 
 const ME = 0x8e9en;
 const options = { timeout: 60_000 };
@@ -21,9 +22,9 @@ test('detects a connection without network, and connects again when the network 
   assert.ok(await ask());
   link.isCut = true;
   assert.equal(await ask(), null);
-  await eventually(() => me.reasons.includes('the server does not respond') || null);
+  await until('the reason is logged', () => me.reasons.includes('the server does not respond'));
   link.isCut = false;
-  assert.ok(await eventually(ask));
+  await until('the peer replies', async () => (await ask()) !== null);
   assert.deepEqual(
     me.lines.filter(({ message }) => message.startsWith('peer is')).map(({ level, message }) => `${level} ${message}`),
     ['info peer is reachable', 'warn peer is unreachable', 'info peer is reachable'],

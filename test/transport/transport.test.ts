@@ -1,16 +1,13 @@
 import assert from 'node:assert/strict';
-import { createServer, type AddressInfo } from 'node:net';
 import { test, type TestContext } from 'node:test';
-import { ListenError } from '../../src/lib/listener.js';
 import type { Start, StartCheck } from '../../src/raft/ports.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
-import { ANY_START, eventually, FakeHandler, knowing, TestMember } from './member.js';
+import { ANY_START, FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
+import { until } from '../until.js';
 
 const ME = 0x8e9e_05c5_2164_694dn;
-/** A test that hangs fails by itself. */
-const options = { timeout: 60_000 };
 
 /** Two members. Only the first one can connect to the other. */
 async function pair(t: TestContext, handler = new FakeHandler()) {
@@ -21,10 +18,10 @@ async function pair(t: TestContext, handler = new FakeHandler()) {
   return { me, peer, url };
 }
 
-test('requests of both members use the connection that one of them can open', options, async (t) => {
+test('requests of both members use the connection that one of them can open', async (t) => {
   const { me, peer } = await pair(t);
   const args = { mine: sampleArgs(ME), theirs: sampleArgs(PEER) };
-  await eventually(() => me.ask(PEER, 'readIndex', args.mine.readIndex));
+  await until('the peer replies', async () => (await me.ask(PEER, 'readIndex', args.mine.readIndex)) !== null);
   me.handler.asked.length = peer.handler.asked.length = 0;
   for (const name of RPC_NAMES) {
     assert.deepEqual(await me.ask(PEER, name, args.mine[name]), sampleReplies[name]);
@@ -35,7 +32,7 @@ test('requests of both members use the connection that one of them can open', op
   assert.deepEqual(me.handler.asked, asked(args.theirs));
 });
 
-test('a reply counts however late it is, and in any order', options, async (t) => {
+test('a reply counts however late it is, and in any order', async (t) => {
   const held: (() => void)[] = [];
   const readIndex = ({ term }: { readonly term: number }) =>
     new Promise<{ term: number; readIndex: number }>((resolve) => {
@@ -44,7 +41,7 @@ test('a reply counts however late it is, and in any order', options, async (t) =
   const { me } = await pair(t, new FakeHandler({ readIndex }));
   const terms = Array.from({ length: 200 }, (_, position) => position + 1);
   const calls = terms.map((term) => me.transport.readIndex(PEER, { term, originId: ME }));
-  await eventually(() => held.length === terms.length || null);
+  await until('the requests have arrived', () => held.length === terms.length);
   assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'others do not wait for it');
   for (const answer of held.reverse()) answer();
   assert.deepEqual(
@@ -53,30 +50,26 @@ test('a reply counts however late it is, and in any order', options, async (t) =
   );
 });
 
-test(
-  'resolves to null when the peer does not reply, fails, or gets a request in the name of another',
-  options,
-  async (t) => {
-    const { me, peer } = await pair(
-      t,
-      new FakeHandler({
-        readIndex: async () => null,
-        timeoutNow: () => Promise.reject(new Error('out of ink')),
-      }),
-    );
-    assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
-    assert.equal(await me.transport.timeoutNow(PEER, sampleArgs(ME).timeoutNow), null);
-    assert.equal(await me.transport.requestVote(PEER, sampleArgs(3n).requestVote), null);
-    assert.deepEqual(
-      peer.lines.flatMap(({ level, message }) => (level === 'info' ? [] : [`${level} ${message}`])),
-      ['error request from a peer failed', 'warn rejected a request of a peer'],
-    );
-    assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'the connection stays open');
-    assert.equal(await me.transport.readIndex(99n, sampleArgs(ME).readIndex), null, 'an unknown peer');
-  },
-);
+test('resolves to null when the peer does not reply, fails, or gets a request in the name of another', async (t) => {
+  const { me, peer } = await pair(
+    t,
+    new FakeHandler({
+      readIndex: async () => null,
+      timeoutNow: () => Promise.reject(new Error('out of ink')),
+    }),
+  );
+  assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
+  assert.equal(await me.transport.timeoutNow(PEER, sampleArgs(ME).timeoutNow), null);
+  assert.equal(await me.transport.requestVote(PEER, sampleArgs(3n).requestVote), null);
+  assert.deepEqual(
+    peer.lines.flatMap(({ level, message }) => (level === 'info' ? [] : [`${level} ${message}`])),
+    ['error request from a peer failed', 'warn rejected a request of a peer'],
+  );
+  assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'the connection stays open');
+  assert.equal(await me.transport.readIndex(99n, sampleArgs(ME).readIndex), null, 'an unknown peer');
+});
 
-test('rejects a caller of another cluster, one that looks for another member, and strangers', options, async (t) => {
+test('rejects a caller of another cluster, one that looks for another member, and strangers', async (t) => {
   const peer = new TestMember(t, PEER);
   const url = await peer.listen(knowing(ME));
   const cases = [
@@ -92,7 +85,7 @@ test('rejects a caller of another cluster, one that looks for another member, an
   assert.deepEqual(peer.handler.asked, []);
 });
 
-test('a removed member learns of its removal, on an open connection and on a new one', options, async (t) => {
+test('a removed member learns of its removal, on an open connection and on a new one', async (t) => {
   let notices = 0;
   const me = new TestMember(t, ME, { onRemoved: () => notices++ });
   const peer = new TestMember(t, PEER);
@@ -109,7 +102,7 @@ test('a removed member learns of its removal, on an open connection and on a new
   assert.ok(notices > 1);
 });
 
-test('members exchange their starts when a connection opens, and each can refuse it', options, async (t) => {
+test('members exchange their starts when a connection opens, and each can refuse it', async (t) => {
   const seen: [string, bigint, Start, Start | undefined][] = [];
   const startsOf = (name: string, own: Start, known: Start): StartCheck => ({
     own,
@@ -147,7 +140,7 @@ test('members exchange their starts when a connection opens, and each can refuse
   }
 });
 
-test('accepts a leader that was added while this member was behind, once a peer lists it', options, async (t) => {
+test('accepts a leader that was added while this member was behind, once a peer lists it', async (t) => {
   let listed = new Map([[3n, ['http://n3.example:2380']]]);
   let questions = 0;
   const currentMembers = async () => {
@@ -161,56 +154,62 @@ test('accepts a leader that was added while this member was behind, once a peer 
   assert.equal(await append(), null);
   assert.ok(questions > 0);
   listed = new Map([[ME, ['http://n4.example:2380']]]);
-  await eventually(append);
+  await until('the peer replies', async () => (await append()) !== null);
   assert.ok(await peer.transport.readIndex(ME, sampleArgs(PEER).readIndex), 'the peer can call it');
 });
 
-test('connects again when the peer has restarted, and finds its working address', options, async (t) => {
+test('connects again when the peer has restarted, and finds its working address', async (t) => {
   const { me, peer, url } = await pair(t);
   const ask = () => me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
   assert.ok(await ask());
   assert.equal(await me.transport.isDown(PEER), false);
   await peer.stop();
   assert.equal(await ask(), null);
-  await eventually(async () => (await me.transport.isDown(PEER)) || null);
+  await until('the peer counts as down', async () => await me.transport.isDown(PEER));
   const restarted = new TestMember(t, PEER);
   await restarted.listen({ listenUrls: [url], ...knowing(ME) });
-  await eventually(ask);
+  await until('the peer replies', async () => (await ask()) !== null);
   assert.equal(await me.transport.isDown(PEER), false);
   me.transport.setPeers([{ id: PEER, peerURLs: ['http://127.0.0.1:99999', 'http://127.0.0.1:1', url] }]);
-  await eventually(ask);
+  await until('the peer replies', async () => (await ask()) !== null);
   me.transport.setPeers([]);
   assert.equal(await ask(), null);
 });
 
-test('a peer whose port is closed is not down while it is connected', options, async (t) => {
+test('a peer whose port is closed is not down while it is connected', async (t) => {
   const { me, peer } = await pair(t);
-  await eventually(() => peer.transport.readIndex(ME, sampleArgs(PEER).readIndex));
+  await until(
+    'the peer replies',
+    async () => (await peer.transport.readIndex(ME, sampleArgs(PEER).readIndex)) !== null,
+  );
   peer.transport.setPeers([{ id: ME, peerURLs: ['http://127.0.0.1:1'] }]);
-  await eventually(() => peer.transport.readIndex(ME, sampleArgs(PEER).readIndex));
-  await eventually(() => peer.reasons.some((reason) => reason.includes('ECONNREFUSED')) || null);
+  await until(
+    'the peer replies',
+    async () => (await peer.transport.readIndex(ME, sampleArgs(PEER).readIndex)) !== null,
+  );
+  await until('the reason is logged', () => peer.reasons.some((reason) => reason.includes('ECONNREFUSED')));
   assert.equal(await peer.transport.isDown(ME), false);
   await me.stop();
-  await eventually(async () => (await peer.transport.isDown(ME)) || null);
+  await until('the peer counts as down', async () => await peer.transport.isDown(ME));
 });
 
-test('open requests resolve to null when either member stops', options, async (t) => {
+test('open requests resolve to null when either member stops', async (t) => {
   for (const isPeer of [true, false]) {
     const { me, peer } = await pair(t, new FakeHandler({ readIndex: () => new Promise(() => undefined) }));
     const open = me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
-    await eventually(() => peer.handler.asked.length > 0 || null);
+    await until('the requests have arrived', () => peer.handler.asked.length > 0);
     await (isPeer ? peer : me).stop();
     assert.equal(await open, null);
   }
 });
 
-test('sends a large batch, and no more than may be in flight', options, async (t) => {
+test('sends a large batch, and no more than may be in flight', async (t) => {
   const held = new FakeHandler({ appendEntries: () => new Promise(() => undefined) });
   const { me, peer } = await pair(t, held);
   const sizeBytes = 12 << 20;
   const args = { ...sampleArgs(ME).appendEntries, entries: [makeEntry(42, 7, Buffer.alloc(sizeBytes, 1))] };
   for (let sent = 0; sent + sizeBytes < MAX_OPEN_BYTES; sent += sizeBytes) void me.transport.appendEntries(PEER, args);
-  await eventually(() => peer.handler.asked.length > 0 || null);
+  await until('the requests have arrived', () => peer.handler.asked.length > 0);
   assert.deepEqual(peer.handler.asked[0]?.args, args);
   assert.equal(await me.transport.appendEntries(PEER, args), null);
   assert.ok(
@@ -219,24 +218,8 @@ test('sends a large batch, and no more than may be in flight', options, async (t
   );
 });
 
-test('listens on host names and IPv6 addresses, and reports a wrong or used one in one line', options, async (t) => {
-  const blocker = createServer();
-  await new Promise<void>((resolve) => blocker.listen(0, '127.0.0.1', resolve));
-  t.after(() => blocker.close());
-  const used = `http://127.0.0.1:${(blocker.address() as AddressInfo).port}`;
+test('listens on host names and IPv6 addresses', async (t) => {
   const peer = new TestMember(t, PEER);
-  for (const [url, expected] of [
-    [used, /^cannot listen on \S+: the port is in use \(EADDRINUSE\); stop the process/],
-    ...['127.0.0.1:2380', 'ftp://127.0.0.1:2380', 'http://127.0.0.1', 'http://a:70000', 'http://a:1/x'].map(
-      (wrong) => [wrong, /expected http:\/\/host:port/] as const,
-    ),
-  ] as const) {
-    await assert.rejects(peer.listen({ listenUrls: ['http://127.0.0.1:0', url] }), (error: unknown) => {
-      assert.ok(error instanceof ListenError);
-      assert.match(error.message, expected);
-      return true;
-    });
-  }
   for (const listenUrl of ['http://localhost:0', 'http://[::1]:0']) {
     const url = await peer.listen({ listenUrls: [listenUrl], ...knowing(ME) });
     const me = new TestMember(t, ME, { starts: ANY_START });

@@ -97,13 +97,12 @@ test('converts a large message in pieces, and answers others between them', asyn
   const responses = [{ response_range: range }, { response_put: {} }, { response_range: { kvs } }];
   const reply = method.responseSerialize({ header: { revision: 7 }, succeeded: true, responses });
   let turns = 0;
-  const counting = setInterval(() => turns++, 0);
   let text = '';
   for await (const piece of inTurns(jsonOf(methodAt('KV/Txn').response, reply))) {
     assert.ok(piece.length < 100_000);
     text += piece;
+    setImmediate(() => turns++);
   }
-  clearInterval(counting);
   assert.ok(turns > 2);
   const shown = kvs.map(({ key, version }) => ({ key: key.toString('base64'), version: String(version) }));
   const header = { revision: '7' };

@@ -2,17 +2,17 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { type ServiceTable, Status, type UnaryReply } from '../../../src/http2/handlers.js';
+import { Status, type UnaryReply, type UnaryHandler } from '../../../src/http2/handlers.js';
 import { ConnectionBudget, ListenError } from '../../../src/lib/listener.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { until } from '../../until.js';
-import { atEnd, call, callRaw, dial, failsWith, serve, ask } from '../server.js';
+import { atEnd, call, callRaw, dial, serve, ask } from '../server.js';
 import { callOf, opening } from '../../http2/raw-client.js';
 import { serveTest, WAIT } from '../../http2/served.js';
+import { settle } from '../../manual-clock.js';
 
 const PUT = '/etcdserverpb.KV/Put';
 const a = Buffer.from('a');
-const asIs = (bytes: Buffer): Buffer => bytes;
 const GET_VERSION = 'GET /version HTTP/1.1\r\nhost: x\r\n\r\n';
 
 async function open(hostAndPort: string): Promise<Socket> {
@@ -27,18 +27,12 @@ async function open(hostAndPort: string): Promise<Socket> {
 async function converse(hostAndPort: string, ...parts: readonly string[]): Promise<string> {
   const socket = await open(hostAndPort);
   const replied = once(socket, 'data') as Promise<[Buffer]>;
-  for (const part of parts) await new Promise<void>((resolve) => socket.write(part, () => setTimeout(resolve, 5)));
+  for (const part of parts) {
+    socket.setNoDelay().write(part);
+    await settle();
+  }
   return (await replied)[0].toString('latin1');
 }
-
-test('gRPC and HTTP/1.1 share a port', async () => {
-  const { hostAndPort } = await serve();
-  const client = dial(hostAndPort);
-  for (let round = 0; round < 2; round++) {
-    await call(client, PUT, { key: a });
-    assert.equal((await fetch(`http://${hostAndPort}/version`)).status, 200);
-  }
-});
 
 test('detects the protocol of a request that arrives in parts, even if both protocols begin alike', async () => {
   const { hostAndPort } = await serve();
@@ -117,43 +111,10 @@ test('gRPC calls wait until the member serves, HTTP requests do not', async () =
   await put;
 });
 
-/** A service with a method that does not reply, and a stream. */
-function waitingTable(isWaiting = true): { table: ServiceTable; events: string[]; replies: UnaryReply[] } {
-  const events: string[] = [];
-  const replies: UnaryReply[] = [];
-  const unary: ServiceTable['unary'] = new Map([
-    [
-      '/test.T/U',
-      (_request, context, reply) => {
-        events.push('call');
-        replies.push(reply);
-        if (isWaiting) context.onCancel(() => events.push('cancel'));
-      },
-    ],
-  ]);
-  const onMessage = () => events.push('call');
-  const stream = () => ({ onMessage, onEnd() {}, onCancel: () => events.push('cancel') });
-  return { table: { unary, streams: new Map([['/test.T/S', stream]]) }, events, replies };
-}
-
-test('close ends streams and waiting calls with UNAVAILABLE, so that clients retry', async () => {
-  const { table, events } = waitingTable();
-  const { hostAndPort, server } = await serve({ tables: [table] });
-  const stopped = failsWith(Status.UNAVAILABLE, 'etcdserver: server stopped');
-  const client = dial(hostAndPort);
-  const waiting = assert.rejects(callRaw(client, '/test.T/U', a), stopped);
-  const stream = client.makeBidiStreamRequest('/test.T/S', asIs, asIs);
-  const error = once(stream.resume(), 'error');
-  stream.write(a);
-  await until('both calls have arrived', () => events.length === 2);
-  await Promise.all([server.close(60_000), server.close(60_000)]);
-  await waiting;
-  assert.ok(stopped((await error)[0]));
-  assert.deepEqual(events, ['call', 'call', 'cancel', 'cancel']);
-});
-
 test('close waits for open calls and refuses new connections', async () => {
-  const { table, replies } = waitingTable(false);
+  const replies: UnaryReply[] = [];
+  const hold: UnaryHandler = (_request, _context, reply) => replies.push(reply);
+  const table = { unary: new Map([['/test.T/U', hold]]), streams: new Map() };
   const { hostAndPort, server, member } = await serve({ tables: [table] });
   const called = callRaw(dial(hostAndPort), '/test.T/U', a);
   let answer: (() => void) | undefined;

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { connect } from 'node:net';
 import { test } from 'node:test';
 import { KvError } from '../../../src/kv/errors.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
-import { FakeMember, MEMBER_ID } from '../fake-member.js';
+import { FakeMember } from '../fake-member.js';
 import { ask, atEnd, serve } from '../server.js';
 import { httpRoutes, metricsRoutes } from '../../../src/api/http/routes.js';
 import { listenForHttp } from '../../../src/api/http/listen.js';
@@ -21,95 +19,54 @@ async function get(path: string, method = 'GET'): Promise<[number, string]> {
 
 const timeout = new MemberError('MEMBER_TIMEOUT', 'for people');
 
-/** Runs `body` while the member has no quorum. */
-async function withoutQuorum(body: () => Promise<void>): Promise<void> {
-  member.readOutcome = timeout;
-  await body();
-  member.readOutcome = null;
+const lowDisk = { isLow: true, freeBytes: 1000 };
+const states = {
+  'is healthy': () => undefined,
+  'has no leader': (member) => (member.leaderId = null),
+  'has no quorum': (member) => (member.readOutcome = timeout),
+  'cannot read': (member) => (member.kvOutcome = timeout),
+  'wants a login': (member) => (member.kvOutcome = new KvError('KV_USER_EMPTY', 'for people')),
+  'has little space': ({ disk }) => Object.assign(disk, lowDisk),
+  'has little space, but is needed': ({ disk }) => Object.assign(disk, lowDisk, { isNeeded: true }),
+} satisfies Record<string, (member: FakeMember) => unknown>;
+
+const HEALTHY = '{"health":"true","reason":""}';
+const LATE = 'etcdserver: request timed out';
+const LOCAL_CHECKS = '[+]data_corruption ok\n[+]serializable_read ok\n';
+const LAST_CHECKS = '[+]non_learner ok\n[+]disk_space ok\n';
+
+for (const [state, path, status, text] of [
+  ['is healthy', '/health', 200, HEALTHY],
+  ['is healthy', '/readyz?verbose', 200, `${LOCAL_CHECKS}[+]linearizable_read ok\n${LAST_CHECKS}ok\n`],
+  ['has no leader', '/health', 503, '{"health":"false","reason":"RAFT NO LEADER"}\n'],
+  ['has no leader', '/health?serializable=true', 200, HEALTHY],
+  ['has no quorum', '/health', 503, `{"health":"false","reason":"RANGE ERROR:${LATE}"}\n`],
+  ['has no quorum', '/health?serializable=true', 200, HEALTHY],
+  ['has no quorum', '/livez?verbose', 200, '[+]serializable_read ok\nok\n'],
+  ['has no quorum', '/livez/serializable_read', 200, 'ok\n'],
+  ['has no quorum', '/readyz', 503, `${LOCAL_CHECKS}[-]linearizable_read failed: ${LATE}\n${LAST_CHECKS}\n`],
+  // As in etcd, excluded checks are not listed, and a single check cannot be excluded.
+  ['has no quorum', '/readyz?exclude=linearizable_read&verbose', 200, `${LOCAL_CHECKS}${LAST_CHECKS}ok\n`],
+  [
+    'cannot read',
+    '/livez/serializable_read?exclude=serializable_read',
+    503,
+    `[-]serializable_read failed: ${LATE}\n\n`,
+  ],
+  ['wants a login', '/livez', 200, 'ok\n'],
+  ['wants a login', '/readyz', 200, 'ok\n'],
+  ['wants a login', '/health?serializable=true', 200, HEALTHY],
+  ['has little space', '/readyz/disk_space', 503, '[-]disk_space failed: disk almost full, 1000 bytes free\n\n'],
+  ['has little space, but is needed', '/readyz', 200, 'ok\n'],
+] as const) {
+  test(`${path} returns ${status} if the member ${state}`, async () => {
+    const served = await serve();
+    states[state](served.member);
+    const response = await ask(served.hostAndPort, 'GET', path);
+    assert.deepEqual([response.status, response.text], [status, text]);
+    assert.equal(response.headers['content-type'], 'text/plain; charset=utf-8');
+  });
 }
-
-/** Runs `body` while all reads of the member fail. */
-async function withoutReads(body: () => Promise<void>): Promise<void> {
-  const { kvOutcome } = member;
-  member.kvOutcome = timeout;
-  await body();
-  member.kvOutcome = kvOutcome;
-}
-
-test('/health succeeds when a linearizable read succeeds', async () => {
-  assert.deepEqual(await get('/health'), [200, '{"health":"true","reason":""}']);
-});
-
-test('/health is plain text, as in etcd', async () => {
-  const response = await fetch(`http://${hostAndPort}/health`);
-  assert.equal(response.headers.get('content-type'), 'text/plain; charset=utf-8');
-});
-
-test('/health fails without a leader', async () => {
-  member.leaderId = null;
-  assert.deepEqual(await get('/health'), [503, '{"health":"false","reason":"RAFT NO LEADER"}\n']);
-  assert.deepEqual(await get('/health?serializable=true'), [200, '{"health":"true","reason":""}']);
-  member.leaderId = MEMBER_ID;
-});
-
-test('/health fails without a quorum, except with serializable=true', () =>
-  withoutQuorum(async () => {
-    const reason = 'RANGE ERROR:etcdserver: request timed out';
-    assert.deepEqual(await get('/health'), [503, `{"health":"false","reason":"${reason}"}\n`]);
-    assert.deepEqual(await get('/health?serializable=true'), [200, '{"health":"true","reason":""}']);
-  }));
-
-test('/livez needs no quorum', () =>
-  withoutQuorum(async () => {
-    assert.deepEqual(await get('/livez'), [200, 'ok\n']);
-    assert.deepEqual(await get('/livez?verbose'), [200, '[+]serializable_read ok\nok\n']);
-    assert.deepEqual(await get('/livez/serializable_read'), [200, 'ok\n']);
-  }));
-
-test('/livez fails when the member cannot read its own data', () =>
-  withoutReads(async () => {
-    const lines = '[-]serializable_read failed: etcdserver: request timed out\n\n';
-    assert.deepEqual(await get('/livez'), [503, lines]);
-  }));
-
-test('probes succeed while authentication is enabled', async () => {
-  const { kvOutcome } = member;
-  member.kvOutcome = new KvError('KV_USER_EMPTY', 'for people');
-  assert.deepEqual(await get('/livez'), [200, 'ok\n']);
-  assert.deepEqual(await get('/readyz'), [200, 'ok\n']);
-  assert.deepEqual(await get('/health?serializable=true'), [200, '{"health":"true","reason":""}']);
-  member.kvOutcome = kvOutcome;
-});
-
-test('/readyz?verbose lists the checks', async () => {
-  assert.deepEqual(await get('/readyz'), [200, 'ok\n']);
-  const checks = ['data_corruption', 'serializable_read', 'linearizable_read', 'non_learner', 'disk_space'];
-  const lines = `${checks.map((check) => `[+]${check} ok\n`).join('')}ok\n`;
-  assert.deepEqual(await get('/readyz?verbose'), [200, lines]);
-});
-
-test('/readyz fails when the disk is low on space, unless the cluster needs this member', async () => {
-  Object.assign(member.disk, { isLow: true, freeBytes: 1000 });
-  const lines = '[-]disk_space failed: disk almost full, 1000 bytes free\n\n';
-  assert.deepEqual(await get('/readyz/disk_space'), [503, lines]);
-  assert.equal((await get('/readyz'))[0], 503);
-  member.disk.isNeeded = true;
-  assert.deepEqual(await get('/readyz'), [200, 'ok\n']);
-  Object.assign(member.disk, { isLow: false, isNeeded: false, freeBytes: Infinity });
-});
-
-test('/readyz needs a quorum, unless that check is excluded', () =>
-  withoutQuorum(async () => {
-    const [status, text] = await get('/readyz');
-    assert.equal(status, 503);
-    assert.match(text, /^\[-\]linearizable_read failed: etcdserver: request timed out$/m);
-    assert.match(text, /^\[\+\]serializable_read ok$/m);
-    assert.deepEqual(await get('/readyz?exclude=linearizable_read'), [200, 'ok\n']);
-    // As in etcd, excluded checks are not listed, and a single check cannot be excluded.
-    assert.doesNotMatch((await get('/readyz?exclude=linearizable_read&verbose'))[1], /linearizable_read/);
-    assert.equal((await get('/readyz/linearizable_read?exclude=linearizable_read'))[0], 503);
-    assert.deepEqual(await get('/readyz/serializable_read?verbose'), [200, '[+]serializable_read ok\nok\n']);
-  }));
 
 test('/version returns an etcd version, and the header Server that of raftkv', async () => {
   const response = await fetch(`http://${hostAndPort}/version`);
@@ -133,7 +90,16 @@ test('rejects methods other than GET', async () => {
 });
 
 test('returns 404 for unknown paths', async () => {
-  for (const path of ['/healthz', '/health/x', '/readyz/', '/readyz/x', '/readyz/serializable_read/x', '//version']) {
+  for (const path of [
+    '/healthz',
+    '/health/x',
+    '/readyz/',
+    '/readyz/x',
+    '/readyz/serializable_read/x',
+    '//version',
+    '//[',
+    '/%',
+  ]) {
     assert.deepEqual(await get(path), [404, '404 page not found\n'], path);
   }
 });
@@ -145,17 +111,7 @@ test('returns 404 for the root, with a list of pages', async () => {
 });
 
 test('accepts an absolute URL as the request target, and headers of almost 64 KiB', async () => {
-  const socket = connect(Number(hostAndPort.split(':')[1]), '127.0.0.1');
-  socket.end(`GET http://x/version HTTP/1.1\r\nhost: x\r\ncookie: ${'c'.repeat(60_000)}\r\nconnection: close\r\n\r\n`);
-  const [reply] = (await once(socket, 'data')) as [Buffer];
-  assert.match(reply.toString(), /^HTTP\/1\.1 200 /);
-});
-
-test('returns 404 for a malformed path', async () => {
-  const socket = connect(Number(hostAndPort.split(':')[1]), '127.0.0.1');
-  socket.end('GET //[ HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n');
-  const [reply] = (await once(socket, 'data')) as [Buffer];
-  assert.match(reply.toString(), /^HTTP\/1\.1 404 /);
+  assert.equal((await ask(hostAndPort, 'GET', 'http://x/version', { cookie: 'c'.repeat(60_000) })).status, 200);
 });
 
 test('logs an unexpected exception and returns status 500', async () => {

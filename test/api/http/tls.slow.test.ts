@@ -7,9 +7,9 @@ import { connect as connectPlain } from 'node:net';
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { Client, credentials, Metadata } from '@grpc/grpc-js';
+import { Client, credentials } from '@grpc/grpc-js';
 import type { OpenListener } from '../../../src/api/http/listen.js';
-import type { ServiceTable, UnaryHandler } from '../../../src/http2/handlers.js';
+import type { ServiceTable } from '../../../src/http2/handlers.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import type { TlsOptions } from '../../../src/client/tls-options.js';
 import { DEFAULT_RULES, type TlsRules } from '../../../src/tls/certificate-files.js';
@@ -17,7 +17,8 @@ import { openTls, type TlsPlan } from '../../../src/tls/port-tls.js';
 import { Authority, type Pair } from '../../tls/certificates.js';
 import { callOf, opening } from '../../http2/raw-client.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
-import { atEnd, serve } from '../server.js';
+import { atEnd, serve, callRaw } from '../server.js';
+import { ECHO, testTable } from '../../http2/served.js';
 
 const authority = new Authority();
 const stranger = new Authority('stranger');
@@ -218,18 +219,11 @@ test('serves with and without TLS on one address if both URLs are configured', a
 });
 
 test("the handler gets the common name of the client's certificate, null without one", async () => {
-  const names: (string | null)[] = [];
-  const table: ServiceTable = {
-    unary: new Map([
-      ['/test.T/U', (_request, context, reply) => (names.push(context.peerCommonName), reply(null, Buffer.alloc(0)))],
-    ]),
-    streams: new Map(),
-  };
+  const { table, seen } = testTable();
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
   const { port } = await secured({ listenUrls, tables: [table] });
   const read = (path: string) => readFileSync(path);
   const ssl = credentials.createSsl(read(authority.ca), read(alice.key), read(alice.cert));
-  const asIs = (bytes: Buffer) => bytes;
   for (const [creds, authority] of [
     [ssl, undefined],
     // An invalid :authority, which the server must accept.
@@ -238,27 +232,15 @@ test("the handler gets the common name of the client's certificate, null without
   ] as const) {
     const options = authority === undefined ? {} : { 'grpc.default_authority': authority };
     const client = new Client(`127.0.0.1:${port}`, creds, { ...options, 'grpc.use_local_subchannel_pool': 1 });
-    await new Promise<void>((resolve, reject) => {
-      client.makeUnaryRequest('/test.T/U', asIs, asIs, Buffer.alloc(0), new Metadata(), (error) =>
-        error ? reject(error) : resolve(),
-      );
-    });
+    await callRaw(client, ECHO, Buffer.alloc(0));
     client.close();
   }
+  const names = seen.contexts.map(({ peerCommonName }) => peerCommonName);
   assert.deepEqual(names, ['alice', 'alice', null]);
 });
 
-/** A service with one method that records the address of each caller. */
-function noting(path = '/test.T/U'): { readonly table: ServiceTable; readonly from: string[] } {
-  const from: string[] = [];
-  const unary = new Map([
-    [path, (_request, context, reply) => (from.push(context.peerAddress), reply(null, Buffer.alloc(0)))],
-  ] satisfies [string, UnaryHandler][]);
-  return { table: { unary, streams: new Map() }, from };
-}
-
 test('the handler gets the address of a client that has already reset its connection', async () => {
-  const { table, from } = noting();
+  const { table, seen } = testTable();
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
   const { port } = await secured({ requiresClientCertificate: false, tables: [table], listenUrls });
   for (const isSecure of [false, true, false, true]) {
@@ -267,12 +249,12 @@ test('the handler gets the address of a client that has already reset its connec
     const socket = isSecure ? connectTls({ socket: connection, ca: authority.pem, ALPNProtocols: ['h2'] }) : connection;
     if (isSecure) await once(socket, 'secureConnect');
     const written = promisify((bytes: Buffer, done: () => void) => socket.write(bytes, done));
-    await written(Buffer.concat([opening, callOf(1, '/test.T/U')]));
+    await written(Buffer.concat([opening, callOf(1, ECHO)]));
     connection.resetAndDestroy();
     // By the time this request is answered, the server has read the input of the other connection.
     assert.equal((await fetch(`http://127.0.0.1:${port}/version`)).status, 200);
   }
-  for (const address of from) assert.match(address, /^127\.0\.0\.1:\d+$/);
+  for (const { peerAddress } of seen.contexts) assert.match(peerAddress, /^127\.0\.0\.1:\d+$/);
 });
 
 test('accepts only client certificates for allowed hosts', async () => {

@@ -10,7 +10,7 @@ import type {
   StreamListener,
   UnaryHandler,
 } from '../../../src/http2/handlers.js';
-import { ManualClock } from '../../coordination/manual-clock.js';
+import { ManualClock } from '../../manual-clock.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import type { TestCall } from '../auth/support.js';
 import { enableUsers, withToken } from '../auth/support.js';

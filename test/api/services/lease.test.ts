@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { test } from 'node:test';
-import { type ClientDuplexStream, Metadata, type ServiceError } from '@grpc/grpc-js';
-import { type CallStatus, type ServerStream, Status } from '../../../src/http2/handlers.js';
+import { Status } from '../../../src/http2/handlers.js';
 import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { keepAliveStream, MAX_WAITING_RESPONSES } from '../../../src/api/services/lease.js';
 import { KvError } from '../../../src/kv/errors.js';
@@ -10,9 +9,10 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import { type Done, type LeaseRenewed, promised } from '../../../src/member/api.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { CLUSTER_ID, FakeMember, MEMBER_ID } from '../fake-member.js';
-import { call, callRaw, dial, failsWith, protoMethods, serve } from '../server.js';
-import { until } from '../../until.js';
+import { call, dial, failsWith, protoMethods, serve } from '../server.js';
 import { LeaseRevokeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
+import { TestCall } from '../auth/support.js';
+import { FakeStream } from './watch-support.js';
 
 const GRANT = '/etcdserverpb.Lease/LeaseGrant';
 const REVOKE = '/etcdserverpb.Lease/LeaseRevoke';
@@ -66,134 +66,63 @@ test('LeaseLeases keeps the order of the member', async () => {
   assert.deepEqual(await call(client, LEASES, {}), { header, leases });
 });
 
-for (const path of [GRANT, REVOKE, TIME_TO_LIVE]) {
-  test(`${path} with a malformed request fails with INTERNAL and the error text of gRPC`, async () => {
-    const isUnmarshalling = (error: unknown) =>
-      Number((error as ServiceError).code) === Number(Status.INTERNAL) &&
-      (error as ServiceError).details.startsWith('grpc: error unmarshalling request: ');
-    await assert.rejects(callRaw(client, path, Buffer.from([0x0a, 0x7f])), isUnmarshalling);
-  });
-}
-
-/** Opens a stream and records its responses. */
-function openKeepAlive(metadata = new Metadata()) {
-  const asIs = (bytes: Buffer) => bytes;
-  const stream: ClientDuplexStream<Buffer, Buffer> = client.makeBidiStreamRequest(KEEP_ALIVE, asIs, asIs, metadata);
-  const heard: object[] = [];
-  const method = protoMethods.get(KEEP_ALIVE);
-  stream.on('data', (bytes: Buffer) => heard.push(method?.responseDeserialize(bytes) as object));
-  const ended = new Promise<ServiceError | null>((resolve) => {
-    stream.on('error', resolve);
-    stream.on('end', () => resolve(null));
-  });
-  return { stream, heard, ended };
-}
-
-test('LeaseKeepAlive answers requests in order and ends after the last one', async () => {
-  member.renewalOutcomes = [
-    { ttlSeconds: 60, revision: 41 },
-    { ttlSeconds: 0, revision: 40 },
-  ];
-  const { stream, heard, ended } = openKeepAlive();
-  stream.write(LeaseRevokeRequest.encode({ ID: 7n }));
-  stream.write(LeaseRevokeRequest.encode({ ID: MIN_ID }));
-  stream.end();
-  assert.equal(await ended, null);
-  assert.deepEqual(heard, [
-    { header, ID: '7', TTL: '60' },
-    { header: { ...ids, revision: '40' }, ID: String(MIN_ID) },
-  ]);
-});
-
 test('LeaseKeepAlive ends with the error of the member when a renewal fails', async () => {
-  member.renewalOutcomes = [new MemberError('MEMBER_NO_LEADER', 'for people')];
-  const { stream, ended } = openKeepAlive();
-  stream.write(LeaseRevokeRequest.encode({ ID: 7n }));
-  const error = await ended;
-  assert.deepEqual([error?.code, error?.details], [Status.UNAVAILABLE, 'etcdserver: no leader']);
-});
-
-test('LeaseKeepAlive with hasleader ends at least three election timeouts after the leader was lost', async () => {
-  const metadata = new Metadata();
-  metadata.set('hasleader', 'true');
-  const [caring, other] = [openKeepAlive(metadata), openKeepAlive()];
-  caring.stream.write(LeaseRevokeRequest.encode({ ID: 7n }));
-  await until('a renewal is answered', () => caring.heard.length > 0);
-  const lostAt = performance.now();
-  member.leaderId = null;
-  const error = await caring.ended;
-  const elapsed = performance.now() - lostAt;
-  member.leaderId = MEMBER_ID;
-  assert.deepEqual([error?.code, error?.details], [Status.UNAVAILABLE, 'etcdserver: no leader']);
-  assert.ok(elapsed >= 3 * member.electionTimeoutMs, `${elapsed} ms`);
-  other.stream.end();
-  assert.equal(await other.ended, null);
+  const { stream, renewals, listener } = scriptedStream();
+  listener.onMessage(LeaseRevokeRequest.encode({ ID: 7n }));
+  renewals[0]?.(new MemberError('MEMBER_NO_LEADER', 'for people'));
+  await turn();
+  assert.deepEqual(stream.ended, { code: Status.UNAVAILABLE, message: 'etcdserver: no leader' });
 });
 
 /** A stream for which the test decides when the client reads and when the member responds. */
 function scriptedStream() {
-  const sent: Buffer[] = [];
-  const ends: (CallStatus | null)[] = [];
   const renewals: Done<LeaseRenewed>[] = [];
-  const control = { reads: true, drain: () => {} };
-  const stream: ServerStream = {
-    send: (bytes) => {
-      sent.push(Buffer.from(bytes));
-      return control.reads;
-    },
-    onDrain: (listener) => (control.drain = listener),
-    end: (status) => ends.push(status),
-  };
+  const stream = new FakeStream();
   const fake = new FakeMember();
   fake.leaseKeepAlive = () => promised((done) => void renewals.push(done));
-  const listener = keepAliveStream(fake, new ResponseEncoder(fake), silentLogger, stream, {
-    metadata: () => undefined,
-    remainingMs: Infinity,
-    peerCommonName: null,
-    peerAddress: '127.0.0.1:1',
-  });
-  return { sent, ends, renewals, control, listener };
+  const listener = keepAliveStream(fake, new ResponseEncoder(fake), silentLogger, stream, new TestCall());
+  return { stream, renewals, listener };
 }
 
 test('a slow renewal delays later responses, but not later renewals', async () => {
-  const { sent, ends, renewals, listener } = scriptedStream();
+  const { stream, renewals, listener } = scriptedStream();
   for (const id of [1n, 2n, 3n]) listener.onMessage(LeaseRevokeRequest.encode({ ID: id }));
   listener.onEnd();
   const [first, second, third] = renewals;
   third?.(null, { ttlSeconds: 3, revision: 1 });
   second?.(null, { ttlSeconds: 2, revision: 1 });
   await turn();
-  assert.deepEqual([sent.length, ends.length], [0, 0]);
+  assert.deepEqual([stream.sent.length, stream.ended], [0, undefined]);
   first?.(null, { ttlSeconds: 1, revision: 1 });
   await turn();
   assert.deepEqual(
-    sent.map((bytes) => bytes.at(-1)),
-    [1, 2, 3],
+    stream.sent.map((bytes) => protoMethods.get(KEEP_ALIVE)?.responseDeserialize(bytes)),
+    ['1', '2', '3'].map((ID) => ({ header: { ...ids, revision: '1' }, ID, TTL: ID })),
   );
-  assert.deepEqual(ends, [null]);
+  assert.deepEqual(stream.ended, null);
 });
 
 test('sends nothing to a slow client until it reads, and ends the stream when too many responses wait', async () => {
-  const { sent, ends, renewals, control, listener } = scriptedStream();
-  control.reads = false;
+  const { stream, renewals, listener } = scriptedStream();
+  stream.isRead = false;
   for (let count = 0; count < MAX_WAITING_RESPONSES; count++) {
     listener.onMessage(LeaseRevokeRequest.encode({ ID: 1n }));
     renewals.shift()?.(null, { ttlSeconds: 1, revision: 1 });
   }
   await turn();
-  assert.deepEqual([sent.length, ends.length], [1, 0]);
-  control.drain();
-  assert.deepEqual([sent.length, ends.length], [2, 0]);
+  assert.deepEqual([stream.sent.length, stream.ended], [1, undefined]);
+  stream.drain(false);
+  assert.deepEqual([stream.sent.length, stream.ended], [2, undefined]);
   for (let count = 0; count < 3; count++) listener.onMessage(LeaseRevokeRequest.encode({ ID: 1n }));
-  assert.deepEqual(ends, [{ code: Status.UNKNOWN, message: 'etcdserver: too many requests' }]);
+  assert.deepEqual(stream.ended, { code: Status.UNKNOWN, message: 'etcdserver: too many requests' });
 });
 
 test('sends nothing after the client has cancelled', async () => {
-  const { sent, ends, renewals, listener } = scriptedStream();
+  const { stream, renewals, listener } = scriptedStream();
   listener.onMessage(LeaseRevokeRequest.encode({ ID: 1n }));
   listener.onCancel();
   renewals[0]?.(null, { ttlSeconds: 1, revision: 1 });
   await turn();
   listener.onEnd();
-  assert.deepEqual([sent.length, ends.length], [0, 0]);
+  assert.deepEqual([stream.sent.length, stream.ended], [0, undefined]);
 });

@@ -4,10 +4,10 @@ import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { clientServices } from '../../../src/api/services.js';
 import { keyOf } from '../../../src/kv/key.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { AppendEntriesArgs, AppendEntriesReply, RequestVoteArgs } from '../../../src/raft/messages.js';
+import type { AppendEntriesArgs, AppendEntriesReply } from '../../../src/raft/messages.js';
 import { DeleteRangeRequest, KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
-import { LONG_MS, memberHome, peers } from '../../member/support.js';
+import { LONG_MS, memberHome, peers, agreeingPeers } from '../../member/support.js';
 import { until } from '../../until.js';
 
 test('a leader that was paused does not hand over a lock before a majority confirms that it still leads', async (t) => {
@@ -15,8 +15,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
   let late: (() => void)[] | null = null;
   let hasSentEntries = false;
   const transport = peers({
-    requestVote: (_peer, { term, preVote }: RequestVoteArgs) =>
-      Promise.resolve({ term: preVote ? term - 1 : term, voteGranted: true }),
+    ...agreeingPeers,
     appendEntries: (_peer, { term, entries }: AppendEntriesArgs) => {
       const reply = { term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false };
       if (late === null) return Promise.resolve(reply);
@@ -26,7 +25,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
   });
   const { member, clock } = await (await memberHome(t, [1n, 2n, 3n])).start(transport);
   await until('it leads', () => member.status().role === 'leader');
-  for (const id of [1n, 2n]) await member.leaseGrant(2, id);
+  for (const id of [1n, 2n]) await member.leaseGrant(30, id);
 
   const { tables } = clientServices(member, silentLogger, { clock });
   const services = new LocalServices(tables, 1024 * 1024, silentLogger);
@@ -49,7 +48,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
   const request = DeleteRangeRequest.encode({ key });
   channel.unary({ path: KVService.DeleteRange.path, timeoutMs: Infinity }, request).catch(() => undefined);
   await until('the deletion is sent', () => hasSentEntries);
-  clock.putForward(LONG_MS); // meanwhile the others may have elected a leader, and the second lease has expired
+  clock.jump(LONG_MS); // meanwhile the others may have elected a leader, and the second lease has expired
   for (const arrive of arrived.splice(0)) arrive();
   await until('it has stepped down', () => member.status().role !== 'leader');
   await member.stop();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
-import type { CallStatus, StreamListener, UnaryContext } from '../../../src/http2/handlers.js';
+import type { CallStatus, StreamListener } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { promised } from '../../../src/member/api.js';
@@ -10,14 +10,14 @@ import {
   CompactionRequest,
   DeleteRangeRequest,
   KVService,
-  PutRequest,
   RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
   RangeResponse,
   RangeStreamResponse,
 } from '../../../src/rpc/generated/etcdserverpb.js';
-import { memberHome, until } from '../../member/support.js';
+import { put, startLeader, write } from '../../member/support.js';
+import { TestCall } from '../auth/support.js';
 
 // KV.RangeStream on a real member. The parts must add up to the response of KV.Range.
 
@@ -26,27 +26,11 @@ const VALUE_BYTES = 100_000;
 const ALL = { key: 'k', rangeEnd: 'l' };
 
 async function start(t: TestContext) {
-  let stop = (): Promise<void> => Promise.resolve();
-  t.after(() => stop()); // registered first, so that the member stops before its directory is removed
-  const { member } = await (await memberHome(t, [1n])).start();
-  stop = () => member.stop();
-  await until(() => member.status().role === 'leader');
+  const { member } = await startLeader(t);
   return { member, services: clientServices(member, silentLogger).tables };
 }
 
-const context: UnaryContext = {
-  metadata: () => undefined,
-  peerCommonName: null,
-  peerAddress: '127.0.0.1:1',
-  remainingMs: Infinity,
-  onCancel: () => undefined,
-};
-
 const keyOf = (n: number): string => `k${String(n).padStart(5, '0')}`;
-
-async function put(member: Member, key: string, value: Buffer): Promise<void> {
-  await promised((done) => member.propose(CommandKind.put, PutRequest.encode({ key, value }), {}, done));
-}
 
 /** The order of the values is not that of the keys. */
 async function fill(member: Member): Promise<void> {
@@ -79,7 +63,7 @@ function stream(
         onDrain: (run) => (onDrain = run),
         end: (status) => resolve({ parts, status }),
       },
-      context,
+      new TestCall(),
     );
     listener.onMessage(Buffer.from(RangeRequest.encode(request)));
     listener.onEnd();
@@ -94,14 +78,7 @@ async function range(member: Member, request: Parameters<typeof RangeRequest.enc
 test('the parts add up to the response of Range, and only the last one has header, more and count', async (t) => {
   const { member, services } = await start(t);
   await fill(member);
-  await promised((done) =>
-    member.propose(
-      CommandKind.deleteRange,
-      DeleteRangeRequest.encode({ key: keyOf(10), rangeEnd: keyOf(20) }),
-      {},
-      done,
-    ),
-  );
+  await write(member, CommandKind.deleteRange, DeleteRangeRequest.encode({ key: keyOf(10), rangeEnd: keyOf(20) }));
   const requests = [
     ALL,
     { ...ALL, limit: 40 },

@@ -1,36 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/handlers.js';
+import type { CallContext } from '../../../src/http2/handlers.js';
 import { snapshotHandler } from '../../../src/api/services/maintenance.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { SnapshotResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
 import { FakeMember } from '../fake-member.js';
-
-class Stream implements ServerStream {
-  readonly sent: Buffer[] = [];
-  ended: CallStatus | null | undefined = undefined;
-  isFull = false;
-  drain: () => void = () => undefined;
-
-  send(message: Uint8Array): boolean {
-    this.sent.push(Buffer.from(message));
-    return !this.isFull;
-  }
-
-  onDrain(listener: () => void): void {
-    this.drain = listener;
-  }
-
-  end(status: CallStatus | null): void {
-    this.ended = status;
-  }
-}
+import { FakeStream } from './watch-support.js';
 
 const blobOf = (message: Buffer): Buffer => SnapshotResponse.decode(message).blob;
 
-function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger), stream = new Stream()) {
+function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger), stream = new FakeStream()) {
   const listener = handler(stream, {} as CallContext);
   listener.onMessage(Buffer.alloc(0));
   return { stream, listener };
@@ -51,13 +32,13 @@ test('sends chunks of up to 32 KiB', async () => {
 test('waits for a slow client, and closes the backup when the client cancels', async () => {
   const member = new FakeMember();
   member.backupChunks = [Buffer.alloc(100_000), Buffer.alloc(100_000)];
-  const stream = new Stream();
-  stream.isFull = true;
+  const stream = new FakeStream();
+  stream.isRead = false;
   const { listener } = ask(member, undefined, stream);
   await until('a part is sent', () => stream.sent.length > 0);
   for (let i = 0; i < 20; i++) await turn();
   assert.equal(stream.sent.length, 1);
-  stream.drain();
+  stream.drain(false);
   await until('both parts are sent', () => stream.sent.length === 2);
   listener.onCancel();
   await until('the backup is closed', () => member.closedBackups === 1);
@@ -70,8 +51,8 @@ test('permits eight concurrent snapshots', async () => {
   member.backupChunks = [Buffer.alloc(1)];
   const handler = snapshotHandler(member, silentLogger);
   const full = Array.from({ length: 8 }, () => {
-    const stream = new Stream();
-    stream.isFull = true;
+    const stream = new FakeStream();
+    stream.isRead = false;
     return ask(member, handler, stream);
   });
   await until('all have begun', () => full.every(({ stream }) => stream.sent.length > 0));
@@ -87,7 +68,7 @@ test('permits eight concurrent snapshots', async () => {
 });
 
 test('ends a call without a request', () => {
-  const stream = new Stream();
+  const stream = new FakeStream();
   snapshotHandler(new FakeMember(), silentLogger)(stream, {} as CallContext).onEnd();
   assert.deepEqual(stream.ended, { code: 13, message: 'expected one request, found none' });
 });

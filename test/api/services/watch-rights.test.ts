@@ -1,16 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
-import { enableUsers } from '../auth/support.js';
+import { enableUsers, TestCall } from '../auth/support.js';
 import { watchedMember } from './watch-support.js';
 
-const by = (user: string, revision: number | null = null) => ({
-  metadata: () => undefined,
-  remainingMs: Infinity,
-  peerCommonName: null,
-  peerAddress: '127.0.0.1:1',
-  caller: { user, revision },
-});
+const by = (user: string, revision: number | null = null) => new TestCall({ caller: { user, revision } });
 const range = (key: string, end = '') => ({ key: Buffer.from(key), range_end: Buffer.from(end) });
 const DENIED = 'rpc error: code = PermissionDenied desc = etcdserver: permission denied';
 const EMPTY = 'rpc error: code = InvalidArgument desc = etcdserver: user name is empty';
@@ -91,7 +85,7 @@ test('a watch stays open when the auth revision changes but its permission does 
 
 test('enabling authentication cancels watches without a user', async () => {
   const { member, open, create, stream } = await watchedMember();
-  const inside = open({ ...by(''), caller: TRUSTED });
+  const inside = open(new TestCall({ caller: TRUSTED }));
   inside.create(range('a'));
   create(range('a'));
   member.changeAuth(enableUsers);

@@ -1,4 +1,4 @@
-import { ManualClock } from '../../coordination/manual-clock.js';
+import { ManualClock } from '../../manual-clock.js';
 import assert from 'node:assert/strict';
 import { EventResponses } from '../../../src/api/services/watch-responses.js';
 import { WatchStream } from '../../../src/api/services/watch.js';
@@ -6,12 +6,12 @@ import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/h
 import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { Watch, WatchListener, WatchRequest } from '../../../src/member/api.js';
 import { WatchHub } from '../../../src/member/watches/hub.js';
 import { Driver } from '../../kv/support.js';
 import { FakeMember } from '../fake-member.js';
 import { protoMethods } from '../server.js';
 import { CompactionRequest, DeleteRangeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
+import { TestCall } from '../auth/support.js';
 
 const method = protoMethods.get('/etcdserverpb.Watch/Watch');
 assert.ok(method);
@@ -68,8 +68,9 @@ export class FakeStream implements ServerStream {
     this.ended = status;
   }
 
-  drain(): void {
-    this.isRead = true;
+  /** The client has read what was sent. */
+  drain(keepsReading = true): void {
+    this.isRead = keepsReading;
     this.#onDrain();
   }
 
@@ -89,11 +90,8 @@ export class WatchedMember extends FakeMember {
   constructor(private readonly driver: Driver) {
     super();
     this.hub = new WatchHub(driver.machine);
+    this.watch = (request, listener) => this.hub.watch(request, listener);
     this.revision = driver.machine.revision;
-  }
-
-  override watch(request: WatchRequest, listener: WatchListener): Watch {
-    return this.hub.watch(request, listener);
   }
 
   put(key: string, value = ''): void {
@@ -129,8 +127,7 @@ export async function watchedMember() {
   const encoder = new ResponseEncoder(member);
   const responses = new EventResponses(encoder, FRAGMENT_BYTES);
   const clock = new ManualClock();
-  const nobody = { metadata: () => undefined, remainingMs: Infinity, peerCommonName: null, peerAddress: '127.0.0.1:1' };
-  const open = (call: CallContext = nobody) => {
+  const open = (call: CallContext = new TestCall()) => {
     const stream = new FakeStream();
     const context = { member, encoder, responses, logger: silentLogger, clock, progressIntervalMs: PROGRESS_MS };
     const listener = new WatchStream(stream, call, context);

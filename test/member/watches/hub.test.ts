@@ -9,6 +9,8 @@ import { Driver } from '../../kv/support.js';
 import { RecordingListener, watchOf } from './support.js';
 import { CompactionRequest, DeleteRangeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 
+// Limits and rare cases. model.test.ts checks which events a watch receives.
+
 async function start(options: HubOptions = {}) {
   const driver = await Driver.start();
   const hub = new WatchHub(driver.machine, options);
@@ -36,28 +38,6 @@ async function start(options: HubOptions = {}) {
     },
   };
 }
-
-test('synced watches receive matching events in the turn in which they are applied', async () => {
-  const { put, remove, watch } = await start();
-  const one = watch({ key: 'b' });
-  const range = watch({ key: 'a', rangeEnd: 'c' });
-  const fromB = watch({ key: 'b', rangeEnd: '\0' });
-  const puts = watch({ key: 'a', rangeEnd: '\0', noDelete: true });
-  const deletions = watch({ key: 'a', rangeEnd: '\0', noPut: true });
-  const neither = watch({ key: 'a', rangeEnd: '\0', noPut: true, noDelete: true });
-  for (const key of ['a', 'b', 'bb', 'c']) put(key);
-  remove('a', 'c');
-  assert.equal(one.listener.take(), '3+b 6-b');
-  assert.equal(range.listener.take(), '2+a 3+b 4+bb 6-a 6-b 6-bb');
-  assert.equal(fromB.listener.take(), '3+b 4+bb 5+c 6-b 6-bb');
-  assert.equal(puts.listener.take(), '2+a 3+b 4+bb 5+c');
-  assert.equal(deletions.listener.take(), '6-a 6-b 6-bb');
-  assert.equal(neither.listener.take(), '');
-  assert.deepEqual(
-    range.listener.batches.map(({ revision }) => revision),
-    [2, 3, 4, 6],
-  );
-});
 
 test('a watch whose first change is the last that one turn reads misses no event', async () => {
   const { put, watch, catchUp } = await start();
@@ -97,24 +77,6 @@ test('does not send a previous value that was compacted, even if it was read bef
   assert.equal(received(), false);
 });
 
-test('a watch from an earlier revision reads history, then becomes synced without gaps or duplicates', async () => {
-  const { put, watch, catchUp } = await start();
-  put('a');
-  put('b');
-  const { listener, watch: past } = watch({ key: 'a', rangeEnd: 'c', startRevision: 1 });
-  assert.equal(listener.take(), '');
-  assert.equal(past.isSynced, false);
-  assert.equal(past.syncedRevision, 0);
-  put('a'); // it is not live yet
-  assert.equal(listener.take(), '');
-  catchUp();
-  assert.equal(listener.take(), '2+a 3+b 4+a');
-  assert.equal(past.isSynced, true);
-  put('b');
-  assert.equal(listener.take(), '5+b');
-  assert.equal(past.syncedRevision, 5);
-});
-
 test('sends history in complete revisions, at most 1000 events at a time', async () => {
   const { put, watch, catchUp } = await start();
   for (let i = 0; i < 2500; i++) put('a');
@@ -139,64 +101,6 @@ test('reads a limited part of history per turn, and alternates between watches',
   hub.catchUp();
   assert.equal(near.listener.take(), '5000+a 5001+a');
   assert.ok(far.listener.received.length <= 2000);
-});
-
-test('a slow watch receives no events until it resumes, and then all of them', async () => {
-  const { put, watch, catchUp } = await start();
-  const { listener, watch: slow } = watch({ key: 'a' });
-  put('a');
-  listener.isSlow = true;
-  put('a');
-  listener.isSlow = false;
-  put('a');
-  assert.equal(listener.take(), '2+a');
-  assert.deepEqual([slow.syncedRevision, slow.isSynced], [2, false]);
-  listener.isSlow = true;
-  slow.resume();
-  catchUp();
-  assert.equal(listener.take(), '');
-  listener.isSlow = false;
-  slow.resume();
-  slow.resume();
-  catchUp();
-  put('a');
-  assert.equal(listener.take(), '3+a 4+a 5+a');
-});
-
-test('a watch on a future revision receives no earlier events', async () => {
-  const { put, watch, catchUp } = await start();
-  const { listener, watch: future } = watch({ key: 'a', startRevision: 4 });
-  put('a');
-  put('a');
-  catchUp();
-  assert.equal(listener.take(), '');
-  assert.equal(future.isSynced, false);
-  put('a');
-  assert.equal(listener.take(), '4+a');
-  assert.equal(future.isSynced, true);
-});
-
-test('ends a watch that needs compacted history; the compact revision itself can be watched', async () => {
-  const { put, watch, compact, catchUp } = await start();
-  for (let i = 0; i < 5; i++) put('a');
-  const live = watch({ key: 'a' });
-  const slow = watch({ key: 'a' });
-  slow.listener.isSlow = true;
-  put('a');
-  compact(5);
-  const old = watch({ key: 'a', startRevision: 4 });
-  const exact = watch({ key: 'a', startRevision: 5 });
-  catchUp();
-  assert.deepEqual([old.listener.compactRevision, old.listener.take()], [5, '']);
-  assert.deepEqual([exact.listener.compactRevision, exact.listener.take()], [null, '5+a 6+a 7+a']);
-  assert.deepEqual([live.listener.compactRevision, live.listener.take()], [null, '7+a']);
-  put('a');
-  compact(8);
-  slow.watch.resume();
-  catchUp();
-  assert.deepEqual([slow.listener.compactRevision, slow.listener.take()], [8, '']);
-  put('a');
-  assert.equal(old.listener.take() + slow.listener.take(), '');
 });
 
 test('sends nothing after cancel(), also when the listener calls it', async () => {
@@ -265,19 +169,6 @@ test('after a snapshot is installed, all watches receive the changes that it con
   assert.equal(future.listener.take(), '');
 });
 
-test('a snapshot whose history is compacted ends the watches that needed it', async () => {
-  const { hub, put, watch, catchUp } = await start();
-  put('a');
-  const { listener } = watch({ key: 'a' });
-  const other = await Driver.start();
-  for (let i = 0; i < 5; i++) other.put('a', '');
-  other.done(CommandKind.compact, CompactionRequest.encode({ revision: 5 }));
-  hub.onInstalling();
-  hub.onInstalled(other.machine);
-  catchUp();
-  assert.deepEqual([listener.compactRevision, listener.take()], [5, '']);
-});
-
 test('limits the memory of all watches, and releases it when they end', async () => {
   const { watch, hub } = await start({ maxWatchBytes: 10_000 });
   const watches = Array.from({ length: 4 }, () => watch({ key: 'a' }));
@@ -291,17 +182,6 @@ test('limits the memory of all watches, and releases it when they end', async ()
     () => watch({ key: 'a' }),
     (error) => error instanceof MemberError && error.code === 'MEMBER_STOPPED',
   );
-});
-
-test('sends no events after the member has stopped', async () => {
-  const { put, watch, hub, catchUp } = await start();
-  put('a');
-  const live = watch({ key: 'a' });
-  const past = watch({ key: 'a', startRevision: 1 });
-  hub.close();
-  put('a');
-  catchUp();
-  assert.equal(live.listener.take() + past.listener.take(), '');
 });
 
 test('previous values count towards the limit per turn and the limit of kept events', async () => {

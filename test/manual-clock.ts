@@ -1,4 +1,5 @@
-import type { Clock } from '../../src/lib/clock.js';
+import type { TestContext } from 'node:test';
+import type { Clock } from '../src/lib/clock.js';
 
 interface Sleeper {
   until: number;
@@ -54,6 +55,12 @@ export class ManualClock implements Clock {
     }
   }
 
+  /** Advances the time in one step, and ends the sleeps that are due. */
+  tick(ms: number): void {
+    this.jump(ms);
+    this.#wake();
+  }
+
   /** Simulates a paused process: the time advances, but sleeps have not ended when this returns. */
   jump(ms: number): void {
     this.#nowMs += ms;
@@ -74,4 +81,14 @@ export class ManualClock implements Clock {
 /** Runs everything that does not need time to pass. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < TURNS; turn++) await new Promise((resolve) => setImmediate(resolve));
+}
+
+/** For code without a Clock: until the end of the test, performance.now() advances only with the returned clock. */
+export function stopTime(t: TestContext): ManualClock {
+  const clock = new ManualClock();
+  clock.jump(performance.now() - clock.now());
+  const now = performance.now.bind(performance);
+  performance.now = () => clock.now();
+  t.after(() => (performance.now = now));
+  return clock;
 }
