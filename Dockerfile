@@ -19,6 +19,7 @@ ENV NODE_ENV=production \
 WORKDIR /opt/raftkv
 COPY --from=build /src/node_modules node_modules
 COPY --from=build /src/dist/program dist/program
+COPY --from=build /src/dist/console dist/console
 COPY package.json LICENSE ./
 COPY bin bin
 COPY proto proto

@@ -13,7 +13,7 @@ const worldly = [
 
 export default tseslint.config(
   // The last is a project of somebody else, for a test.
-  { ignores: ['dist/**', 'node_modules/**', '.raftkv-dev/**', 'test/package/consumer/**', 'src/rpc/generated/**'] },
+  { ignores: ['dist/**', 'node_modules/**', '.raftkv-dev/**', 'test/package/consumer/**', 'src/*/generated/**'] },
   js.configs.recommended,
   ...tseslint.configs.recommendedTypeChecked,
   {

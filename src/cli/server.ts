@@ -1,3 +1,5 @@
+import { createRequire } from 'node:module';
+import type * as Koffi from 'koffi';
 import type { Server } from '../server/server.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import type { LoadedConfig } from '../config/server-config.js';
@@ -138,6 +140,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
       },
       'ready to serve client requests',
     );
+    notifySystemd(logger);
   });
 
   if (config.auditLog !== null) process.on('SIGHUP', () => server.reopenFiles());
@@ -157,6 +160,22 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
   logger.info({}, 'member stopped');
   // Do not wait for open sockets or timers.
   process.exit(OK);
+}
+
+/**
+ * Ends the start of a unit with `Type=notify`. Node.js has no datagram sockets for files, and by default systemd ignores other processes
+ * such as `systemd-notify`. So this process calls the library of systemd.
+ */
+function notifySystemd(logger: Logger): void {
+  if (!process.env['NOTIFY_SOCKET']) return;
+  try {
+    const koffi = createRequire(import.meta.url)('koffi') as typeof Koffi;
+    const notify = koffi.load('libsystemd.so.0').func('int sd_notify(int, const char *)');
+    const result = notify(0, 'READY=1') as number;
+    if (result < 0) throw new Error(`sd_notify failed with errno ${-result}`);
+  } catch (thrown) {
+    logger.error({ err: asError(thrown) }, 'failed to notify systemd');
+  }
 }
 
 function exitCodeOf(error: Error): number {

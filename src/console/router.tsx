@@ -6,7 +6,8 @@ export const address = signal(new URL(location.href));
 
 window.addEventListener('popstate', () => (address.value = new URL(location.href)));
 
-export const BASE = '/console/';
+/** `/console/`, or a longer path behind a proxy. */
+const BASE = new URL('.', import.meta.url).pathname;
 
 /** For example `keys`. Empty: the overview. */
 export const page = computed(() => address.value.pathname.slice(BASE.length).replace(/\/$/, ''));

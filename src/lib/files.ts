@@ -1,6 +1,7 @@
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
 
 /** Makes the content of a file durable. For a directory: its new, renamed and removed names. */
 export async function syncFile(path: string): Promise<void> {
@@ -74,9 +75,10 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
 }
 
 /**
- * Reads a file of the package, such as `package.json`. This module is two directories below the root of the package in
+ * Reads a file of the package, such as one of the console. This module is two directories below the root of the package in
  * all builds: in src/lib, in dist/lib, and inside dist/program.
  */
 export function readPackageFile(path: string): Buffer {
-  return readFileSync(new URL(`../../${path}`, import.meta.url));
+  // Not with `new URL`: webpack would try to bundle every file that the path can name.
+  return readFileSync(join(fileURLToPath(import.meta.url), '../../..', path));
 }

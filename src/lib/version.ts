@@ -1,8 +1,4 @@
-import { readPackageFile } from './files.js';
-
-/** Version of raftkv, from package.json. */
-export const VERSION: string = (JSON.parse(readPackageFile('package.json').toString()) as { readonly version: string })
-  .version;
+export { VERSION } from './generated/constants.js';
 
 /** The lowest of several versions such as `1.10.0`. An invalid version counts as the lowest. */
 export function lowestVersion(versions: readonly [string, ...string[]]): string {

@@ -3,17 +3,12 @@ import type { BackupPlan } from '../config/server-config.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
-import type { Backup, MemberApi } from '../member/api.js';
+import type { Member } from '../member/member.js';
 import { verifyBackup } from '../member/etcd-backup.js';
 import { BackupDirectory } from '../storage/backup-files.js';
 
 /** Time before a failed backup is retried, unless the interval is shorter. */
 const RETRY_MS = 60_000;
-
-export interface BackedUpMember extends Pick<MemberApi, 'openBackup'> {
-  /** The approximate size of a backup. */
-  readonly dbSizeBytes: number;
-}
 
 export interface BackupCounts {
   completed: number;
@@ -38,7 +33,7 @@ export class ScheduledBackups {
   #running: Promise<boolean> | null = null;
 
   constructor(
-    private readonly member: BackedUpMember,
+    private readonly member: Pick<Member, 'openBackup' | 'state'>,
     name: string,
     private readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
@@ -96,7 +91,7 @@ export class ScheduledBackups {
     const begunAt = clock.now();
     const time = this.ports.wallClock();
     try {
-      const part = await this.#directory.write(this.#chunks(), this.member.dbSizeBytes);
+      const part = await this.#directory.write(this.#chunks(), this.member.state.kv.bytes);
       const revision = await verifyBackup(part);
       const { size: sizeBytes } = await stat(part);
       const kept = await this.#directory.keep({ time, revision });
@@ -117,7 +112,7 @@ export class ScheduledBackups {
   }
 
   async *#chunks(): AsyncGenerator<Buffer, void> {
-    const backup: Backup = await this.member.openBackup();
+    const backup = await this.member.openBackup();
     try {
       for (let chunk = await backup.nextChunk(); chunk !== null; chunk = await backup.nextChunk()) {
         if (this.#isStopped) throw new Error('the member is stopping');

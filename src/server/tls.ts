@@ -18,9 +18,9 @@ export async function openPeerTls(
   logger: Logger,
 ): Promise<PortTls | null> {
   const hosts = secureHosts([...listenPeerUrls, ...initialAdvertisePeerUrls]);
-  // With files, a peer may change to https later.
-  const hasFiles = peerTls.ca !== null || peerTls.clientCert !== null;
-  if (hosts.length === 0 && !hasFiles && !peerUrls.some(isSecureUrl)) return null;
+  // With these options, a peer may change to https later.
+  const hasOptions = peerTls.isAuto || peerTls.ca !== null || peerTls.clientCert !== null;
+  if (hosts.length === 0 && !hasOptions && !peerUrls.some(isSecureUrl)) return null;
   return openTls(peerTls, { dataDir, port: 'peer', hosts }, logger);
 }
 

@@ -1,6 +1,12 @@
 import { readFile } from 'node:fs/promises';
 import { createPrivateKey, X509Certificate, type KeyObject, constants } from 'node:crypto';
-import { createSecureContext, rootCertificates, type SecureContextOptions, type SecureVersion } from 'node:tls';
+import {
+  createSecureContext,
+  rootCertificates,
+  type SecureContext,
+  type SecureContextOptions,
+  type SecureVersion,
+} from 'node:tls';
 import { RaftkvError, asError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import { silentLogger, type Logger } from '../lib/logger.js';
@@ -137,7 +143,7 @@ export const DEFAULT_RULES: TlsRules = { ciphers: null, minVersion: 'TLSv1.2', m
 
 /** Everything that a handshake needs. */
 export interface TlsMaterial {
-  readonly options: SecureContextOptions;
+  readonly context: SecureContext;
   /** Serial numbers of revoked certificates, in upper case hexadecimal. */
   readonly revoked: ReadonlySet<string>;
   /** Expiry of this member's certificate, in milliseconds since 1970. Null without a certificate. */
@@ -157,20 +163,24 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
   const options: SecureContextOptions = {
     ...(bytes.cert && bytes.key ? { cert: bytes.cert, key: bytes.key } : {}),
     ca: bytes.ca ?? [...rootCertificates],
+    // As in etcd, each authority in the file is trusted, also an intermediate one without its root.
+    allowPartialTrustChain: true,
+    honorCipherOrder: true,
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
     minVersion: rules.minVersion,
     maxVersion: rules.maxVersion,
     // Resumed sessions would skip the check of the certificate.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
+  let context: SecureContext;
   try {
-    createSecureContext(options);
+    context = createSecureContext(options);
   } catch (thrown) {
     const file = files.cert ?? files.ca;
     throw new TlsFileError(`${file ? named(file) : 'TLS'} cannot be used: ${reasonOf(thrown)}`, { cause: thrown });
   }
   return {
-    options,
+    context,
     revoked: files.crl ? revokedIn(files.crl, bytes.crl ?? NOTHING) : NONE,
     expiresAt: certificate && Date.parse(certificate.validTo),
   };

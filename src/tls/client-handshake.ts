@@ -1,7 +1,6 @@
 import { isIP, type Socket } from 'node:net';
-import { checkServerIdentity, connect, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
+import { checkServerIdentity, connect, type SecureContext, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import type { TlsMaterial } from './certificate-files.js';
 import { notAllowedReason, describeVerifyError } from './peer-certificate.js';
 import type { ClientTls } from './port-tls.js';
 
@@ -11,17 +10,13 @@ export interface HandshakeTls extends ClientTls {
   readonly host: string;
 }
 
-const contexts = new WeakMap<TlsMaterial, SecureContext>();
-
 /** Performs the client side of a TLS handshake for HTTP/2, with the current certificates. Rejects with the reason, and closes `socket` then. */
 export async function secureConnection(socket: Socket, tls: HandshakeTls): Promise<TLSSocket> {
   // The check of `socket.destroyed` below reports a closed connection.
   const onError = (): unknown => socket.destroy();
   socket.on('error', onError);
   try {
-    const material = await tls.source.current();
-    let context = contexts.get(material);
-    if (!context) contexts.set(material, (context = createSecureContext(material.options)));
+    const { context } = await tls.source.current();
     if (socket.destroyed) throw new Error('the peer closed the connection');
     socket.off('error', onError);
     return await handshake(socket, context, tls);

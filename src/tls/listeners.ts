@@ -125,7 +125,8 @@ export class TlsAcceptor {
       (material) => {
         socket.off('error', onError);
         if (socket.destroyed) return;
-        if (material !== this.#material) this.#server.setSecureContext(material.options);
+        // The server creates its sockets with this context. Its method setSecureContext drops the option allowPartialTrustChain.
+        Object.assign(this.#server, { _sharedCreds: material.context });
         this.#material = material;
         this.#server.emit('connection', socket);
       },

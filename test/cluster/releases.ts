@@ -1,6 +1,7 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { VERSION } from '../../src/lib/version.js';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
@@ -10,9 +11,9 @@ export function release(parent: string, version: string): string {
   mkdirSync(directory);
   for (const part of ['bin', 'dist', 'proto']) cpSync(join(root, part), join(directory, part), { recursive: true });
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
-  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as object;
-  writeFileSync(join(directory, 'package.json'), JSON.stringify({ ...manifest, version }));
-  return join(directory, 'bin', 'raftkv');
+  const executable = join(directory, 'bin', 'raftkv');
+  patch(executable, `"${VERSION}"`, `"${version}"`);
+  return executable;
 }
 
 /** Replaces a text in `raftkv server` of a release. The program has no unnecessary spaces. */

@@ -9,7 +9,7 @@ import { raftkv, run } from '../cli/raftkv.js';
 import { Authority } from '../tls/certificates.js';
 import { auth, methods } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
-import { encode } from '../wire/protobuf.js';
+import { type Decoded, encode } from '../wire/protobuf.js';
 import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { Workload } from './workloads.js';
 
@@ -18,7 +18,9 @@ import { Workload } from './workloads.js';
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
-const [first, second] = [new Authority('first'), new Authority('second')];
+// Both are intermediate authorities. Nobody has the certificate of their root.
+const root = new Authority('root');
+const [first, second] = [new Authority('first', root), new Authority('second', root)];
 const trusted = first.write('trusted.crt', first.pem);
 const secret = first.write('secret', 's'.repeat(32));
 const { privateKey, publicKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
@@ -72,7 +74,7 @@ before(async () => {
 
 after(async () => {
   await cluster?.destroy();
-  for (const authority of [first, second]) authority.remove();
+  for (const authority of [root, first, second]) authority.remove();
 });
 
 const alice = ['--cacert', trusted, '--cert', file('alice.crt'), '--key', file('alice.key')];
@@ -160,6 +162,27 @@ test('every member accepts a signed token, but one with only the public key issu
     assert.ok(!log.includes(token));
   }
 });
+
+const peer = root.issue('peer');
+const peerFiles = ['--peer-cert-file', peer.cert, '--peer-key-file', peer.key, '--peer-trusted-ca-file', root.ca];
+
+for (const extraArgs of [peerFiles, ['--peer-auto-tls']]) {
+  test(`members with ${extraArgs[0]} change from http to https one by one`, options, async (t) => {
+    const moving = await Cluster.start({ program: 'raftkv', members: 3, extraArgs });
+    t.after(() => moving.destroy());
+    for (const member of moving.members) {
+      const { args, clientPort } = member;
+      const url = args[args.indexOf('--listen-peer-urls') + 1]!.replace('http:', 'https:');
+      const { header } = await callOnce(clientPort, methods.put, { key: member.name });
+      await callOnce(clientPort, methods.memberUpdate, { ID: (header as Decoded)['member_id'], peerURLs: [url] });
+      await member.terminate();
+      member.start(['--listen-peer-urls', url, '--initial-advertise-peer-urls', url]);
+      await moving.ready();
+    }
+    // One direction is enough for two members, so only the log shows a failure of the other.
+    for (const { log } of moving.members) assert.doesNotMatch(log, /unknown authority/);
+  });
+}
 
 test('--auto-tls and --peer-auto-tls create certificates and keep them', options, async (t) => {
   const auto = await Cluster.prepare({ program: 'raftkv', members: 1, peerScheme: 'https' });

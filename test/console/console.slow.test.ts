@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, beforeEach, test, afterEach } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { connect, type Coordinator } from '../../src/client/index.js';
 import { Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
+import { freePort } from '../cluster/ports.js';
+import { until } from '../until.js';
 import { skip, startBrowser, violations } from './browser.js';
 
 const options = { timeout: TEST_TIMEOUT_MS, skip };
@@ -60,6 +64,33 @@ test('all pages are accessible, in the light and in the dark theme', options, as
   assert.deepEqual(failures, []);
   await lock.release();
   await lease.close();
+});
+
+const withNginx = { ...options, skip: skip || (spawnSync('nginx', ['-v']).status !== 0 && 'nginx is not installed') };
+
+test('works below a path of nginx, configured as in docs/console.md', withNginx, async (t) => {
+  const port = await freePort();
+  const [, documented = ''] = /```nginx(.*?)```/s.exec(await readFile('docs/console.md', 'utf8')) ?? [];
+  const server = `listen 127.0.0.1:${port}; ${documented.replace('h1:2379', cluster.endpoints[0]!)}`;
+  const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path .;`).join(' ');
+  const config = `daemon off; master_process off; pid pid; events {} http { access_log off; ${folders} server { ${server} } }`;
+  await writeFile(`${cluster.directory}/nginx.conf`, config);
+  const nginx = spawn('nginx', ['-p', cluster.directory, '-c', 'nginx.conf', '-e', 'stderr'], { stdio: 'ignore' });
+  t.after(() => nginx.kill('SIGKILL'));
+  const base = `http://127.0.0.1:${port}/raftkv`;
+  await until('nginx answers', () => fetch(`${base}/version`).then(Boolean, () => false));
+  const outside: string[] = [];
+  page.on('request', (request) => request.url().startsWith(base) || outside.push(request.url()));
+  await page.goto(`${base}/console`);
+  assert.deepEqual(outside, []);
+  await page.getByRole('status').getByText('Healthy').waitFor();
+  await page.getByRole('link', { name: 'Keys', exact: true }).click();
+  await page.reload();
+  await page.getByRole('treeitem').first().waitFor();
+  await client.put('proxied', 'arrives by a watch');
+  await page.getByRole('treeitem', { name: 'proxied' }).waitFor();
+  assert.deepEqual(outside, []);
+  await client.delete('proxied');
 });
 
 test('finds and changes a key with the keyboard alone', options, async () => {

@@ -69,7 +69,7 @@ type Body = Readonly<Record<string, unknown>>;
 /** Answers the requests of the console instead of a member. */
 function answerWith(answer: (path: string, body: Body) => object | Promise<object>): void {
   globalThis.fetch = async (url, options) => {
-    const found = await answer((url as string).replace('/v3/', ''), JSON.parse(options?.body as string) as Body);
+    const found = await answer((url as URL).href.replace(/.*\/v3\//, ''), JSON.parse(options?.body as string) as Body);
     return new Response(`${JSON.stringify(found)}\n`);
   };
 }

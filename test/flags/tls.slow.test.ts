@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
 import { after, test } from 'node:test';
-import { connect, type ConnectionOptions } from 'node:tls';
+import { connect, type ConnectionOptions, type SecureContextOptions } from 'node:tls';
 import { freePort } from '../cluster/ports.js';
 import { Authority, type Pair } from '../tls/certificates.js';
 import { daemons, options, raftkv } from './daemon.js';
@@ -61,10 +61,13 @@ test(
       ...[`--cipher-suites=${suite}`, '--tls-max-version=TLS1.2'],
     ]);
     assert.equal(await shake(lone.client, good), `${suite} TLSv1.2`);
-    assert.equal(await shake(pages, good), `${suite} TLSv1.2`);
-    for (const port of [lone.client, pages]) {
-      for (const rejected of [null, revoked, elsewhere]) assert.equal(await shake(port, rejected), null);
+    assert.equal(await health(pages, good), 200);
+    for (const rejected of [null, revoked, elsewhere]) {
+      assert.equal(await shake(lone.client, rejected), null);
+      assert.equal(await health(pages, rejected), null);
     }
+    assert.equal(await health(pages, good, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' }), null);
+    assert.equal(await health(pages, good, { minVersion: 'TLSv1.3' }), null);
     assert.equal(await shake(lone.client, good, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' }), null);
     assert.equal(await shake(lone.client, good, { minVersion: 'TLSv1.3' }), null);
     await member.said(isRevoked);
@@ -72,10 +75,10 @@ test(
   },
 );
 
-/** The status of `/health`; null if the member closes the connection. */
-async function health(port: number, pair: Pair): Promise<number | null> {
-  const own = { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
-  const asked = get({ port, host: '127.0.0.1', path: '/health', ca: authority.pem, agent: false, ...own });
+/** The status of `/health`; null if the member closes the connection. Ports for HTTP alone do not offer h2. */
+async function health(port: number, pair: Pair | null, more: SecureContextOptions = {}): Promise<number | null> {
+  const own = pair === null ? {} : { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
+  const asked = get({ port, host: '127.0.0.1', path: '/health', ca: authority.pem, agent: false, ...own, ...more });
   try {
     const [response] = (await once(asked, 'response')) as [IncomingMessage];
     return response.resume().statusCode ?? null;
@@ -83,24 +86,6 @@ async function health(port: number, pair: Pair): Promise<number | null> {
     return null;
   }
 }
-
-test('--client-crl-file protects the ports for gRPC and for HTTP if they are separate', options, async () => {
-  const lone = await place('separate');
-  const pages = await freePort();
-  const url = `https://127.0.0.1:${lone.client}`;
-  const member = await serving(lone, [
-    ...[`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`],
-    `--listen-client-http-urls=https://127.0.0.1:${pages}`,
-    ...[`--cert-file=${server.cert}`, `--key-file=${server.key}`],
-    ...[`--trusted-ca-file=${authority.ca}`, '--client-cert-auth'],
-    ...[`--client-crl-file=${authority.revoke('separate.crl', [revoked.serial])}`],
-  ]);
-  assert.notEqual(await shake(lone.client, good), null);
-  assert.equal(await shake(lone.client, revoked), null);
-  assert.equal(await health(pages, good), 200);
-  assert.equal(await health(pages, revoked), null);
-  await member.said(isRevoked);
-});
 
 test('a certificate names a user only with --client-cert-auth', options, async () => {
   const root = authority.issue('root', { commonName: 'root', hosts: [] });

@@ -29,7 +29,8 @@ export class Authority {
   readonly ca: string;
   readonly #made: MadeCertificate;
 
-  constructor(name = 'authority') {
+  /** @param parent makes it an intermediate authority */
+  constructor(name = 'authority', parent?: Authority) {
     this.folder = mkdtempSync(join(tmpdir(), 'raftkv-tls-'));
     const now = Date.now();
     this.#made = makeCertificate({
@@ -38,6 +39,7 @@ export class Authority {
       from: now - DAY_MS,
       until: now + 30 * DAY_MS,
       isAuthority: true,
+      ...(parent && { issuer: parent.#made }),
     });
     this.ca = this.write('ca.crt', this.#made.cert);
   }

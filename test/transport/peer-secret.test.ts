@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { after, test, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -187,7 +188,8 @@ test('with --peer-auto-tls the secret also detects somebody between two members'
   const before = handler.asked.length;
   // It has a certificate of its own, which nobody verifies, and passes on all that it decrypts.
   const { createServer: createTlsServer, connect: connectTls } = await import('node:tls');
-  const { options } = await tls.server.source.current();
+  const { cert, key } = authority.issue('between');
+  const options = { cert: readFileSync(cert), key: readFileSync(key) };
   const server = createTlsServer({ ...options, ALPNProtocols: ['h2'] }, (caller) => {
     const listener = connectTls({ port: Number(new URL(url).port), rejectUnauthorized: false, ALPNProtocols: ['h2'] });
     caller.pipe(listener).pipe(caller);

@@ -1,9 +1,9 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
 import { LRUCache } from 'lru-cache';
 import { type CallStatus, Status, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
+import { BCRYPT_SOURCE } from '../../lib/generated/constants.js';
 import { StatusError } from '../errors.js';
 
 /** etcd's default for `--bcrypt-cost`. */
@@ -84,15 +84,15 @@ export class Passwords {
   }
 
   #start(): Worker {
-    const workerData = createRequire(import.meta.url).resolve('bcryptjs');
     // It ends if a hash in the store is malformed.
-    return new Worker(PROGRAM, { eval: true, workerData }).once('exit', () => (this.#thread = null));
+    return new Worker(PROGRAM, { eval: true }).once('exit', () => (this.#thread = null));
   }
 }
 
-/** Text, because the thread must start from the sources, from the compiled files and from the bundled program. */
+/** Text, because the thread must start from the sources, from the compiled files and from any bundle. */
 const PROGRAM = `
-const { parentPort, workerData } = require('node:worker_threads');
-const bcrypt = require(workerData);
+${BCRYPT_SOURCE}
+const { parentPort } = require('node:worker_threads');
+const bcrypt = module.exports;
 parentPort.on('message', ([method, ...values]) => parentPort.postMessage(bcrypt[method](...values)));
 `;

@@ -23,12 +23,12 @@ const HEADERS = {
   'x-content-type-options': 'nosniff',
   // The browser asks each time whether the file has changed, for example after an upgrade.
   'cache-control': 'no-cache',
-  'content-encoding': 'gzip',
   vary: 'accept-encoding',
 };
 
 interface ServedFile {
-  readonly content: Buffer;
+  readonly text: string;
+  readonly gzipped: Buffer;
   readonly etag: string;
 }
 
@@ -42,16 +42,6 @@ export type ConsolePages = (path: string, request: IncomingMessage, response: Se
  */
 export function consolePages(access: 'on' | 'read-only'): ConsolePages {
   const files = new Map<string, ServedFile>();
-  const read = (name: string): ServedFile => {
-    let file = files.get(name);
-    if (!file) {
-      const text = readPackageFile(`dist/console/${name}`).toString();
-      const content = gzipSync(name === 'index.html' ? text.replace('content="on"', `content="${access}"`) : text);
-      file = { content, etag: `"${createHash('sha256').update(content).digest('base64url')}"` };
-      files.set(name, file);
-    }
-    return file;
-  };
   return (path, request, response) => {
     if (path !== PATH && !path.startsWith(`${PATH}/`)) return false;
     if (request.method !== 'GET' && request.method !== 'HEAD') {
@@ -59,20 +49,26 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
       sendText(response, 405, 'Method Not Allowed\n');
       return true;
     }
-    if (!/\bgzip\b/.test(String(request.headers['accept-encoding']))) {
-      sendText(response, 406, 'The console is a web page: open it in a browser, or request it with gzip encoding.\n');
-      return true;
-    }
     // All other paths are pages of the console.
     const name = path.slice(PATH.length + 1);
     const served = FILES.has(name) ? name : 'index.html';
-    const { content, etag } = read(served);
+    const file = files.get(served) ?? read(served, access);
+    if (file === null) {
+      sendText(response, 404, 'The files of the console are missing. A bundled application does not contain them.\n');
+      return true;
+    }
+    files.set(served, file);
+    const { text, gzipped, etag } = file;
     if (request.headers['if-none-match'] === etag) {
       response.writeHead(304, { etag }).end();
       return true;
     }
+    const isPage = served === 'index.html';
+    const isGzipped = !isPage && /\bgzip\b/.test(String(request.headers['accept-encoding']));
+    const content = isGzipped ? gzipped : Buffer.from(isPage ? relativeTo(path, text) : text);
     response.writeHead(200, {
       ...HEADERS,
+      ...(isGzipped && { 'content-encoding': 'gzip' }),
       etag,
       'content-type': FILES.get(served),
       'content-length': content.length,
@@ -80,4 +76,18 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
     response.end(request.method === 'HEAD' ? undefined : content);
     return true;
   };
+}
+
+/** Makes the addresses in the page relative, because a proxy may serve the member below any path. */
+function relativeTo(path: string, page: string): string {
+  return page.replaceAll(`"${PATH}/`, `"${'../'.repeat(path.split('/').length - 2)}.${PATH}/`);
+}
+
+function read(name: string, access: string): ServedFile | null {
+  try {
+    const text = readPackageFile(`dist/console/${name}`).toString().replace('content="on"', `content="${access}"`);
+    return { text, gzipped: gzipSync(text), etag: `W/"${createHash('sha256').update(text).digest('base64url')}"` };
+  } catch {
+    return null;
+  }
 }

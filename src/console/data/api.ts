@@ -81,7 +81,8 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
   const headers: Record<string, string> = { 'content-type': 'application/json' };
   const token = session.value?.token;
   if (token !== undefined) headers['authorization'] = token;
-  const response = await fetch(`/v3/${path}`, { method: 'POST', headers, body, signal: signal ?? null }).catch(() => {
+  const url = new URL(`../v3/${path}`, import.meta.url);
+  const response = await fetch(url, { method: 'POST', headers, body, signal: signal ?? null }).catch(() => {
     throw signal?.aborted ? signal.reason : new UnreachableError();
   });
   if (response.ok) return response;

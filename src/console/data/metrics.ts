@@ -63,7 +63,7 @@ function sampleOf(before: Reading, after: Reading): Sample {
 }
 
 async function readMetrics(signal: AbortSignal): Promise<string | null> {
-  const response = await fetch('/metrics', { signal });
+  const response = await fetch(new URL('../metrics', import.meta.url), { signal });
   return response.ok ? response.text() : null;
 }
 

@@ -19,11 +19,13 @@ before(async () => {
 after(() => void server.close());
 
 test('each path below /console is the page, which permits no inline scripts and no other hosts', async () => {
-  for (const path of ['/console', '/console/', '/console/keys']) {
-    const response = await fetch(base + path);
+  for (const path of ['/console', '/console/', '/console/keys', '/console/keys/']) {
+    const response = await fetch(base + path, { headers: { 'accept-encoding': 'identity' } });
     const text = await response.text();
     assert.match(text, /<title>raftkv<\/title>/);
     assert.match(text, /name="raftkv-console" content="read-only"/);
+    const script = /src="(.*?)"/.exec(text)?.[1] ?? '';
+    assert.equal(new URL(script, `${base}/proxied${path}`).pathname, '/proxied/console/main.js');
     const policy = response.headers.get('content-security-policy') ?? '';
     assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
     assert.doesNotMatch(policy, /unsafe/);
