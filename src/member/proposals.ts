@@ -2,7 +2,7 @@ import { CommandKind } from '../kv/commands.js';
 import { KvError } from '../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../kv/results.js';
 import type { RaftNode } from '../raft/node.js';
-import type { ProposalOutcome } from '../raft/outbox.js';
+import type { ProposalOutcome } from '../raft/waiting-requests.js';
 import type { Done } from './api.js';
 import { MemberError } from './errors.js';
 
@@ -10,7 +10,7 @@ import { MemberError } from './errors.js';
 const MAX_KEPT_BYTES = 64 * 1024 * 1024;
 
 /** The result of commands that return nothing. */
-const NOTHING: KvResult = { revision: 0, body: Buffer.alloc(0) };
+const EMPTY_RESULT: KvResult = { revision: 0, body: Buffer.alloc(0) };
 
 interface Pending {
   readonly done: Done<KvResult>;
@@ -18,8 +18,8 @@ interface Pending {
   readonly deadline: number;
   /** The term when it was proposed. If the term has changed at the timeout, the error says that the leader failed. */
   readonly term: number;
-  /** Its index in the leader's log; 0: not known yet. */
-  index: number;
+  /** A leader has confirmed that it has appended it. */
+  isAppended: boolean;
   /** The term of the leader that has, or may have, appended it; 0: not sent yet. */
   sentTerm: number;
   kept: Kept | null;
@@ -34,8 +34,8 @@ interface Kept {
 /**
  * Proposals of this member that wait for their outcome. When a command is applied, its boot id and sequence identify the proposal.
  *
- * A proposal is lost when another entry is applied at its index, or when an entry of a later term is applied than the term in which it
- * may have been appended: terms never decrease along a log. Only then it is safe to send it again.
+ * A proposal is applied at most once. The transport delivers it at most once, and a leader appends it only in the term in which it was
+ * sent. Terms never decrease along a log, so it is lost for good when an entry of a later term is applied first. Only then it is sent again.
  */
 export class PendingProposals {
   /** Failed proposals: rejected, lost or timed out. */
@@ -43,7 +43,6 @@ export class PendingProposals {
   #nextSequence = 1;
   /** In the order of their sequences, and so, with equal timeouts, of their deadlines. */
   readonly #pending = new Map<number, Pending>();
-  readonly #sequenceAt = new Map<number, number>();
   #keptBytes = 0;
   /** Commands with a lower sequence may be part of an installed snapshot. */
   #unseenBefore = 0;
@@ -59,7 +58,7 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.set(sequence, { done, deadline, term, index: 0, sentTerm: 0, kept: null });
+    this.#pending.set(sequence, { done, deadline, term, isAppended: false, sentTerm: 0, kept: null });
     return sequence;
   }
 
@@ -78,7 +77,7 @@ export class PendingProposals {
   /** Ends a proposal whose outcome is known from elsewhere than its applied entry. */
   settle(sequence: number, error: MemberError | null): void {
     const pending = this.#pending.get(sequence);
-    if (pending) this.#end(sequence, pending, error, NOTHING);
+    if (pending) this.#end(sequence, pending, error, EMPTY_RESULT);
   }
 
   /** Called when the leader has appended or rejected the proposal, or when that is unknown. */
@@ -88,12 +87,9 @@ export class PendingProposals {
     if (outcome.kind === 'refused') {
       this.#end(sequence, pending, refusal(outcome.error));
     } else if (outcome.kind === 'appended' || outcome.kind === 'unknown') {
-      if (outcome.kind === 'appended') {
-        pending.index = outcome.index;
-        this.#sequenceAt.set(outcome.index, sequence);
-      }
+      pending.isAppended = outcome.kind === 'appended';
       pending.sentTerm = outcome.term;
-      this.#checkLost(sequence, pending);
+      this.#retryOrFailIfLost(sequence, pending);
     }
   }
 
@@ -104,21 +100,11 @@ export class PendingProposals {
 
   /** Called when the state machine has applied an entry. */
   onApplied(
-    { index, term }: { readonly index: number; readonly term: number },
+    { term }: { readonly term: number },
     command: { readonly bootId: number; readonly sequence: number } | null,
     outcome: ApplyOutcome | null,
   ): void {
-    const expected = this.#sequenceAt.get(index);
     const sequence = command?.bootId === this.bootId ? command.sequence : undefined;
-    if (expected !== undefined && expected !== sequence) {
-      const lost = this.#pending.get(expected);
-      if (lost)
-        this.#end(
-          expected,
-          lost,
-          new MemberError('MEMBER_LEADER_CHANGED', `another entry was committed at index ${index}`),
-        );
-    }
     const pending = sequence === undefined ? undefined : this.#pending.get(sequence);
     if (sequence !== undefined && pending && outcome !== null) {
       if (outcome instanceof KvError) this.#end(sequence, pending, outcome);
@@ -130,13 +116,13 @@ export class PendingProposals {
   /** Called when the first entry of a term was applied. */
   #onTerm(term: number): void {
     this.#appliedTerm = term;
-    for (const [sequence, pending] of this.#pending) this.#checkLost(sequence, pending);
+    for (const [sequence, pending] of this.#pending) this.#retryOrFailIfLost(sequence, pending);
   }
 
   /** Sends a proposal again, or fails it, if it certainly was not and will not be committed. */
-  #checkLost(sequence: number, pending: Pending): void {
+  #retryOrFailIfLost(sequence: number, pending: Pending): void {
     if (pending.sentTerm === 0 || pending.sentTerm >= this.#appliedTerm || sequence < this.#unseenBefore) return;
-    if (pending.index > 0) {
+    if (pending.isAppended) {
       const text = 'the leader changed before the proposal was committed';
       this.#end(sequence, pending, new MemberError('MEMBER_LEADER_CHANGED', text));
     } else if (pending.kept) {
@@ -167,7 +153,6 @@ export class PendingProposals {
   #end(sequence: number, pending: Pending, error: Error | null, result?: KvResult): void {
     this.#pending.delete(sequence);
     this.#keptBytes -= pending.kept?.sizeBytes ?? 0;
-    if (pending.index > 0 && this.#sequenceAt.get(pending.index) === sequence) this.#sequenceAt.delete(pending.index);
     if (error instanceof MemberError) this.failed++;
     if (error || !result) pending.done(error);
     else pending.done(null, result);

@@ -53,7 +53,7 @@ interface Voter {
 }
 
 /** Whether this leader is a lone voter that adds a second one, and the entry is not committed yet: its own disk is the majority. */
-export function isStillAlone({ id, log, role, commitIndex, currentTerm }: Voter): boolean {
+export function commitsAlone({ id, log, role, commitIndex, currentTerm }: Voter): boolean {
   const change = log.configurationIndex;
   return role === 'leader' && change > commitIndex && log.termAt(change) === currentTerm && wasAlone(log, change, id);
 }

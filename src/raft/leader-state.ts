@@ -119,7 +119,7 @@ export function trackMembers({ id, progress, log, options }: Leader, nextIndex: 
 }
 
 /** Whether a removed peer has replied with a higher term, because it starts elections. Such a term does not depose the leader (thesis 4.2.3). */
-export function isFromRemovedMember(
+export function isHigherTermOfRemovedPeer(
   { currentTerm, progress }: { readonly currentTerm: Term; readonly progress: ReadonlyMap<MemberId, Progress> },
   peer: MemberId,
   term: Term,
@@ -130,7 +130,7 @@ export function isFromRemovedMember(
 /** Confirmation rounds, and requests of a follower for one, that may be under way at once. Reads that arrive meanwhile share the next one. */
 export const MAX_READ_ROUNDS = 4;
 /** Reads that may wait for the next round. Further reads fail at once. */
-export const MAX_WAITING_READS = 20_000;
+export const MAX_READS_PER_ROUND = 20_000;
 
 /** Called with the index that the read must wait for, or with null when no majority confirmed the leader. */
 export type ReadIndexDone = (readIndex: LogIndex | null) => void;
@@ -153,7 +153,7 @@ export class ReadRounds {
   #underWay: Round[] = [];
 
   add(read: ReadIndexDone): void {
-    if (this.#waiting.length >= MAX_WAITING_READS) read(null);
+    if (this.#waiting.length >= MAX_READS_PER_ROUND) read(null);
     else this.#waiting.push(read);
   }
 
@@ -231,75 +231,5 @@ export class LeadershipTransfer {
     if (!late || late.deadline > now) return;
     this.underWay = null;
     late.settle(new TransferError(`member ${late.target.toString(16)} did not take over in time`));
-  }
-}
-
-interface Origin {
-  /** Outcomes of lower sequences are not kept any more. */
-  firstKept: number;
-  readonly outcomes: Map<number, LogIndex>;
-}
-
-/**
- * The outcomes of forwarded proposals, so that a message that arrives twice is appended once. Rejections are kept too: the origin has
- * returned the failure to its client. They are kept after the member has lost leadership, because a second copy of a message may arrive
- * then, and must not be answered with "not appended" if the first copy was.
- */
-export class ForwardedSequences {
-  /** By origin and boot id: messages of an earlier start of the origin may still arrive. */
-  readonly #origins = new Map<string, Origin>();
-  /** The last term in which this member was leader. */
-  #term: Term;
-
-  /**
-   * @param termAtStart outcomes up to this term, from before the restart, are not known
-   * @param remembered outcomes to keep for each origin
-   */
-  constructor(
-    private readonly termAtStart: Term,
-    private readonly remembered: number,
-  ) {
-    this.#term = termAtStart;
-  }
-
-  /** Called when this member becomes leader of `term`. */
-  beginTerm(term: Term): void {
-    this.#term = term;
-    this.#origins.clear();
-  }
-
-  /** Whether the outcomes of all proposals that were forwarded to this member in `term` are known. */
-  remembersTerm(term: Term): boolean {
-    return term > this.termAtStart && term >= this.#term;
-  }
-
-  /** The index of the entry, or 0 when the proposal was rejected. Null for a new proposal, 'forgotten' when it may have been appended. */
-  outcomeOf(originId: MemberId, bootId: number, sequence: number): LogIndex | null | 'forgotten' {
-    const origin = this.#originOf(originId, bootId);
-    const outcome = origin.outcomes.get(sequence);
-    if (outcome !== undefined) return outcome;
-    return sequence < origin.firstKept ? 'forgotten' : null;
-  }
-
-  remember(originId: MemberId, bootId: number, sequence: number, outcome: LogIndex): void {
-    const origin = this.#originOf(originId, bootId);
-    origin.outcomes.set(sequence, outcome);
-    if (origin.outcomes.size <= this.remembered) return;
-    // Deletes the lower half of the sequences. The order of arrival does not matter: any message may arrive again.
-    const sequences = [...origin.outcomes.keys()].sort((a, b) => a - b);
-    for (const old of sequences.slice(0, this.remembered / 2)) {
-      origin.outcomes.delete(old);
-      origin.firstKept = Math.max(origin.firstKept, old + 1);
-    }
-  }
-
-  #originOf(originId: MemberId, bootId: number): Origin {
-    const key = `${originId}/${bootId}`;
-    let origin = this.#origins.get(key);
-    if (!origin) {
-      origin = { firstKept: 0, outcomes: new Map() };
-      this.#origins.set(key, origin);
-    }
-    return origin;
   }
 }

@@ -16,8 +16,8 @@ interface DiskOwner {
 export class LocalDisk {
   /** Highest index on disk. Invariant: savedIndex <= log.lastIndex. */
   savedIndex: LogIndex;
-  /** Highest index whose write has begun. Invariant: savedIndex <= writtenIndex <= log.lastIndex. */
-  writtenIndex: LogIndex;
+  /** Highest index whose write has begun. Invariant: savedIndex <= savingIndex <= log.lastIndex. */
+  savingIndex: LogIndex;
 
   #lastSave: Promise<void> = Promise.resolve();
   /** When (clock, ms) the writes began that are not complete. */
@@ -27,15 +27,15 @@ export class LocalDisk {
   #savedHardStates = 0;
 
   constructor(private readonly owner: DiskOwner) {
-    this.savedIndex = this.writtenIndex = owner.log.lastIndex;
+    this.savedIndex = this.savingIndex = owner.log.lastIndex;
   }
 
   /** Writes the entries that are not on disk yet. */
   saveLog(): void {
     const { log } = this.owner;
-    if (this.writtenIndex === log.lastIndex) return;
-    const entries = log.between(this.writtenIndex + 1, log.lastIndex);
-    this.writtenIndex = log.lastIndex;
+    if (this.savingIndex === log.lastIndex) return;
+    const entries = log.between(this.savingIndex + 1, log.lastIndex);
+    this.savingIndex = log.lastIndex;
     this.#save({ entries });
   }
 
@@ -63,13 +63,13 @@ export class LocalDisk {
   /** Called when the entries from `index` on were deleted from the log. */
   onTruncated(index: LogIndex): void {
     this.savedIndex = Math.min(this.savedIndex, index - 1);
-    this.writtenIndex = Math.min(this.writtenIndex, index - 1);
+    this.savingIndex = Math.min(this.savingIndex, index - 1);
   }
 
   /** Called when a snapshot through `index` was installed. */
   onRestarted(index: LogIndex, keepFollowing: boolean): void {
     this.savedIndex = keepFollowing ? Math.max(this.savedIndex, index) : index;
-    this.writtenIndex = keepFollowing ? Math.max(this.writtenIndex, index) : index;
+    this.savingIndex = keepFollowing ? Math.max(this.savingIndex, index) : index;
   }
 
   #save(change: Change): void {

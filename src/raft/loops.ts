@@ -75,8 +75,8 @@ export async function runHeartbeat(raft: Raft): Promise<void> {
 
 function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   const now = raft.ports.clock.now();
-  raft.outbox.expire(now);
-  if (!raft.outbox.isEmpty) raft.scheduleTurn();
+  raft.waiting.expire(now);
+  if (!raft.waiting.isEmpty) raft.scheduleTurn();
   if (raft.role !== 'leader') return;
   if (!wasSuspended && !raft.hasFreshQuorum()) {
     raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, no quorum answers');
@@ -158,7 +158,7 @@ async function installPending(raft: Raft): Promise<void> {
  */
 export function endTurn(raft: Raft): void {
   if (raft.role === 'leader') endLeaderTurn(raft);
-  else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.outbox.pausedUntil) {
+  else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.waiting.pausedUntil) {
     forwardWaiting(raft, raft.leaderId);
     requestReadIndex(raft, raft.leaderId);
   }

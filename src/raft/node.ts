@@ -13,7 +13,7 @@ import type {
   TimeoutNowArgs,
 } from './messages.js';
 import type { RaftOptions } from './options.js';
-import type { ProposalOutcome } from './outbox.js';
+import type { ProposalOutcome } from './waiting-requests.js';
 import type { Loaded, PeerHandler, RaftPorts } from './ports.js';
 import { Raft } from './raft.js';
 import { answerAppendEntries } from './rpc/append-entries.js';
@@ -50,8 +50,8 @@ export class RaftNode {
 
   /** Proposes a command to the leader: this member or another one. `done` is called exactly once. */
   propose(payload: Buffer, deadline: number, done: (outcome: ProposalOutcome) => void): void {
-    this.raft.outbox.addProposal({ payload, deadline, done });
-    if (this.raft.stopped) this.raft.outbox.failAll();
+    this.raft.waiting.addProposal({ payload, deadline, done });
+    if (this.raft.stopped) this.raft.waiting.failAll();
     else this.raft.scheduleTurn();
   }
 
@@ -59,8 +59,8 @@ export class RaftNode {
    * Calls `done` with an index that includes every write that was acknowledged before this call, or with null when no leader confirmed it in time.
    */
   readIndex(deadline: number, done: (readIndex: LogIndex | null) => void): void {
-    this.raft.outbox.addRead({ deadline, done });
-    if (this.raft.stopped) this.raft.outbox.failAll();
+    this.raft.waiting.addRead({ deadline, done });
+    if (this.raft.stopped) this.raft.waiting.failAll();
     else this.raft.scheduleTurn();
   }
 

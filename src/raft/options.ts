@@ -25,8 +25,6 @@ export interface RaftOptions {
   readonly maxInflightAppends: number;
   /** Maximum number of entries that are applied in one turn of the event loop. */
   readonly maxApplyBatch: number;
-  /** Number of forwarded proposals per origin whose outcome a leader keeps. Repetitions of older ones get no reply. */
-  readonly rememberedSequences: number;
 }
 
 export const defaultRaftOptions: RaftOptions = {
@@ -41,5 +39,4 @@ export const defaultRaftOptions: RaftOptions = {
   maxUncommittedBytes: 64 * 1024 * 1024,
   maxInflightAppends: 16,
   maxApplyBatch: 512,
-  rememberedSequences: 20_000,
 };

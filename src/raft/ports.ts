@@ -100,7 +100,8 @@ export interface StateMachine {
 
 /**
  * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null when there will be none: the connection has
- * ended, or the peer does not reply. Messages may arrive late, twice or out of order. Never rejects.
+ * ended, or the peer does not reply. Messages may arrive late or out of order. A request arrives at most once: forwarded proposals rely on
+ * this. Never rejects.
  */
 export interface Transport {
   requestVote(peer: MemberId, args: RequestVoteArgs): Promise<RequestVoteReply | null>;

@@ -1,5 +1,4 @@
 import { NotLeaderError, OverloadedError } from './errors.js';
-import type { LogIndex } from './messages.js';
 import type { Raft } from './raft.js';
 
 /** Why this member cannot append proposals now, or null. */
@@ -14,18 +13,11 @@ export function proposalRefusal(raft: Raft): Error | null {
 
 /** Leader: appends the waiting proposals. */
 export function appendWaiting(raft: Raft): void {
-  for (const proposal of raft.outbox.takeProposals()) {
+  for (const proposal of raft.waiting.takeProposals()) {
     const refusal = proposalRefusal(raft);
-    if (refusal instanceof NotLeaderError)
-      raft.outbox.addProposal(proposal); // a leadership transfer is under way: wait for its end
-    else
-      proposal.done(
-        refusal ? { kind: 'refused', error: refusal } : { kind: 'appended', ...append(raft, proposal.payload) },
-      );
+    // During a leadership transfer, proposals wait for its end.
+    if (refusal instanceof NotLeaderError) raft.waiting.addProposal(proposal);
+    else if (refusal) proposal.done({ kind: 'refused', error: refusal });
+    else proposal.done({ kind: 'appended', index: raft.appendToLog(proposal.payload).index, term: raft.currentTerm });
   }
-}
-
-function append(raft: Raft, payload: Buffer): { index: LogIndex; term: number } {
-  const { index, term } = raft.appendToLog(payload);
-  return { index, term };
 }

@@ -3,14 +3,14 @@ import { Condition } from '../lib/condition.js';
 import { RaftCounts } from './counts.js';
 import { InvariantError } from './errors.js';
 import { makeEntry } from './entry-codec.js';
-import { ForwardedSequences, LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
+import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
 import type { IncomingInstall, IncomingTransfer } from './incoming-snapshot.js';
 import { RaftLog } from './log.js';
-import { committedAlone, hasQuorum, isStillAlone, quorumReached } from './configuration.js';
+import { committedAlone, hasQuorum, commitsAlone, quorumReached } from './configuration.js';
 import type { Configuration, Entry, HardState, LogIndex, MemberId, Role, SnapshotMarker, Term } from './messages.js';
 import type { RaftOptions } from './options.js';
 import type { Loaded, RaftPorts } from './ports.js';
-import { Outbox } from './outbox.js';
+import { WaitingRequests } from './waiting-requests.js';
 import { LocalDisk } from './local-disk.js';
 import { PlausibilityCheck } from './plausibility.js';
 
@@ -64,19 +64,14 @@ export class Raft {
   /** Snapshots that are being sent. Compaction keeps the entries after them, which those peers need next. */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
   readonly readRounds = new ReadRounds();
-  readonly forwardedSequences: ForwardedSequences;
   readonly transfer = new LeadershipTransfer();
   /** A message with the new commit index is about to be sent to the peers: see announceCommitIndex. */
   isAnnouncingCommit = false;
 
   isCompacting = false;
 
-  /** Drawn at random at each start, so that forwarded proposals of an earlier start are not confused with those of this one. */
-  readonly bootId: number;
-  /** Sequence number of the next proposal that is forwarded to a leader. */
-  nextForwardSequence = 1;
   /** Proposals and reads of this member's clients that wait for the leader. */
-  readonly outbox = new Outbox();
+  readonly waiting = new WaitingRequests();
   /** ReadIndex requests to the leader without a reply. */
   openReadIndexRequests = 0;
   /** Requests to the leader without a reply. Each function ends one. */
@@ -114,7 +109,6 @@ export class Raft {
   ) {
     this.currentTerm = loaded.hardState.currentTerm;
     this.votedFor = loaded.hardState.votedFor;
-    this.forwardedSequences = new ForwardedSequences(this.currentTerm, options.rememberedSequences);
     this.log = new RaftLog(loaded.snapshot, loaded.entries);
     this.lastApplied = ports.stateMachine.lastApplied;
     this.commitIndex = Math.max(this.lastApplied, committedAlone(this.log, id));
@@ -122,7 +116,6 @@ export class Raft {
     this.plausibility = new PlausibilityCheck(this);
     this.log.onConfiguration = () => this.#onConfiguration();
     this.lastHeardFromLeader = ports.clock.now() - headStartMs(options, this.peers.length > 0);
-    this.bootId = ports.random.below(2 ** 48 - 1);
     this.drawElectionTimeout();
     this.check(
       this.lastApplied >= this.log.marker.index && this.lastApplied <= this.log.lastIndex,
@@ -153,7 +146,7 @@ export class Raft {
   }
 
   /** This member does not need a snapshot through `index`. */
-  isCovered(index: LogIndex): boolean {
+  hasStateThrough(index: LogIndex): boolean {
     return index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null;
   }
 
@@ -249,7 +242,6 @@ export class Raft {
     this.leaderId = this.id;
     this.votes.clear();
     this.progress.clear();
-    this.forwardedSequences.beginTerm(this.currentTerm);
     trackMembers(this, this.log.lastIndex + 1, this.ports.clock.now());
     this.appendToLog(Buffer.alloc(0));
     this.ports.logger.info({ term: this.currentTerm, index: this.log.lastIndex }, 'became leader');
@@ -258,7 +250,7 @@ export class Raft {
 
   /** Whether a majority has replied within the last election timeout. If not, the cluster may have elected another leader. */
   hasFreshQuorum(): boolean {
-    if (isStillAlone(this)) return true;
+    if (commitsAlone(this)) return true;
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
       this.configuration.voters,
@@ -326,13 +318,13 @@ export class Raft {
   /** Commits what a majority has on disk, if it is of the leader's own term, together with everything before it (§5.3, §5.4.2). */
   advanceCommitIndex(): void {
     if (this.role !== 'leader') return;
-    const index = isStillAlone(this)
+    const index = commitsAlone(this)
       ? Math.min(this.disk.savedIndex, this.log.configurationIndex)
       : quorumReached(this.configuration.voters, (voter) => this.#matchIndexOf(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
       this.scheduleTurn(); // reads may wait for the first commit of the term, and peers for this commit index
-      this.advanceCommitIndex(); // later entries may need another majority: see isStillAlone
+      this.advanceCommitIndex(); // later entries may need another majority: see commitsAlone
     }
   }
 
@@ -444,7 +436,7 @@ export class Raft {
     this.#endLeaderRequests();
     this.readRounds.failAll();
     this.transfer.end();
-    this.outbox.failAll();
+    this.waiting.failAll();
     this.pendingInstall?.installed();
     this.commitAdvanced.notifyAll();
     this.applied.notifyAll();
@@ -483,7 +475,7 @@ export class Raft {
   #announceLeadership(): void {
     this.counts.onLeader(this.leaderId, this.currentTerm, this.ports.clock.now());
     this.leadershipChanged.notifyAll();
-    this.outbox.pausedUntil = -Infinity;
+    this.waiting.pausedUntil = -Infinity;
     this.scheduleTurn();
   }
 }

@@ -6,8 +6,8 @@ import { LocalChannel } from '../api/local-channel.js';
 import type { Clock } from '../lib/clock.js';
 import { defaultMemberOptions } from '../member/options.js';
 import { TestMember } from './test-member.js';
-import { FaultCounts } from './simulation/fault-counts.js';
-import { Links, type NetworkFaults, Network } from './simulation/network.js';
+import { Links, type NetworkFaults, perfectNetwork } from './simulation/links.js';
+import { Network } from './simulation/network.js';
 import { Machine, Scheduler } from './simulation/scheduler.js';
 import { SeededRandom } from './simulation/random.js';
 import { SimulationClock } from './simulation/clock.js';
@@ -75,7 +75,7 @@ export class TestCluster implements AsyncDisposable {
     this.#random = new SeededRandom(BigInt(seed));
     this.#scheduler = new Scheduler({ random: this.#random.fork('scheduler'), ...(trace && { trace }) });
     this.clock = new SimulationClock(this.#scheduler);
-    const faults: NetworkFaults = { meanDelayMs: 1, loss: 0, duplication: 0, ...network, replay: 0, reorder: 0 };
+    const faults: NetworkFaults = { ...perfectNetwork, ...network };
     this.#links = new Links(members, this.#random.fork('network'), faults);
     this.#members = this.#build(members, options);
   }
@@ -89,14 +89,13 @@ export class TestCluster implements AsyncDisposable {
   }
 
   #build(count: number, options: TestClusterOptions): TestMember[] {
-    const counts = new FaultCounts();
     const scheduler = this.#scheduler;
     const raft = {
       ...defaultMemberOptions.raft,
       ...(options.electionTimeoutMs !== undefined && { electionTimeoutMs: options.electionTimeoutMs }),
       ...(options.heartbeatIntervalMs !== undefined && { heartbeatIntervalMs: options.heartbeatIntervalMs }),
     };
-    const network = new Network({ scheduler, links: this.#links, counts, rpcTimeoutMs: raft.electionTimeoutMs });
+    const network = new Network({ scheduler, links: this.#links, silenceMs: raft.electionTimeoutMs });
     const machines = Array.from({ length: count }, (_, index) => new Machine(index, `n${index + 1}`));
     const idOf = ({ index }: Machine): bigint => FIRST_MEMBER_ID + BigInt(index);
     const initialMembers = machines.map((machine) => ({
@@ -115,7 +114,6 @@ export class TestCluster implements AsyncDisposable {
         options: { ...defaultMemberOptions, ...identity, raft },
         scheduler,
         network,
-        counts,
         random: this.#random.fork(name),
         onFailure: (error) => scheduler.fail(error),
       });

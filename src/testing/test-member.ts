@@ -6,7 +6,6 @@ import { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { SimClock } from './simulation/clock.js';
 import { type DiskSpeed, SimDisk } from './simulation/disk.js';
-import type { FaultCounts } from './simulation/fault-counts.js';
 import type { Machine, Scheduler } from './simulation/scheduler.js';
 import type { Network } from './simulation/network.js';
 import type { SeededRandom } from './simulation/random.js';
@@ -24,7 +23,6 @@ export interface TestMemberParts {
   readonly options: MemberOptions;
   readonly scheduler: Scheduler;
   readonly network: Network;
-  readonly counts: FaultCounts;
   readonly random: SeededRandom;
   /** Called when a member stops with an error. Simulated disks do not fail here, so this is a bug in raftkv. */
   readonly onFailure: (error: Error) => void;
@@ -66,7 +64,7 @@ export class TestMember {
 
   /** Starts a member on the machine. It is ready when it has read its disk. */
   boot(): void {
-    const { machine, options, scheduler, network, counts, random, onFailure } = this.#parts;
+    const { machine, options, scheduler, network, random, onFailure } = this.#parts;
     machine.start();
     const { boot } = machine;
     const own = random.fork(`boot ${boot}`);
@@ -80,7 +78,7 @@ export class TestMember {
         jitterMs: JITTER_MS,
       }),
       random: own.fork('member'),
-      disk: new SimDisk(scheduler, machine, this.#volume, DISK, counts),
+      disk: new SimDisk(scheduler, machine, this.#volume, DISK),
       transport: network.transport(machine),
       logger: silentLogger,
       onFailure: fail,

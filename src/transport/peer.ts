@@ -242,7 +242,7 @@ export class Peer {
   }
 }
 
-function isForEntries<N extends RpcName>(name: N, args: Rpcs[N]['args']): boolean {
+export function isForEntries<N extends RpcName>(name: N, args: Rpcs[N]['args']): boolean {
   if (name === 'appendEntries') return (args as Rpcs['appendEntries']['args']).entries.length > 0;
   return name === 'installSnapshot' || name === 'forwardProposals';
 }

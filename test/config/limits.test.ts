@@ -35,7 +35,6 @@ test('the largest write fits into one message between members, also together wit
     round: 0,
   };
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
-  const proposals = [before, payload].map((one, sequence) => ({ sequence, payload: one }));
-  const forwarded = { term: 1, originId: 1n, bootId: 1, proposals };
+  const forwarded = { term: 1, originId: 1n, proposals: [before, payload] };
   assert.ok(encodeArgs('forwardProposals', forwarded, 1).length <= MAX_MESSAGE_BYTES);
 });

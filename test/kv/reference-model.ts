@@ -99,7 +99,7 @@ export class ReferenceModel {
   }
 
   keysOf(id: bigint): Key[] {
-    return this.#stateAt(this.revision)
+    return this.#select('', '\0', this.revision)
       .filter((kv) => kv.lease === id)
       .map((kv) => kv.key);
   }
@@ -110,6 +110,17 @@ export class ReferenceModel {
       if (revision > this.revision) throw new Refusal('KV_FUTURE_REVISION');
       this.compactRevision = revision;
       return {};
+    });
+  }
+
+  /** The events of a revision as watchers receive them, also if it is compacted. */
+  eventsAt(revision: number): { readonly key: Key; readonly event: Message }[] {
+    const changes = this.#changes.filter(({ main }) => main === revision);
+    return changes.map(({ key }) => {
+      const [previous] = this.#select(key, '', revision - 1);
+      const [kv] = this.#select(key, '', revision);
+      const deletion = { type: 'DELETE', kv: { key: Buffer.from(key, 'latin1'), mod_revision: revision } };
+      return { key, event: { ...(kv ? { kv: kvMessage(kv) } : deletion), prev_kv: previous && kvMessage(previous) } };
     });
   }
 
@@ -152,13 +163,14 @@ export class ReferenceModel {
 
   /** The revision after the changes so far. */
   #visible(): number {
-    return Math.max(this.revision, ...this.#changes.map((change) => change.main));
+    return Math.max(this.revision, this.#changes.at(-1)?.main ?? 0);
   }
 
-  #stateAt(revision: number): Kv[] {
+  #select(first: Key, rangeEnd: Key, revision: number): Kv[] {
+    const end = endOf(first, rangeEnd);
     const state = new Map<Key, Kv>();
     for (const { main, key, value, lease } of this.#changes) {
-      if (main > revision) continue;
+      if (main > revision || key < first || (end !== null && key >= end)) continue;
       const before = state.get(key);
       if (value === null) state.delete(key);
       else
@@ -172,11 +184,6 @@ export class ReferenceModel {
         });
     }
     return [...state.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
-  }
-
-  #select(key: Key, rangeEnd: Key, revision: number): Kv[] {
-    const end = endOf(key, rangeEnd);
-    return this.#stateAt(revision).filter((kv) => kv.key >= key && (end === null || kv.key < end));
   }
 
   #change(key: Key, value: Buffer | null, lease: bigint): void {

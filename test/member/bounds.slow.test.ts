@@ -36,8 +36,9 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
   let forwarded = 0;
   const transport = peers({
     forwardProposals: async (_peer, { proposals }) => {
-      const indexes = proposals.map(() => ++forwarded + 1);
-      return { term, indexes, notLeader: false };
+      const firstIndex = forwarded + 2;
+      forwarded += proposals.length;
+      return { term, firstIndex, notLeader: false };
     },
   });
   const raft = { ...defaultRaftOptions, electionTimeoutMs: 60_000 };

@@ -5,7 +5,7 @@ import { type LeaseGranted, type LeaseTimeToLive, promised } from '../../src/mem
 import type { MemberError } from '../../src/member/errors.js';
 import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases.js';
 import type { Member } from '../../src/member/member.js';
-import type { Machine } from '../../src/testing/simulation/scheduler.js';
+import type { Host } from '../simulation/cluster.js';
 import { Simulation } from '../simulation/simulation.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
@@ -22,21 +22,21 @@ class World {
     return world;
   }
 
-  get leader(): Machine {
+  get leader(): Host {
     const { leader } = this.sim.cluster;
     assert.ok(leader);
     return leader;
   }
 
-  get followers(): Machine[] {
+  get followers(): Host[] {
     return this.sim.cluster.running.filter((machine) => machine !== this.leader);
   }
 
-  get follower(): Machine {
-    return this.followers[0] as Machine;
+  get follower(): Host {
+    return this.followers[0] as Host;
   }
 
-  member(machine: Machine): Member {
+  member(machine: Host): Member {
     return this.sim.member(machine);
   }
 
@@ -49,22 +49,22 @@ class World {
     return operation;
   }
 
-  grant(machine: Machine, ttlSeconds: number, id = 0n): Promise<LeaseGranted> {
+  grant(machine: Host, ttlSeconds: number, id = 0n): Promise<LeaseGranted> {
     return this.do(this.member(machine).leaseGrant(ttlSeconds, id));
   }
 
-  async put(machine: Machine, key: string, lease: bigint): Promise<void> {
+  async put(machine: Host, key: string, lease: bigint): Promise<void> {
     const request = PutRequest.encode({ key, value: Buffer.from('v'), lease });
     await this.do(promised((done) => this.member(machine).propose(CommandKind.put, request, {}, done)));
   }
 
   /** The TTL that a renewal is answered with. */
-  async keepAlive(machine: Machine, id: bigint): Promise<number> {
+  async keepAlive(machine: Host, id: bigint): Promise<number> {
     const renewed = await this.do(this.member(machine).leaseKeepAlive(id));
     return renewed.ttlSeconds;
   }
 
-  timeToLive(machine: Machine, id: bigint, withKeys = false): Promise<LeaseTimeToLive> {
+  timeToLive(machine: Host, id: bigint, withKeys = false): Promise<LeaseTimeToLive> {
     return this.do(this.member(machine).leaseTimeToLive(id, withKeys));
   }
 

@@ -22,9 +22,9 @@ async function follower(t: TestContext) {
   const payloads: Buffer[] = [];
   const transport = peers({
     forwardProposals: async (peer, { proposals }) => {
-      const puts = proposals.filter(({ payload }) => decodeCommand(payload).kind === CommandKind.put);
+      const puts = proposals.filter((payload) => decodeCommand(payload).kind === CommandKind.put);
       sentTo.push(...puts.map(() => peer));
-      payloads.push(...puts.map(({ payload }) => payload));
+      payloads.push(...puts);
       return null;
     },
   });
@@ -122,17 +122,17 @@ function pendingWrite(): { pending: PendingProposals; sequence: number; errors: 
 test('neither forwards nor fails a write that an installed snapshot may contain', () => {
   const { pending, sequence, errors, sent } = pendingWrite();
   pending.onSnapshot();
-  pending.onApplied({ index: 61, term: 5 }, null, null);
+  pending.onApplied({ term: 5 }, null, null);
   pending.onOutcome(sequence, { kind: 'appended', index: 50, term: 4 });
   pending.onOutcome(sequence, { kind: 'unknown', term: 4 });
-  pending.onApplied({ index: 62, term: 6 }, null, null);
+  pending.onApplied({ term: 6 }, null, null);
   assert.equal(sent(), 0);
   assert.deepEqual(errors, []);
 });
 
 test('forwards a lost write again if the response arrives after the next leader has committed an entry', () => {
   const { pending, sequence, sent } = pendingWrite();
-  pending.onApplied({ index: 5, term: 5 }, null, null);
+  pending.onApplied({ term: 5 }, null, null);
   assert.equal(sent(), 0);
   pending.onOutcome(sequence, { kind: 'unknown', term: 4 });
   assert.equal(sent(), 1);
@@ -141,9 +141,9 @@ test('forwards a lost write again if the response arrives after the next leader 
 test('fails a write that only the previous leader had appended, when the next leader commits an entry', () => {
   const { pending, sequence, errors } = pendingWrite();
   pending.onOutcome(sequence, { kind: 'appended', index: 9, term: 4 });
-  pending.onApplied({ index: 5, term: 4 }, null, null);
+  pending.onApplied({ term: 4 }, null, null);
   assert.deepEqual(errors, []);
-  pending.onApplied({ index: 6, term: 5 }, null, null);
+  pending.onApplied({ term: 5 }, null, null);
   assert.deepEqual(
     errors.map((error) => (error as { code: string }).code),
     ['MEMBER_LEADER_CHANGED'],

@@ -18,8 +18,8 @@ test('the leader appends no forwarded proposal that could not be applied', async
   const cluster = await clusterLedByN1();
   const leader = cluster.raft('n1');
   const { lastIndex } = leader.log;
-  const proposals = ['x', 'malformed'].map((text, sequence) => ({ sequence, payload: Buffer.from(text) }));
-  const args = { term: leader.currentTerm, originId: 2n, bootId: 1, proposals };
+  const proposals = ['x', 'malformed'].map((text) => Buffer.from(text));
+  const args = { term: leader.currentTerm, originId: 2n, proposals };
   await assert.rejects(answerForwardProposals(leader, args), MalformedMessageError);
   assert.equal(leader.log.lastIndex, lastIndex);
   assert.ok(!leader.stopped);

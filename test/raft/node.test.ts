@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TransferError } from '../../src/raft/errors.js';
-import type { ProposalOutcome } from '../../src/raft/outbox.js';
+import type { ProposalOutcome } from '../../src/raft/waiting-requests.js';
 import { Cluster } from './support/cluster.js';
 import type { Message } from './support/network.js';
 

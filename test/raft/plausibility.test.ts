@@ -5,7 +5,7 @@ import type { Configuration } from '../../src/raft/messages.js';
 import { handleAppendEntries, onAppendEntriesReply } from '../../src/raft/rpc/append-entries.js';
 import { PeerReceiver } from '../../src/raft/node.js';
 import { MAX_TERM_LEAP } from '../../src/raft/plausibility.js';
-import { append, clusterWith, terms, vote } from './support/paper.js';
+import { append, clusterWith, vote } from './support/paper.js';
 
 const voters = (...ids: readonly bigint[]): Configuration => ({ voters: ids, learners: [] });
 const change = (index: number, term: number, configuration: Configuration) =>
@@ -13,7 +13,7 @@ const change = (index: number, term: number, configuration: Configuration) =>
 
 test('ignores messages with an impossible term', async () => {
   const cluster = await clusterWith({ n1: [1], n2: [1], n3: [1] });
-  cluster.invariants.isForgiving = true; // no member has sent this
+  cluster.isForgiving = true; // no member has sent this
   const raft = cluster.raft('n1');
   const receiver = new PeerReceiver(raft);
   const term = raft.currentTerm + MAX_TERM_LEAP + 1;
@@ -42,7 +42,7 @@ test('a leader ignores replies with an impossible term', async () => {
 
 test('ignores a leader that removes all other voters at once', async () => {
   const cluster = await clusterWith({ n1: [1], n2: [1], n3: [1] });
-  cluster.invariants.isForgiving = true; // no leader has sent this
+  cluster.isForgiving = true; // no leader has sent this
   const raft = cluster.raft('n1');
   const said = (...entries: ReturnType<typeof change>[]) => ({
     ...append({ term: 2, prevLogIndex: 1, prevLogTerm: 1, leaderCommit: 9 }),
@@ -58,7 +58,7 @@ test('ignores a leader that removes all other voters at once', async () => {
     assert.equal(handleAppendEntries(raft, said(change(2, 2, configuration))), null);
     assert.equal(handleAppendEntries(raft, said(makeEntry(2, 2, Buffer.alloc(0)), change(3, 2, configuration))), null);
   }
-  assert.deepEqual([terms(cluster, 'n1'), raft.configuration.voters, raft.failure], [[1], [1n, 2n, 3n], null]);
+  assert.deepEqual([raft.log.lastIndex, raft.configuration.voters, raft.failure], [1, [1n, 2n, 3n], null]);
   // Step by step is how it is done.
   const step = handleAppendEntries(raft, said(change(2, 2, voters(1n, 2n)), change(3, 2, voters(2n))));
   assert.equal(step?.reply.success, true);

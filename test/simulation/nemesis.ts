@@ -1,221 +1,202 @@
 import { sendSnapshotTo } from '../../src/raft/rpc/install-snapshot.js';
-import type { Cluster } from './cluster.js';
-import type { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
-import type { Fault, Profile } from './profile.js';
+import { KV_DATABASE, RAFT_DATABASE } from '../../src/storage/keyspace.js';
+import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import type { Cluster, Host } from './cluster.js';
+import type { Simulation } from './simulation.js';
 
-/** Causes the faults that a seed has drawn, until it is stopped. */
-export class Nemesis {
-  readonly #scheduler: Scheduler;
-  readonly #cluster: Cluster;
-  readonly #profile: Profile;
-  readonly #random: SeededRandom;
-  #isActive = false;
+/** One occurrence of a fault. */
+interface Strike {
+  readonly sim: Simulation;
+  readonly cluster: Cluster;
+  readonly random: SeededRandom;
+  readonly target: Host;
+  /** The target if there is no leader. */
+  readonly leader: Host;
+  /** How long the fault lasts. */
+  readonly holdMs: number;
+}
 
-  constructor(scheduler: Scheduler, cluster: Cluster, profile: Profile, random: SeededRandom) {
-    this.#scheduler = scheduler;
-    this.#cluster = cluster;
-    this.#profile = profile;
-    this.#random = random;
-  }
-
-  start(): void {
-    this.#isActive = true;
-    for (const [fault, meanMs] of this.#profile.faults) this.#again(fault, meanMs, this.#random.fork(fault));
-  }
-
-  /** Causes no new faults. Links, machines and disks stay as they are until `heal`. */
-  stop(): void {
-    this.#isActive = false;
-  }
-
-  /** Ends all faults: links, machines and disks work. */
-  heal(): void {
-    this.stop();
-    const { machines, links } = this.#cluster;
-    links.repairAll();
-    for (const machine of machines) {
-      this.#cluster.volumeOf(machine).stalledUntilMs = 0;
-      this.#cluster.volumeOf(machine).failNextWrite = false;
-      this.#cluster.resume(machine);
-      if (machine.status === 'down') this.#cluster.boot(machine);
+/** Faults that may hit any number of members. */
+export const FAULTS = {
+  crash: (strike) => crash(strike, strike.target),
+  'crash leader': (strike) => crash(strike, strike.leader),
+  'power failure of all': cutPower,
+  /** One member at a time stays down, so that the operator replaces it. */
+  death({ cluster, target }) {
+    if (cluster.hosts.length < 3 || cluster.hosts.some(({ isHeldDown }) => isHeldDown)) return;
+    cluster.crash(target, 'power');
+    target.isHeldDown = true;
+  },
+  pause: (strike) => pause(strike, strike.target),
+  'pause leader': (strike) => pause(strike, strike.leader),
+  partition: (strike) => partition(strike, someHosts(strike)),
+  'one-way partition'(strike) {
+    const side = someHosts(strike);
+    cut(strike, (from, to) => side.includes(from) && !side.includes(to));
+  },
+  'isolate leader': (strike) => partition(strike, [strike.leader]),
+  'isolate leader with another': (strike) => partition(strike, [strike.leader, strike.target]),
+  /** Only learners receive the last entries of the leader, and then the power fails. */
+  'learners ahead'(strike) {
+    const { sim, cluster, leader } = strike;
+    const holdMs = sim.profile.raft.electionTimeoutMs;
+    cut({ ...strike, holdMs }, (from, to) => from === leader && cluster.configuration.voters.includes(to.id));
+    sim.scheduler.after(holdMs, 'power failure', () => sim.phase === 'faults' && cutPower(strike));
+  },
+  /** Two sides that are connected only through the target. */
+  bridge(strike) {
+    const side = someHosts(strike);
+    cut(strike, (from, to) => side.includes(from) !== side.includes(to) && ![from, to].includes(strike.target));
+  },
+  'closed ports'(strike) {
+    const { closedPorts } = strike.cluster.links;
+    for (const { index } of someHosts(strike)) closedPorts.add(index);
+    later(strike, () => closedPorts.clear());
+  },
+  /** Blocks links, and releases them in any order. */
+  'clogged links'(strike) {
+    const { sim, cluster, random, holdMs } = strike;
+    for (const from of someHosts(strike)) {
+      for (const to of someHosts(strike))
+        cluster.links.clog(from.index, to.index, sim.scheduler.nowMs + random.real(0, holdMs / 2));
     }
-    // Fast enough that no heartbeat is late by chance. Any later election is an error of the members.
-    const meanDelayMs = Math.min(links.faults.meanDelayMs, this.#profile.raft.electionTimeoutMs / 50);
-    links.faults = { ...links.faults, meanDelayMs, loss: 0, duplication: 0, reorder: 0 };
-    // Likewise, no disk is slow enough by chance that its leader hands over.
-    for (const machine of machines) {
-      this.#cluster.volumeOf(machine).longestMs = this.#profile.raft.electionTimeoutMs / 10;
-    }
-  }
-
-  /** Time in virtual milliseconds until the last stalled disk has caught up. */
-  get restMs(): number {
-    const { machines } = this.#cluster;
-    const busyUntilMs = Math.max(0, ...machines.map((machine) => this.#cluster.volumeOf(machine).busyUntilMs));
-    return Math.max(0, busyUntilMs - this.#scheduler.nowMs);
-  }
-
-  #again(fault: Fault, meanMs: number, random: SeededRandom): void {
-    this.#scheduler.after(random.exponential(meanMs), 'nemesis', () => {
-      if (!this.#isActive) return;
-      this.#cause(fault, random);
-      this.#again(fault, meanMs, random);
-    });
-  }
-
-  #cause(fault: Fault, random: SeededRandom): void {
-    const { machines, leader } = this.#cluster;
-    const target = random.pick(machines);
-    const holdMs = random.logUniform(50, 10_000);
-    if (this.#scheduler.tracing) this.#scheduler.note(`nemesis: ${fault} ${target.name} ${holdMs.toFixed(0)} ms`);
-    switch (fault) {
-      case 'crash':
-        return this.#crash(target, random, holdMs / 2);
-      case 'crash leader':
-        return this.#crash(leader ?? target, random, holdMs / 2);
-      case 'crash all':
-        for (const machine of machines) this.#crash(machine, random, random.real(10, holdMs / 2 + 20));
-        return;
-      case 'pause':
-        return this.#pause(target, holdMs);
-      case 'pause leader':
-        return this.#pause(leader ?? target, holdMs);
-      case 'partition':
-        return this.#cut(fault, holdMs, this.#between(this.#side(random)));
-      case 'one-way partition':
-        return this.#cut(
-          fault,
-          holdMs,
-          this.#between(this.#side(random)).filter((_, link) => link % 2 === 0),
-        );
-      case 'isolate leader':
-        return this.#cut(fault, holdMs, this.#between([(leader ?? target).index]));
-      case 'isolate leader with others':
-        return this.#cut(fault, holdMs, this.#between(this.#minority(leader ?? target, random)));
-      case 'bridge':
-        return this.#cut(fault, holdMs, this.#bridge(random));
-      case 'flapping link':
-        return this.#flap(random, random.between(2, 10));
-      case 'clogged link':
-        return this.#clog(random, holdMs / 2);
-      case 'disk stall':
-        this.#cluster.volumeOf(target).stalledUntilMs = this.#scheduler.nowMs + holdMs / 2;
-        return this.#cluster.counts.add(fault);
-      case 'disk failure':
-        this.#cluster.volumeOf(target).failNextWrite = true;
-        return; // counted when the write fails
-      case 'leadership transfer':
-        return this.#transfer(random);
-      case 'needless snapshot':
-        return this.#sendSnapshot(random);
-    }
-  }
-
-  #crash(machine: Machine, random: SeededRandom, downMs: number): void {
-    const isPowerCut = random.chance(this.#profile.powerCuts);
-    if (machine.status !== 'down') this.#cluster.crash(machine, isPowerCut ? 'power' : 'kill');
-    this.#scheduler.after(downMs, 'restart', () => {
-      if (this.#isActive && machine.status === 'down') this.#cluster.boot(machine);
-    });
-  }
-
-  #pause(machine: Machine, holdMs: number): void {
-    this.#cluster.pause(machine);
-    this.#scheduler.after(holdMs, 'resume', () => this.#cluster.resume(machine));
-  }
-
-  /** Cuts links for a while. Faults overlap, so the end of another fault may restore a link earlier. */
-  #cut(fault: Fault, holdMs: number, cut: readonly (readonly [number, number])[]): void {
-    const { links, counts } = this.#cluster;
-    for (const [from, to] of cut) links.cut(from, to);
-    counts.add(fault);
-    this.#scheduler.after(holdMs, 'repair', () => {
-      for (const [from, to] of cut) links.repair(from, to);
-    });
-  }
-
-  /** Both directions of every link between `side` and the other machines, alternating: outwards, inwards. */
-  #between(side: readonly number[]): (readonly [number, number])[] {
-    const others = this.#cluster.machines.map(({ index }) => index).filter((index) => !side.includes(index));
-    return side.flatMap((inside) =>
-      others.flatMap((outside): (readonly [number, number])[] => [
-        [inside, outside],
-        [outside, inside],
-      ]),
-    );
-  }
-
-  #side(random: SeededRandom): number[] {
-    const indexes = this.#cluster.machines.map(({ index }) => index);
-    return random.shuffle(indexes).slice(0, random.between(1, Math.max(1, indexes.length - 1)));
-  }
-
-  /** The member with as many others as still form a minority. */
-  #minority(member: Machine, random: SeededRandom): number[] {
-    const others = this.#cluster.machines.filter((machine) => machine !== member);
-    const companions = random.shuffle(others).slice(0, Math.max(0, (others.length >> 1) - 1));
-    return [member, ...companions].map(({ index }) => index);
-  }
-
-  /** Two halves that are connected only through one member. */
-  #bridge(random: SeededRandom): (readonly [number, number])[] {
-    const [bridge, ...rest] = random.shuffle(this.#cluster.machines.map(({ index }) => index));
-    const half = rest.slice(0, rest.length >> 1);
-    return this.#between(half).filter(([from, to]) => from !== bridge && to !== bridge);
-  }
-
-  #flap(random: SeededRandom, times: number): void {
-    const size = this.#cluster.machines.length;
-    const [from, to] = [random.below(size), random.below(size)];
-    this.#cluster.counts.add('flapping link');
-    for (let toggle = 0; toggle < times; toggle++) {
-      this.#scheduler.after(toggle * random.real(20, 300), 'flap', () => {
-        if (!this.#isActive) return;
-        if (this.#cluster.links.isCut(from, to)) this.#cluster.links.repair(from, to);
-        else this.#cluster.links.cut(from, to);
-      });
-    }
-  }
-
-  /** Blocks links one after the other, and releases them in another order. */
-  #clog(random: SeededRandom, holdMs: number): void {
-    const size = this.#cluster.machines.length;
-    for (let link = random.between(1, size * 2); link > 0; link--) {
-      const untilMs = this.#scheduler.nowMs + random.real(0, holdMs);
-      this.#cluster.links.clog(random.below(size), random.below(size), untilMs);
-    }
-    this.#cluster.counts.add('clogged link');
-  }
-
-  /** The leader sends a snapshot to a follower that does not need one. */
-  #sendSnapshot(random: SeededRandom): void {
-    const { leader } = this.#cluster;
-    const member = leader && this.#cluster.memberOn(leader);
-    if (!member || leader.status !== 'up') return;
-    const { raft } = member.node;
-    const others = [...raft.progress];
-    // One at a time: a follower that waits for a snapshot acknowledges no entries, and the others must form a majority
-    // without it.
-    if (others.length < 2 || others.some(([, { mode }]) => mode === 'snapshot')) return;
-    const [peer, progress] = random.pick(others);
-    this.#cluster.counts.add('needless snapshot');
-    this.#scheduler.afterOn(leader, leader.boot, 0, 'needless snapshot', () => {
-      if (raft.stopped || raft.progress.get(peer) !== progress || progress.mode === 'snapshot') return;
-      progress.mode = 'snapshot';
-      raft.start(() => sendSnapshotTo(raft, peer, progress));
-    });
-  }
-
-  #transfer(random: SeededRandom): void {
-    const { leader, machines } = this.#cluster;
-    const member = leader && this.#cluster.memberOn(leader);
-    if (!member || leader.status !== 'up') return;
-    const target = random.chance(0.3) ? undefined : this.#cluster.idOf(random.pick(machines));
-    this.#cluster.counts.add('leadership transfer');
+  },
+  'disk stall': ({ sim, target, holdMs }) => void (target.volume.stalledUntilMs = sim.scheduler.nowMs + holdMs / 2),
+  'disk failure': ({ target }) => void (target.volume.failNextWrite = true),
+  'leadership transfer'({ sim, leader, target, random }) {
+    const id = random.chance(0.3) ? undefined : target.id;
     // The transfer may fail. Only the invariants count.
-    this.#scheduler.afterOn(leader, leader.boot, 0, 'transfer', () => {
-      member.transferLeadership(target).catch(() => undefined);
+    void sim.ask(leader, 0, (member) => member.transferLeadership(id).catch(() => undefined));
+  },
+  'needless snapshot'({ sim, leader, target }) {
+    void sim.ask(leader, 0, async ({ node: { raft } }) => {
+      const progress = raft.progress.get(target.id);
+      if (raft.stopped || !progress || progress.isSendingSnapshot) return;
+      progress.mode = 'snapshot';
+      progress.isSendingSnapshot = true;
+      raft.start(() => sendSnapshotTo(raft, target.id, progress));
+    });
+  },
+} satisfies Record<string, (strike: Strike) => void>;
+
+/** Faults of a minority of the members, always the same ones. These may stop, if they give a reason. The cluster must lose nothing. */
+export const DISK_FAULTS = {
+  'write missing in the log'(strike) {
+    const { target, random } = strike;
+    crash(strike, target);
+    if (target.volume.damage(RAFT_DATABASE, (log) => log.loseWrite(random))) target.isDamaged = true;
+  },
+  'older copy put back': (strike) => void strike.sim.spawn(putCopyBack(strike)),
+  'flipped bit in the log': (strike) => flipBit(strike, RAFT_DATABASE),
+  'flipped bit in the state': (strike) => flipBit(strike, KV_DATABASE),
+  'full disk'(strike) {
+    const { volume } = strike.target;
+    volume.freeBytes = strike.random.logUniform(10, 50_000);
+    later(strike, () => (volume.freeBytes = Infinity));
+  },
+} satisfies Record<string, (strike: Strike) => void>;
+
+/** Starts the members, and causes the faults of the profile until `heal`. */
+export function startFaults(sim: Simulation): void {
+  const { cluster, profile } = sim;
+  const minority = cluster.hosts.slice(0, (cluster.hosts.length - 1) >> 1);
+  for (const host of minority) {
+    host.volume.remembersWrites = 'write missing in the log' in profile.diskFaults;
+    host.isHeldDown = profile.startsLate;
+  }
+  sim.bootAll();
+  // When members change, a minority of the first ones may become the majority of those that remain.
+  const hasDiskFaults = minority.length > 0 && profile.membership === null;
+  const intervals: Record<string, number> = { ...profile.faults, ...(hasDiskFaults && profile.diskFaults) };
+  for (const [name, cause] of Object.entries({ ...FAULTS, ...DISK_FAULTS })) {
+    const meanMs = intervals[name];
+    if (meanMs === undefined) continue;
+    sim.repeat(name, meanMs, (random) => {
+      const target = random.pick(name in DISK_FAULTS ? minority : cluster.hosts);
+      const holdMs = random.logUniform(50, 10_000);
+      sim.scheduler.note(`fault: ${name}, ${target.name}, ${holdMs.toFixed(0)} ms`);
+      cause({ sim, cluster, random, target, leader: cluster.leader ?? target, holdMs });
     });
   }
+}
+
+/** Ends all faults, and starts all machines except those that must stay down. Waits until disks and links have worked off their queues. */
+export async function heal(sim: Simulation, down: readonly Host[]): Promise<void> {
+  const { cluster, profile, scheduler } = sim;
+  const { links, hosts } = cluster;
+  const { electionTimeoutMs } = profile.raft;
+  scheduler.note(`healed, except for ${down.map(({ name }) => name).join() || 'none'}`);
+  links.repairAll();
+  // No message and no disk is so slow by chance that the leader changes. Any later election is an error of the members.
+  links.faults = { ...perfectNetwork, meanDelayMs: Math.min(links.faults.meanDelayMs, electionTimeoutMs / 50) };
+  const healthy = { stalledUntilMs: 0, failNextWrite: false, freeBytes: Infinity, longestMs: electionTimeoutMs / 10 };
+  for (const host of hosts) {
+    Object.assign(host.volume, healthy);
+    host.isHeldDown = down.includes(host);
+    if (host.isHeldDown) cluster.crash(host, 'power');
+    cluster.resume(host);
+    cluster.boot(host);
+  }
+  // Some machines refuse connections, the others are silent.
+  for (const host of down) if (sim.random.chance(0.5)) sim.isolate(host);
+  await scheduler.run(Math.max(...links.busyUntilMs, ...hosts.map(({ volume }) => volume.busyUntilMs)));
+}
+
+/** Ends a fault when its time is over. Faults overlap, so the end of one may end another one too. */
+function later({ sim, holdMs }: Strike, end: () => void): void {
+  sim.scheduler.after(holdMs, 'end of a fault', () => sim.phase === 'faults' && end());
+}
+
+function someHosts({ cluster: { hosts }, random }: Strike): Host[] {
+  return random.shuffle(hosts).slice(0, random.between(1, Math.max(1, hosts.length - 1)));
+}
+
+function crash({ cluster, random, holdMs }: Strike, host: Host): void {
+  cluster.crash(host, random.pick(['power', 'kill']));
+  cluster.bootAfter(holdMs / 2, host);
+}
+
+/** The machines boot one after the other. */
+function cutPower({ cluster, random, holdMs }: Strike): void {
+  for (const host of cluster.hosts) {
+    cluster.crash(host, 'power');
+    cluster.bootAfter(random.real(10, holdMs), host);
+  }
+}
+
+function pause(strike: Strike, host: Host): void {
+  strike.cluster.pause(host);
+  later(strike, () => strike.cluster.resume(host));
+}
+
+function partition(strike: Strike, side: readonly Host[]): void {
+  cut(strike, (from, to) => side.includes(from) !== side.includes(to));
+}
+
+function cut(strike: Strike, isCut: (from: Host, to: Host) => boolean): void {
+  const { hosts, links } = strike.cluster;
+  for (const from of hosts) {
+    for (const to of hosts.filter((other) => isCut(from, other))) {
+      links.cut(from.index, to.index);
+      later(strike, () => links.repair(from.index, to.index));
+    }
+  }
+}
+
+function flipBit({ target, random }: Strike, database: string): void {
+  if (target.volume.databases.get(database)?.flipBit(random)) target.isDamaged = true;
+}
+
+/** Waits until all other members know a later start. Before that, the cluster could lose writes: docs/guarantees.md, "Conditions". */
+async function putCopyBack(strike: Strike): Promise<void> {
+  const { sim, cluster, target } = strike;
+  const image = target.volume.image();
+  const { publishedStart } = target.disk;
+  crash(strike, target);
+  while (!cluster.knowStartAfter(publishedStart, target)) await sim.sleep(200);
+  if (sim.phase !== 'faults') return;
+  crash(strike, target);
+  target.volume.restore(image);
+  target.isDamaged = true;
 }

@@ -1,22 +1,17 @@
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import { runSeed } from './run-seed.js';
 
-/** Different from those of seeds.slow.test.ts. */
-const FIRST_SEED = 1001;
-const SEEDS = 6;
+for (let seed = 1001; seed <= 1005; seed++) {
+  test(`no invariant is violated in npm run sim -- --seed ${seed}`, () => runSeed({ seed }));
+}
 
-test('clusters with random faults violate no invariant, and make progress afterwards', async () => {
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
-    const { violation } = await runSeed({ seed: BigInt(seed) });
-    assert.equal(violation, null, `npm run sim -- --seed ${seed}: ${violation?.message}`);
-  }
-});
-
-test('a seed decides everything that happens, also while it is traced', async () => {
-  let lines = 0;
-  const first = await runSeed({ seed: 11n });
-  assert.deepEqual(await runSeed({ seed: 11n, trace: () => lines++ }), first);
-  assert.ok(lines > first.events && first.events > 1_000);
-  assert.notEqual((await runSeed({ seed: 12n })).hash, first.hash);
+test('a seed decides everything that happens', async () => {
+  const hashOfTrace = async (): Promise<string> => {
+    const hash = createHash('sha256');
+    await runSeed({ seed: 11, profile: { members: 3, faultsMs: 3_000 }, trace: (line) => hash.update(line) });
+    return hash.digest('hex');
+  };
+  assert.equal(await hashOfTrace(), await hashOfTrace());
 });

@@ -7,7 +7,6 @@ import { diskContract } from '../contracts/disk.contract.js';
 import { kvStoreContract } from '../contracts/kv-store.contract.js';
 import { MARKER_0, log, marker, raftStoreContract } from '../contracts/raft-store.contract.js';
 import { SimDisk } from '../../src/testing/simulation/disk.js';
-import { FaultCounts } from '../../src/testing/simulation/fault-counts.js';
 import { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { Volume } from '../../src/testing/simulation/volume.js';
@@ -18,7 +17,6 @@ function simulatedMachine(seed: bigint) {
   const scheduler = new Scheduler({ random: random.fork('scheduler') });
   const volume = new Volume(random.fork('disk'));
   const machine = new Machine(0, 'm1');
-  const counts = new FaultCounts();
   return {
     random: random.fork('test'),
     /** Lets virtual time pass until `promise` is settled or `untilMs` has come. */
@@ -33,7 +31,7 @@ function simulatedMachine(seed: bigint) {
     passMs: (ms: number) => scheduler.run(scheduler.nowMs + ms, () => false),
     boot: (): SimDisk => {
       machine.start();
-      return new SimDisk(scheduler, machine, volume, { writeMs: 0.1, syncMs: 2 }, counts);
+      return new SimDisk(scheduler, machine, volume, { writeMs: 0.1, syncMs: 2 });
     },
     cutPower: () => {
       machine.crash();

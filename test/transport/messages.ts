@@ -71,11 +71,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
     forwardProposals: {
       term: 7,
       originId: from,
-      bootId: 5,
-      proposals: [
-        { sequence: 1, payload: Buffer.from('x') },
-        { sequence: 2, payload: Buffer.alloc(0) },
-      ],
+      proposals: [Buffer.from('x'), Buffer.alloc(0)],
     },
     readIndex: { term: 7, originId: from },
     forwardRequest: { term: 7, originId: from, request: LEASE_REQUEST },
@@ -97,7 +93,7 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },
   timeoutNow: { term: 8 },
-  forwardProposals: { term: 7, indexes: [44, 0], notLeader: true },
+  forwardProposals: { term: 7, firstIndex: 44, notLeader: true },
   readIndex: { term: 7, readIndex: 43 },
   forwardRequest: { term: 7, response: undefined },
   callPeer: { memberId: PEER, response: { case: 'diskSpace', value: { hasSpace: true } } },

@@ -5,7 +5,7 @@ import type * as election from '../../src/rpc/generated/v3electionpb.js';
 import type * as lock from '../../src/rpc/generated/v3lockpb.js';
 import type { MessageType } from './protobuf.js';
 
-const root = new protobuf.Root();
+export const root = new protobuf.Root();
 root.resolvePath = (_origin, target) =>
   `${target.startsWith('google/') ? 'node_modules/protobufjs' : 'proto'}/${target}`;
 root.loadSync(['rpc.proto', 'v3lock.proto', 'v3election.proto'], { keepCase: true }).resolveAll();

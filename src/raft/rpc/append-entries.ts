@@ -1,5 +1,5 @@
 import type { AppendEntriesArgs, AppendEntriesReply, Entry, LogIndex, MemberId } from '../messages.js';
-import { isFromRemovedMember, type Progress } from '../leader-state.js';
+import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import { quorumReached } from '../configuration.js';
 import type { Raft } from '../raft.js';
 import { sendSnapshotTo } from './install-snapshot.js';
@@ -97,7 +97,7 @@ export function onAppendEntriesReply(
   reply: AppendEntriesReply,
   acknowledged: LogIndex,
 ): void {
-  if (isFromRemovedMember(raft, peer, reply.term)) return;
+  if (isHigherTermOfRemovedPeer(raft, peer, reply.term)) return;
   if (raft.observeTerm(reply.term)) return; // this member is a follower now
   if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return; // the reply is late
   const progress = raft.progress.get(peer);
@@ -206,7 +206,7 @@ function confirmRound(raft: Raft, progress: Progress, round: number): void {
   if (round <= progress.ackedRound) return;
   progress.ackedRound = round;
   raft.readRounds.confirm(confirmedRound(raft));
-  if (raft.readRounds.hasWaitingReads || !raft.outbox.isEmpty) raft.scheduleTurn(); // another round can begin now
+  if (raft.readRounds.hasWaitingReads || !raft.waiting.isEmpty) raft.scheduleTurn(); // another round can begin now
 }
 
 /** The latest round that a majority has replied to. The leader counts itself. */

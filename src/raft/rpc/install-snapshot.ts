@@ -2,7 +2,7 @@ import type { InstallSnapshotArgs, InstallSnapshotReply, MemberId, SnapshotMarke
 import { StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
 import type { OutgoingSnapshot } from '../ports.js';
-import { isFromRemovedMember, type Progress } from '../leader-state.js';
+import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type { Raft } from '../raft.js';
 
 /** After this many chunks in a row without a reply the transfer is aborted. The next probe starts another one. */
@@ -78,7 +78,7 @@ async function sendChunks(
       await raft.ports.clock.sleep(raft.options.electionTimeoutMs); // the connection to the peer may open again
       continue;
     }
-    if (isFromRemovedMember(raft, peer, reply.term) || raft.observeTerm(reply.term)) return false;
+    if (isHigherTermOfRemovedPeer(raft, peer, reply.term) || raft.observeTerm(reply.term)) return false;
     unansweredChunks = 0;
     progress.lastAckAt = raft.ports.clock.now();
     if (reply.installed) return true;
@@ -126,7 +126,7 @@ export function handleInstallSnapshot(
 ): InstallSnapshotReply | 'write' | 'ignore' {
   if (args.term < raft.currentTerm) return { term: raft.currentTerm, nextOffset: 0, installed: false };
   raft.followLeader(args.term, args.leaderId);
-  if (raft.isCovered(args.snapshot.index)) return { term: raft.currentTerm, nextOffset: 0, installed: true };
+  if (raft.hasStateThrough(args.snapshot.index)) return { term: raft.currentTerm, nextOffset: 0, installed: true };
   // The transfer began before the damage was found, and the snapshot lacks entries that were applied here.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
   const transfer = raft.incomingTransfer;
@@ -142,7 +142,7 @@ function progressReply(raft: Raft, args: InstallSnapshotArgs): InstallSnapshotRe
   return {
     term: raft.currentTerm,
     nextOffset: isSame ? (raft.incomingTransfer?.expectedOffset ?? 0) : 0,
-    installed: raft.isCovered(args.snapshot.index),
+    installed: raft.hasStateThrough(args.snapshot.index),
   };
 }
 
@@ -213,7 +213,7 @@ async function transferFor(raft: Raft, args: InstallSnapshotArgs): Promise<Incom
 /** Resolves when the applier has installed the snapshot. */
 async function install(raft: Raft, transfer: IncomingTransfer): Promise<void> {
   // A candidate may become leader, and the log of a leader must not be replaced.
-  if (raft.stopped || raft.role !== 'follower' || raft.isCovered(transfer.marker.index)) {
+  if (raft.stopped || raft.role !== 'follower' || raft.hasStateThrough(transfer.marker.index)) {
     await transfer.incoming.abandon();
     return;
   }

@@ -1,18 +1,18 @@
 import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
-import type { WaitingRead } from '../outbox.js';
+import type { WaitingRead } from '../waiting-requests.js';
 import { MAX_READ_ROUNDS, type ReadIndexDone } from '../leader-state.js';
 import type { Raft } from '../raft.js';
 import { confirmedRound, sendHeartbeatTo } from './append-entries.js';
 
 /**
  * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an entry of its own term (§8), they stay in the
- * outbox, which ends them at their deadline.
+ * waiting, which ends them at their deadline.
  */
 export function beginReadRound(raft: Raft): void {
   // A member whose reply was missing may have been removed.
   if (raft.readRounds.areUnderWay) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
-  for (const read of raft.outbox.takeReads()) raft.readRounds.add(confirmOrWaitOn(raft, read));
+  for (const read of raft.waiting.takeReads()) raft.readRounds.add(confirmOrWaitOn(raft, read));
   if (!raft.readRounds.hasWaitingReads) return;
   raft.readRounds.begin(raft.commitIndex);
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
@@ -22,7 +22,7 @@ export function beginReadRound(raft: Raft): void {
 /** If leadership is lost before the round is complete, the read waits for the next leader. */
 function confirmOrWaitOn(raft: Raft, read: WaitingRead): ReadIndexDone {
   return (readIndex) => {
-    if (readIndex === null) raft.outbox.addRead(read);
+    if (readIndex === null) raft.waiting.addRead(read);
     else read.done(readIndex);
   };
 }
@@ -30,7 +30,7 @@ function confirmOrWaitOn(raft: Raft, read: WaitingRead): ReadIndexDone {
 /** Follower: one request to the leader serves all waiting reads. While too many have no reply, further reads wait for the next one. */
 export function requestReadIndex(raft: Raft, leader: MemberId): void {
   if (raft.openReadIndexRequests >= MAX_READ_ROUNDS) return;
-  const reads = raft.outbox.takeReads();
+  const reads = raft.waiting.takeReads();
   if (reads.length > 0) raft.start(() => readIndexFrom(raft, leader, reads));
 }
 
@@ -40,15 +40,15 @@ async function readIndexFrom(raft: Raft, leader: MemberId, reads: readonly Waiti
   raft.openReadIndexRequests++;
   const reply = await raft.replyInTerm(raft.ports.transport.readIndex(leader, args));
   raft.openReadIndexRequests--;
-  if (!raft.outbox.isEmpty) raft.scheduleTurn();
+  if (!raft.waiting.isEmpty) raft.scheduleTurn();
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   if (reply && reply.readIndex > 0) {
     for (const read of reads) read.done(reply.readIndex);
     return;
   }
-  raft.outbox.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
-  for (const read of reads) raft.outbox.addRead(read);
-  if (raft.stopped) raft.outbox.failAll();
+  raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
+  for (const read of reads) raft.waiting.addRead(read);
+  if (raft.stopped) raft.waiting.failAll();
 }
 
 /** Receiver: replies when a majority has confirmed this leader, or could not. */
@@ -71,7 +71,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
     awaitCommitAt(raft, args.originId, readIndex ?? 0);
     done(readIndex);
   };
-  raft.outbox.addRead({ deadline, done: onRead });
+  raft.waiting.addRead({ deadline, done: onRead });
   raft.scheduleTurn();
 }
 

@@ -1,6 +1,5 @@
 import { StorageError } from '../../raft/errors.js';
 import type { Database, DatabaseView, Disk, KeyRange, BatchOperation } from '../../storage/disk.js';
-import type { FaultCounts } from './fault-counts.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
   type Batch,
@@ -27,18 +26,14 @@ export class SimDisk implements Disk {
   readonly #boot: number;
   readonly #volume: Volume;
   readonly #speed: DiskSpeed;
-  readonly #counts: FaultCounts;
-  /** False: renames take effect at once, and a power failure reverts them. */
-  syncsNames = true;
 
-  constructor(scheduler: Scheduler, machine: Machine, volume: Volume, speed: DiskSpeed, counts: FaultCounts) {
+  constructor(scheduler: Scheduler, machine: Machine, volume: Volume, speed: DiskSpeed) {
     this.path = `/sim/${machine.name}`;
     this.#scheduler = scheduler;
     this.#machine = machine;
     this.#boot = machine.boot;
     this.#volume = volume;
     this.#speed = speed;
-    this.#counts = counts;
   }
 
   async open(name: string, options: { readonly create: boolean }): Promise<Database> {
@@ -69,9 +64,7 @@ export class SimDisk implements Disk {
     return this.#change('disk replace', () => {
       const source = this.#closed(by);
       if (source === undefined) throw new SimDiskError(`database ${this.path}/${by} does not exist`);
-      const replaced = this.#closed(name);
-      if (!this.syncsNames && replaced)
-        this.#volume.unsyncedNames.unshift(() => this.#volume.databases.set(name, replaced));
+      this.#closed(name);
       this.#volume.databases.delete(by);
       this.#volume.databases.set(name, source);
     });
@@ -116,7 +109,6 @@ export class SimDisk implements Disk {
 
   /** The error that the real storage reports for a full disk. */
   full(name: string): StorageError {
-    this.count('write to a full disk');
     const cause = new SimDiskError('no space left on device', true);
     return new StorageError(`${this.path}/${name} cannot be written: ${cause.message}`, { isFull: true, cause });
   }
@@ -143,10 +135,6 @@ export class SimDisk implements Disk {
 
   get nowMs(): number {
     return this.#scheduler.nowMs;
-  }
-
-  count(fault: string): void {
-    this.#counts.add(fault);
   }
 
   /** A synced rename or file write. After a crash before its end, it may have happened or not. */
@@ -263,7 +251,6 @@ class SimDatabase implements Database {
     } else if (this.#volume.failNextWrite) {
       this.#volume.failNextWrite = false;
       stored.hasFailed = true;
-      this.#disk.count('disk write failed');
     }
     return stored.hasFailed ? new SimDiskError(`write to ${this.#disk.path}/${this.#name} failed: EIO`, true) : null;
   }

@@ -1,3 +1,6 @@
+import { asError } from '../../lib/errors.js';
+import type { SeededRandom } from './random.js';
+
 /**
  * A machine that runs one process at a time. `boot` counts the processes. Events of an earlier process never happen:
  * its sleeps, disk operations and RPCs do not complete.
@@ -30,9 +33,6 @@ export class Machine {
   }
 }
 
-import { asError } from '../../lib/errors.js';
-import type { SeededRandom } from './random.js';
-
 /** More new events than this within one event are considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
 /** Number of events after which Node's event loop continues, to report unhandled rejections and receive signals. */
@@ -51,15 +51,11 @@ export interface SchedulerOptions {
 export class Scheduler {
   /** Simulated milliseconds since the start. */
   nowMs = 0;
-  /** Number of events so far. */
-  count = 0;
-  readonly hash = new TraceHash();
   /** Called after an event and all its continuations, with its machine. */
   afterEvent: (machine: Machine | null) => void = () => {};
   readonly #heap = new EventHeap();
   readonly #random: SeededRandom;
   readonly #trace: ((line: string) => void) | undefined;
-  readonly #labels = new Map<string, number>();
   /** Events that arrived for paused machines. */
   readonly #backlog = new Map<Machine, SimEvent[]>();
   #sequence = 0;
@@ -70,10 +66,6 @@ export class Scheduler {
   constructor(options: SchedulerOptions) {
     this.#random = options.random;
     this.#trace = options.trace;
-  }
-
-  get pending(): number {
-    return this.#heap.size;
   }
 
   /** Schedules an event that belongs to no machine, such as a fault or the action of a client. */
@@ -186,13 +178,8 @@ export class Scheduler {
   }
 
   #happen(event: SimEvent): void {
-    this.count++;
     this.#callsOfThisEvent = 0;
-    this.hash.addNumber(event.timeMs);
-    this.hash.addWord(this.#labelCode(event.label) * 64 + (event.machine?.index ?? 63));
-    if (this.#trace) {
-      this.#trace(`${event.timeMs.toFixed(3).padStart(12)}  ${event.machine?.name ?? '-'} ${event.label}`);
-    }
+    if (this.#trace) this.note(`${event.machine?.name ?? '-'} ${event.label}`);
     event.run?.();
   }
 
@@ -214,15 +201,6 @@ export class Scheduler {
     };
     this.#heap.push(event);
     return event;
-  }
-
-  #labelCode(label: string): number {
-    let code = this.#labels.get(label);
-    if (code === undefined) {
-      code = this.#labels.size;
-      this.#labels.set(label, code);
-    }
-    return code;
   }
 }
 
@@ -296,37 +274,4 @@ function isBefore(a: SimEvent, b: SimEvent): boolean {
   if (a.timeMs !== b.timeMs) return a.timeMs < b.timeMs;
   if (a.tie !== b.tie) return a.tie < b.tie;
   return a.sequence < b.sequence;
-}
-
-const float = new Float64Array(1);
-const words = new Uint32Array(float.buffer);
-
-/** A 64-bit hash of all events, to compare two runs of a seed. Not cryptographic. */
-class TraceHash {
-  #low = 0x811c_9dc5;
-  #high = 0x9e37_79b1;
-
-  addWord(word: number): void {
-    this.#low = Math.imul(this.#low ^ word, 0x0100_0193);
-    this.#high = Math.imul(((this.#high << 13) | (this.#high >>> 19)) ^ word, 0x85eb_ca6b) ^ (this.#low >>> 15);
-  }
-
-  addNumber(value: number): void {
-    float[0] = value;
-    this.addWord(words[0] as number);
-    this.addWord(words[1] as number);
-  }
-
-  addText(text: string): void {
-    for (let position = 0; position < text.length; position++) this.addWord(text.charCodeAt(position));
-  }
-
-  /** 16 hexadecimal digits. */
-  toString(): string {
-    return hex(this.#high) + hex(this.#low);
-  }
-}
-
-function hex(word: number): string {
-  return (word >>> 0).toString(16).padStart(8, '0');
 }

@@ -73,13 +73,6 @@ export class StoredDatabase {
     this.hasFailed = false;
   }
 
-  /** Loses the last `count` synced writes, as a faulty disk does. Returns how many there were. */
-  loseTail(count: number): number {
-    const lost = this.recent?.splice(-count) ?? [];
-    if (lost[0]) this.close(lost[0].before);
-    return lost.length;
-  }
-
   /** Loses one of the last synced writes but keeps later ones. Returns false if there are too few writes. */
   loseWrite(random: SeededRandom): boolean {
     const recent = this.recent ?? [];
@@ -141,8 +134,6 @@ export class Volume {
   failNextWrite = false;
   /** Whether databases keep their last writes, so that they can lose them. */
   remembersWrites = false;
-  /** Functions that revert renames without sync, latest first. */
-  readonly unsyncedNames: (() => void)[] = [];
   /** Free space. */
   freeBytes = Infinity;
 
@@ -151,7 +142,6 @@ export class Volume {
   crash(mode: CrashMode): void {
     for (const change of this.pendingChanges) if (this.random.chance(0.5)) change.apply();
     this.pendingChanges.clear();
-    if (mode === 'power') for (const takeBack of this.unsyncedNames.splice(0)) takeBack();
     this.failNextWrite = false;
     for (const [name, database] of this.databases) {
       const kept = database.crash(mode, this.random);

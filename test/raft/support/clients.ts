@@ -1,5 +1,5 @@
 import type { LogIndex } from '../../../src/raft/messages.js';
-import type { ProposalOutcome } from '../../../src/raft/outbox.js';
+import type { ProposalOutcome } from '../../../src/raft/waiting-requests.js';
 import type { Member } from './member.js';
 
 /** A request of a client, and the reply so far. */

@@ -3,7 +3,7 @@ import { makeEntry } from '../../../src/raft/entry-codec.js';
 import type { LogIndex, MemberId, SnapshotMarker, Term } from '../../../src/raft/messages.js';
 import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
 import type { Client } from './clients.js';
-import { Invariants } from './invariants.js';
+import { Invariants } from '../../simulation/invariants.js';
 import { Member } from './member.js';
 import { Network, type Message } from './network.js';
 
@@ -17,7 +17,10 @@ export type MutableOptions = { -readonly [K in keyof RaftOptions]: RaftOptions[K
 export class Cluster {
   readonly members = new Map<MemberId, Member>();
   readonly network: Network;
-  readonly invariants: Invariants;
+  readonly invariants = new Invariants((violation) => (this.#violation ??= violation));
+  /** Ignores violations, for scripts with states that no correct member can reach. */
+  isForgiving = false;
+  #violation: Error | null = null;
   /** All messages that were sent. */
   readonly sent: Message[] = [];
   /** While true, everything happens in one turn of the event loop. */
@@ -33,10 +36,9 @@ export class Cluster {
       const isJoiner = position >= names.length;
       const configuration = { voters: isJoiner ? [] : voters, learners: [] };
       const member = new Member(BigInt(position + 1), name, { ...merged }, configuration);
-      member.onApply = (entry) => this.invariants.onApply(member, entry);
+      member.onApply = (entry) => this.invariants.onApply(member, member.up.raft, entry.index - 1, [entry]);
       this.members.set(member.id, member);
     }
-    this.invariants = new Invariants([...this.members.values()]);
     this.network = new Network(this.members);
     this.network.onSend = (message) => this.sent.push(message);
     this.network.onReply = (from, rpc, args, reply) => this.invariants.onReply(from as Member, rpc, args, reply);
@@ -99,7 +101,8 @@ export class Cluster {
   async drain(): Promise<void> {
     for (;;) {
       await new Promise((resume) => setImmediate(resume)); // all promise continuations run before it
-      this.invariants.check();
+      for (const member of this.all) if (member.handler) this.invariants.check(member, member.up.raft);
+      if (this.#violation && !this.isForgiving) throw this.#violation;
       if (this.isTurnHeld) return;
       let hasRun = false;
       for (const member of this.all) hasRun = member.clock.runDeferred() || hasRun;

@@ -81,7 +81,7 @@ const turns: { readonly [name: string]: Command } = {
     await cluster.drain();
   },
   'forgive-broken-invariants'({ cluster }) {
-    cluster.invariants.isForgiving = true;
+    cluster.isForgiving = true;
   },
 };
 
@@ -222,7 +222,7 @@ const clients: { readonly [name: string]: Command } = {
     const [name = '', label = ''] = words;
     const timeout = Number(valueOf(words, 'timeout') ?? TIMEOUT_MS);
     const { highestCommit } = cluster.invariants;
-    const onIndex = (index: number): void => cluster.invariants.onRead(label, index, highestCommit);
+    const onIndex = (index: number): void => cluster.invariants.onRead(cluster.member(name), index, highestCommit);
     cluster.clients.push(new ReadClient(label, cluster.member(name), timeout, onIndex));
     await cluster.drain();
   },

@@ -51,7 +51,7 @@ function wordsOfArgs(rpc: Message['rpc'], args: never): string {
   }
   if (rpc === 'forwardProposals') {
     const { proposals } = args as ForwardProposalsArgs;
-    return ` ${proposals.map(({ payload }) => payload.toString()).join(' ')}`;
+    return ` ${proposals.join(' ')}`;
   }
   return '';
 }
@@ -69,8 +69,8 @@ function wordsOfReply(rpc: Message['rpc'], reply: never): string {
     return installed ? ' installed' : ` next=${nextOffset}`;
   }
   if (rpc === 'forwardProposals') {
-    const { indexes, notLeader } = reply as ForwardProposalsReply;
-    return ` indexes=${indexes.join(',')}${notLeader ? ' notLeader' : ''}`;
+    const { firstIndex, notLeader } = reply as ForwardProposalsReply;
+    return ` index=${firstIndex}${notLeader ? ' notLeader' : ''}`;
   }
   if (rpc === 'readIndex') return ` index=${(reply as ReadIndexReply).readIndex}`;
   return '';

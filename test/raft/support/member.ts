@@ -4,14 +4,13 @@ import { RaftNode } from '../../../src/raft/node.js';
 import type { RaftOptions } from '../../../src/raft/options.js';
 import type { PeerHandler, Random, RaftPorts, Transport } from '../../../src/raft/ports.js';
 import type { Raft } from '../../../src/raft/raft.js';
-import type { ObservedMember } from './invariants.js';
 import { MemoryDisk, MemoryStore } from './memory-store.js';
 import type { Endpoint } from './network.js';
 import { ToyMachine, ToyVolume } from './toy-machine.js';
 import { VirtualClock } from './virtual-clock.js';
 
 /** A member with all its processes. `disk` and `volume` survive crashes. */
-export class Member implements Endpoint, ObservedMember {
+export class Member implements Endpoint {
   readonly clock = new VirtualClock();
   readonly disk: MemoryDisk;
   readonly volume = new ToyVolume();

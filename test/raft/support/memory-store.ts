@@ -39,6 +39,10 @@ export class MemoryDisk {
     return this.entries[index - this.snapshot.index - 1]?.term ?? null;
   }
 
+  holds(index: LogIndex, term: Term): boolean {
+    return index < this.snapshot.index || this.termAt(index) === term;
+  }
+
   submit(label: string, apply: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error: Error | null): void => (error ? reject(error) : resolve());

@@ -101,7 +101,9 @@ export class Network {
     this.#lose(message.call);
   }
 
+  /** The transport repeats no message. Consensus relies on this only for forwarded proposals. */
   duplicate(message: Message): void {
+    if (message.rpc === 'forwardProposals') return;
     message.call.copies++;
     this.messages.push({ ...message, number: this.#nextNumber++, bytes: Buffer.from(message.bytes) });
   }

@@ -9,21 +9,12 @@ import type { Member } from './member.js';
 /** The shortest election timeout, in ms. */
 export const T = defaultRaftOptions.electionTimeoutMs;
 
-export function namesOf(size: number): string[] {
-  return Array.from({ length: size }, (_, position) => `n${position + 1}`);
-}
-
 /** Members with logs drawn as in the paper, one term per index. */
 export async function clusterWith(logs: { readonly [name: string]: readonly Term[] }, options = {}): Promise<Cluster> {
   const cluster = new Cluster(Object.keys(logs), { preVote: false, ...options });
   for (const [name, terms] of Object.entries(logs)) cluster.drawLog(cluster.member(name), terms);
   await cluster.start();
   return cluster;
-}
-
-export function terms(cluster: Cluster, name: string): Term[] {
-  const { log } = cluster.raft(name);
-  return log.between(log.firstIndex, log.lastIndex).map((entry) => entry.term);
 }
 
 export function vote(args: Partial<RequestVoteArgs>): RequestVoteArgs {

@@ -1,30 +1,9 @@
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ProposalClient, ReadClient } from './clients.js';
 import { Cluster } from './cluster.js';
 import { requestChange } from './commands.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
-
-/** Numbers from a seed (mulberry32), so that a schedule can be repeated. */
-export class SeededNumbers {
-  constructor(private seed: number) {}
-
-  below(bound: number): number {
-    this.seed = (this.seed + 0x6d2b79f5) | 0;
-    let mixed = Math.imul(this.seed ^ (this.seed >>> 15), 1 | this.seed);
-    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed;
-    return ((mixed ^ (mixed >>> 14)) >>> 0) % bound;
-  }
-
-  chance(percent: number): boolean {
-    return this.below(100) < percent;
-  }
-
-  of<T>(items: readonly T[]): T {
-    const item = items[this.below(items.length)];
-    if (item === undefined) throw new Error('nothing to choose from');
-    return item;
-  }
-}
 
 /** Receives one line per event, to debug a failing seed. */
 export type Trace = (line: string) => void;
@@ -34,22 +13,22 @@ export type Trace = (line: string) => void;
  * proposals end, and all members must reach the same log and state.
  */
 export async function runRandomSchedule(seed: number, events: number, trace: Trace = () => {}): Promise<void> {
-  const numbers = new SeededNumbers(seed);
-  const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].slice(0, numbers.of([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]));
+  const random = new SeededRandom(BigInt(seed));
+  const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].slice(0, random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]));
   const options = {
-    preVote: !numbers.chance(25),
-    snapshotCount: numbers.of([5, 20, 1e9]),
-    snapshotCatchupEntries: numbers.of([0, 3]),
-    maxAppendBytes: numbers.of([60, 100, 1e6]),
+    preVote: !random.chance(0.25),
+    snapshotCount: random.pick([5, 20, 1e9]),
+    snapshotCatchupEntries: random.pick([0, 3]),
+    maxAppendBytes: random.pick([60, 100, 1e6]),
   };
-  const joiners = ['j1', 'j2', 'j3'].slice(0, numbers.of([0, 0, 1, 3]));
+  const joiners = ['j1', 'j2', 'j3'].slice(0, random.pick([0, 0, 1, 3]));
   const cluster = new Cluster(names, options, joiners);
   for (const member of cluster.all) {
-    member.volume.chunkBytes = numbers.of([16, 64, 1024]);
-    member.drawAnother = (bound) => numbers.below(bound);
+    member.volume.chunkBytes = random.pick([16, 64, 1024]);
+    member.drawAnother = (bound) => random.below(bound);
   }
   await cluster.start();
-  const schedule = new Schedule(cluster, numbers, trace);
+  const schedule = new Schedule(cluster, random, trace);
   for (let event = 0; event < events; event++) await schedule.next();
   await schedule.heal();
   await schedule.dismissRemoved();
@@ -72,16 +51,16 @@ class Schedule {
 
   constructor(
     private readonly cluster: Cluster,
-    private readonly numbers: SeededNumbers,
+    private readonly random: SeededRandom,
     private readonly trace: Trace,
   ) {
-    const member = (): Member => numbers.of(cluster.all);
+    const member = (): Member => random.pick(cluster.all);
     this.#often(50, 'deliver', () => this.#deliver());
-    this.#often(8, 'time', () => cluster.advance(numbers.of([10, 50, 100])));
+    this.#often(8, 'time', () => cluster.advance(random.pick([10, 50, 100])));
     this.#often(12, 'propose', () => this.#propose());
     this.#often(2, 'read', () => this.#read());
     // Each kind of fault is active in half of all seeds, because some bugs appear only without certain other faults.
-    this.#perhaps(4, 'skew', () => cluster.advance(numbers.of([100, 500, 1000]), [member()]));
+    this.#perhaps(4, 'skew', () => cluster.advance(random.pick([100, 500, 1000]), [member()]));
     this.#perhaps(10, 'reorder', () => this.#deliverAny());
     this.#perhaps(5, 'burst', () => this.#deliverBurst());
     this.#perhaps(2, 'damage', () => this.#onMessage(damageSnapshot));
@@ -92,13 +71,13 @@ class Schedule {
     this.#perhaps(1, 'isolate', () => cluster.isolate(member()));
     this.#perhaps(2, 'heal', () => cluster.heal());
     this.#perhaps(2, 'apply', () => this.#apply(member()));
-    this.#perhaps(1, 'pause', () => cluster.pause(member(), numbers.of([600, 3000])));
+    this.#perhaps(1, 'pause', () => cluster.pause(member(), random.pick([600, 3000])));
     this.#perhaps(1, 'transfer', () => this.#transfer(member()));
     this.#perhaps(2, 'change', () => this.#change(member()));
   }
 
   async next(): Promise<void> {
-    await this.numbers.of(this.#happenings)();
+    await this.random.pick(this.#happenings)();
     await this.cluster.drain();
     failLoudly(this.cluster);
   }
@@ -112,7 +91,7 @@ class Schedule {
   }
 
   #perhaps(weight: number, name: string, happen: Happening): void {
-    if (this.numbers.chance(50)) this.#often(weight, name, happen);
+    if (this.random.chance(0.5)) this.#often(weight, name, happen);
   }
 
   #deliver(): Promise<void> | void {
@@ -122,35 +101,35 @@ class Schedule {
 
   #deliverAny(): Promise<void> | void {
     const { messages } = this.cluster.network;
-    if (messages.length > 0) return this.cluster.deliver(this.numbers.of(messages));
+    if (messages.length > 0) return this.cluster.deliver(this.random.pick(messages));
   }
 
   /** Delivers several messages in one turn of the event loop. */
   #deliverBurst(): void {
     const { network } = this.cluster;
-    for (const message of network.messages.slice(0, this.numbers.below(8))) network.deliver(message);
+    for (const message of network.messages.slice(0, this.random.below(8))) network.deliver(message);
   }
 
   #onMessage(happen: (message: Message) => void): void {
     const { messages } = this.cluster.network;
-    if (messages.length > 0) happen(this.numbers.of(messages));
+    if (messages.length > 0) happen(this.random.pick(messages));
   }
 
   #disk(member: Member): void {
-    const choice = this.numbers.below(10);
+    const choice = this.random.below(10);
     if (choice < 3) member.disk.isHolding = true;
-    else if (choice < 8) member.disk.complete(this.numbers.of([1, 2, Infinity]));
+    else if (choice < 8) member.disk.complete(this.random.pick([1, 2, Infinity]));
     else this.#releaseDisk(member);
   }
 
   async #crashOrRestart(member: Member): Promise<void> {
     if (!member.node) await this.cluster.start(member);
-    else if (this.numbers.chance(50)) this.cluster.crash(member, this.numbers.below(4));
+    else if (this.random.chance(0.5)) this.cluster.crash(member, this.random.below(4));
   }
 
   #apply(member: Member): void {
-    const gate = this.numbers.of([member.volume.applying, member.volume.receiving]);
-    if (this.numbers.chance(50)) gate.isHeld = true;
+    const gate = this.random.pick([member.volume.applying, member.volume.receiving]);
+    if (this.random.chance(0.5)) gate.isHeld = true;
     else gate.release();
   }
 
@@ -169,19 +148,20 @@ class Schedule {
   }
 
   #propose(): void {
-    const member = this.numbers.of(this.cluster.all);
+    const member = this.random.pick(this.cluster.all);
     if (member.node) this.cluster.clients.push(new ProposalClient(`c${++this.#proposals}`, member, 5000));
   }
 
   #read(): void {
     const { cluster } = this;
-    const member = this.numbers.of(cluster.all);
+    const member = this.random.pick(cluster.all);
     const { highestCommit } = cluster.invariants;
-    if (member.node) new ReadClient('r', member, 5000, (index) => cluster.invariants.onRead('r', index, highestCommit));
+    if (member.node)
+      new ReadClient('r', member, 5000, (index) => cluster.invariants.onRead(member, index, highestCommit));
   }
 
   #transfer(member: Member): void {
-    const target = this.numbers.of(this.cluster.all);
+    const target = this.random.pick(this.cluster.all);
     // The result of the transfer does not matter here.
     if (member.raft?.role === 'leader') member.node?.transferLeadership(target.id).catch(() => {});
   }
@@ -194,7 +174,7 @@ class Schedule {
       const isVoter = voters.includes(member.id);
       const words = isVoter ? ['remove'] : learners.includes(member.id) ? ['promote', 'remove'] : ['add', 'learn'];
       if (isVoter && voters.length === 1) continue;
-      requestChange(raft, this.numbers.of(words), member);
+      requestChange(raft, this.random.pick(words), member);
     }
   }
 

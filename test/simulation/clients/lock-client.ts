@@ -1,255 +1,125 @@
+import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
+import { clientServices } from '../../../src/api/services.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { CoordinationError } from '../../../src/coordination/errors.js';
 import type { Coordinator, Lock } from '../../../src/coordination/types.js';
-import type { Clock } from '../../../src/lib/clock.js';
-import { SimClock } from '../../../src/testing/simulation/clock.js';
-import { Machine, type Scheduler } from '../../../src/testing/simulation/scheduler.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
-import type { Cluster } from '../cluster.js';
-import { SimChannel } from './sim-channel.js';
-import { assertInvariant } from '../invariants/violation.js';
-import { clientServices } from '../../../src/api/services.js';
-import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import type { Member } from '../../../src/member/member.js';
+import { SimClock } from '../../../src/testing/simulation/clock.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { Machine } from '../../../src/testing/simulation/scheduler.js';
+import type { Host } from '../cluster.js';
+import type { Simulation } from '../simulation.js';
+import { assertInvariant } from '../violation.js';
+import { SimChannel } from './sim-channel.js';
 
-export interface LockProfile {
-  readonly clients: number;
-  readonly names: number;
-  readonly thinkMs: number;
-  readonly holdMs: number;
-  /** Mean time between two faults of an application: its process stalls, or it is cut off. 0: none. */
-  readonly faultMs: number;
+/** Applications compete for a lock. After the faults each must get it once more. */
+export async function runLockClients(sim: Simulation, randoms: readonly SeededRandom[]): Promise<void> {
+  const all: Application[] = [];
+  for (const random of randoms) all.push(new Application(sim, random, all));
+  await Promise.all(all.map((application) => application.run()));
 }
 
-/** What an application works with. Mutations replace it. */
-export interface Application {
-  readonly client: ClusterClient;
-  readonly clock: Clock;
-}
-
-export interface LockPorts {
-  readonly scheduler: Scheduler;
-  readonly cluster: Cluster;
-  readonly services: MemberServices;
-  readonly lockOracle: LockOracle;
-  readonly wrapApplication?: ((application: Application) => Application) | undefined;
-}
-
-/** Machines of applications have indexes beyond those of members. */
-const FIRST_POSITION = 20;
-const MAX_FAULT_MS = 8_000;
-/** How long an application waits for a lock after all faults have ended. */
-const LOCK_TIMEOUT_MS = 60_000;
-
-/**
- * An application on a machine of its own. It takes locks with the real client and the real recipe, and trusts their
- * signals.
- */
-export class LockClient {
-  readonly #ports: LockPorts;
-  readonly #random: SeededRandom;
-  readonly #profile: LockProfile;
-  readonly #machine: Machine;
+/** An application on a machine of its own. It takes a lock with the real client and the real recipe, and trusts its signal. */
+class Application extends Machine {
   readonly #clock: SimClock;
   readonly #coordinator: Coordinator;
-  readonly #cut = new Set<Machine>();
-  #isFinishing = false;
-  #isIdle = false;
+  #unreachable: readonly Machine[] = [];
+  #held: Lock | null = null;
+  #lastToken = 0;
 
-  constructor(ports: LockPorts, random: SeededRandom, profile: LockProfile, name: string, position: number) {
-    this.#ports = ports;
-    this.#random = random;
-    this.#profile = profile;
-    this.#machine = new Machine(FIRST_POSITION + position, name);
-    this.#machine.start();
-    const { scheduler, cluster, services } = ports;
-    const clock = new SimClock(scheduler, this.#machine, random.fork('clock'), { offsetMs: 0, rate: 1, jitterMs: 0.5 });
-    this.#clock = clock;
+  constructor(
+    private readonly sim: Simulation,
+    private readonly random: SeededRandom,
+    private readonly all: readonly Application[],
+  ) {
+    super(all.length, `a${all.length + 1}`);
+    this.start();
+    const { scheduler, cluster } = sim;
+    const clock = (this.#clock = new SimClock(scheduler, this, random, { offsetMs: 0, rate: 1, jitterMs: 0.5 }));
     const connection = {
       scheduler,
-      random: random.fork('way'),
-      from: this.#machine,
-      isCut: (to: Machine) => this.#cut.has(to),
-      servicesOn: (to: Machine) => services.on(to),
+      random,
+      from: this,
+      isCut: (to: Machine) => this.#unreachable.includes(to),
+      servicesOn,
     };
-    const channels = cluster.machines.map((machine) => new SimChannel(connection, machine));
-    const client = new ClusterClient(channels, { clock, random: random.fork('client') });
-    const application = ports.wrapApplication?.({ client, clock }) ?? { client, clock };
-    this.#coordinator = createCoordinator({ ...application, random: random.fork('recipes'), ownsClient: true });
+    const client = new ClusterClient(
+      cluster.hosts.map((host) => new SimChannel(connection, host)),
+      { clock, random },
+    );
+    this.#coordinator = createCoordinator({ client, clock, random, ownsClient: true });
   }
 
-  get isIdle(): boolean {
-    return this.#isIdle;
-  }
-
-  start(): void {
-    this.#live().catch((error: unknown) => this.#ports.scheduler.fail(error as Error));
-    if (this.#profile.faultMs > 0) this.#scheduleFaults();
-  }
-
-  /** Ends the faults. The application takes one more lock and stops. */
-  finish(): void {
-    this.#isFinishing = true;
-    this.#cut.clear();
-    this.#resume();
-  }
-
-  async #live(): Promise<void> {
-    while (!this.#isFinishing) {
-      await this.#clock.sleep(this.#random.exponential(this.#profile.thinkMs));
-      await this.#turn(this.#random.chance(0.2) ? 0 : this.#random.real(100, 10_000));
-    }
-    const untilMs = this.#ports.scheduler.nowMs + LOCK_TIMEOUT_MS;
-    while (!(await this.#turn(LOCK_TIMEOUT_MS)) && this.#ports.scheduler.nowMs < untilMs) await this.#clock.sleep(100);
+  async run(): Promise<void> {
+    const { sim, random } = this;
+    sim.repeat(`stall of ${this.name}`, random.logUniform(1_000, 30_000), () => this.#stall());
+    while (sim.phase !== 'ending') await this.#lock(random.chance(0.2) ? 0 : random.real(100, 10_000));
+    while (!(await this.#lock(60_000)));
     await this.#coordinator.close();
-    this.#isIdle = this.#ports.scheduler.nowMs < untilMs;
   }
 
   /** @returns whether it acquired the lock */
-  async #turn(waitMs: number): Promise<boolean> {
-    const name = `lock${this.#random.below(this.#profile.names)}`;
+  async #lock(waitMs: number): Promise<boolean> {
+    await this.#clock.sleep(this.random.logUniform(10, 1_000));
     let lock: Lock;
     try {
-      lock = await this.#coordinator.lock(name, { waitMs, ttlMs: 2_000, timeoutMs: 3_000 });
+      lock = await this.#coordinator.lock('lock', { waitMs, ttlMs: 2_000, timeoutMs: 3_000 });
     } catch (error) {
       if (error instanceof CoordinationError || error instanceof ClientError) return false;
       throw error;
     }
-    const { lockOracle, scheduler } = this.#ports;
-    const holder = { who: this.#machine.name, lock, machine: this.#machine };
-    if (scheduler.tracing) scheduler.note(`${holder.who} holds ${name} with token ${lock.token}`);
-    lockOracle.onAcquired(holder);
-    const untilMs = this.#clock.now() + this.#random.exponential(this.#profile.holdMs);
+    const holder = `${this.name} holds the lock with token ${lock.token}`;
+    this.sim.scheduler.note(holder);
+    assertInvariant(
+      this.all.every((other) => other.#lastToken < lock.token),
+      'locks',
+      () => `${holder}, after a greater one`,
+    );
+    this.#lastToken = lock.token;
+    this.#held = lock;
+    const untilMs = this.#clock.now() + this.random.logUniform(10, 5_000);
     while (!lock.signal.aborted && this.#clock.now() < untilMs) {
-      lockOracle.assertExclusive(holder);
-      await this.#clock.sleep(this.#random.real(5, 60));
+      // A paused application does not act. It is checked when it resumes.
+      const holders = this.all.filter((other) => other.status === 'up' && other.#held?.signal.aborted === false);
+      assertInvariant(holders.length === 1, 'locks', () => `${holder}, and so does another application`);
+      await this.#clock.sleep(this.random.real(5, 60));
     }
-    lockOracle.onReleased(holder);
-    if (scheduler.tracing)
-      scheduler.note(`${holder.who} releases ${name}${lock.signal.aborted ? ', which it had lost' : ''}`);
+    this.#held = null;
+    this.sim.count(lock.signal.aborted ? 'lock: lost' : 'lock: released');
     await lock.release();
     return true;
   }
 
-  #scheduleFaults(): void {
-    const { scheduler } = this.#ports;
-    scheduler.after(this.#random.exponential(this.#profile.faultMs), 'trouble', () => {
-      if (this.#isFinishing) return;
-      const holdMs = this.#random.logUniform(20, MAX_FAULT_MS);
-      if (this.#random.chance(0.5)) this.#pause(holdMs);
-      else this.#disconnect(holdMs);
-      this.#scheduleFaults();
-    });
-  }
-
-  #pause(ms: number): void {
-    const { scheduler } = this.#ports;
-    if (this.#machine.status !== 'up') return;
-    if (scheduler.tracing) scheduler.note(`${this.#machine.name} stalls for ${ms.toFixed(0)} ms`);
-    this.#machine.status = 'paused';
-    scheduler.after(ms, 'goes on', () => this.#resume());
-  }
-
-  #resume(): void {
-    if (this.#machine.status !== 'paused') return;
-    this.#machine.status = 'up';
-    this.#ports.scheduler.resume(this.#machine);
-  }
-
-  /** Cuts the application off from some or all members. */
-  #disconnect(ms: number): void {
-    const { scheduler, cluster } = this.#ports;
-    const lost = cluster.machines.filter(() => this.#random.chance(0.7));
-    if (scheduler.tracing)
-      scheduler.note(`${this.#machine.name} is cut off from ${lost.map(({ name }) => name).join()}`);
-    for (const machine of lost) this.#cut.add(machine);
-    scheduler.after(ms, 'in touch', () => {
-      for (const machine of lost) this.#cut.delete(machine);
+  /** Pauses the process, or cuts it off from some or all members. */
+  #stall(): void {
+    const { cluster, scheduler } = this.sim;
+    if (this.random.chance(0.5)) cluster.pause(this);
+    else this.#unreachable = cluster.hosts.filter(() => this.random.chance(0.7));
+    scheduler.after(this.random.logUniform(20, 8_000), `${this.name} continues`, () => {
+      cluster.resume(this);
+      this.#unreachable = [];
     });
   }
 }
 
-/** An application that has acquired a lock and not released it. */
-interface Holder {
-  readonly who: string;
-  readonly lock: Lock;
-  readonly machine: Machine;
-}
+const channels = new WeakMap<Member, LocalChannel>();
 
-/** Checks what applications rely on: a lock has one holder at a time, and later holders have greater tokens. */
-export class LockOracle {
-  readonly #holders = new Map<string, Set<Holder>>();
-  readonly #tokens = new Map<string, number>();
-  acquired = 0;
-  lost = 0;
-
-  onAcquired(holder: Holder): void {
-    const { name, token } = holder.lock;
-    const last = this.#tokens.get(name) ?? 0;
-    assertInvariant(
-      token > last,
-      'locks',
-      () => `${holder.who} holds ${name} with token ${token}, another had ${last}`,
-    );
-    this.#tokens.set(name, token);
-    this.#of(name).add(holder);
-    this.acquired++;
-    this.assertExclusive(holder);
+/** The real gRPC services of the member on a machine, created with the first call. */
+function servicesOn(machine: Machine): LocalChannel | null {
+  const member = (machine as Host).serving;
+  if (member === null) return null;
+  if (!channels.has(member)) {
+    const {
+      clock,
+      random,
+      options: { maxRequestBytes },
+    } = member;
+    const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock, random });
+    const services = new LocalServices(tables, maxRequestBytes, silentLogger);
+    channels.set(member, new LocalChannel({ endpoint: machine.name, clock, services: () => services }));
   }
-
-  /** `holder` acts and believes that it holds the lock. No other running application may believe so. */
-  assertExclusive(holder: Holder): void {
-    if (holder.lock.signal.aborted) return;
-    for (const other of this.#of(holder.lock.name)) {
-      // A paused application does not act. It is checked when it resumes.
-      if (other === holder || other.machine.status !== 'up') continue;
-      assertInvariant(
-        other.lock.signal.aborted,
-        'locks',
-        () =>
-          `${holder.who} (${holder.lock.token}) and ${other.who} (${other.lock.token}) both hold ${holder.lock.name}`,
-      );
-    }
-  }
-
-  onReleased(holder: Holder): void {
-    if (holder.lock.signal.aborted) this.lost++;
-    this.#of(holder.lock.name).delete(holder);
-  }
-
-  #of(name: string): Set<Holder> {
-    let holders = this.#holders.get(name);
-    if (holders === undefined) this.#holders.set(name, (holders = new Set()));
-    return holders;
-  }
-}
-
-/** The real gRPC services of each running member, created with the first call. */
-export class MemberServices {
-  readonly #cluster: Cluster;
-  readonly #random: SeededRandom;
-  readonly #made = new WeakMap<Member, LocalChannel>();
-
-  constructor(cluster: Cluster, random: SeededRandom) {
-    this.#cluster = cluster;
-    this.#random = random;
-  }
-
-  on(machine: Machine): LocalChannel | null {
-    const member = this.#cluster.memberOn(machine);
-    if (member === null || member.isStopped) return null;
-    let channel = this.#made.get(member);
-    if (channel === undefined) {
-      const { maxRequestBytes } = member.options;
-      const random = this.#random.fork(`${machine.name}#${machine.boot}`);
-      const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock: member.clock, random });
-      const services = new LocalServices(tables, maxRequestBytes, silentLogger);
-      channel = new LocalChannel({ endpoint: machine.name, clock: member.clock, services: () => services });
-      this.#made.set(member, channel);
-    }
-    return channel;
-  }
+  return channels.get(member) ?? null;
 }

@@ -30,7 +30,7 @@ export interface WaitingRead {
 }
 
 /** Proposals and reads of this member's clients that wait for a leader. At the end of a turn they go to the log, or to the leader. */
-export class Outbox {
+export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
   #bytes = 0;

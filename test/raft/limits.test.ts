@@ -1,0 +1,75 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { OverloadedError } from '../../src/raft/errors.js';
+import { MAX_READS_PER_ROUND, ReadRounds } from '../../src/raft/leader-state.js';
+import {
+  MAX_WAITING_BYTES,
+  MAX_WAITING_REQUESTS,
+  type ProposalOutcome,
+  WaitingRequests,
+} from '../../src/raft/waiting-requests.js';
+import type { LogIndex } from '../../src/raft/messages.js';
+import { isOneStep } from '../../src/raft/configuration.js';
+
+function proposal(into: ProposalOutcome[], deadline = Infinity, bytes = 1) {
+  return { payload: Buffer.alloc(bytes), deadline, done: (outcome: ProposalOutcome) => into.push(outcome) };
+}
+
+test('drops expired requests, and keeps the order of the others', () => {
+  const waiting = new WaitingRequests();
+  const outcomes: ProposalOutcome[] = [];
+  const reads: (LogIndex | null)[] = [];
+  for (const deadline of [10, 30, 20, 40]) waiting.addProposal(proposal(outcomes, deadline));
+  waiting.addRead({ deadline: 10, done: (index) => reads.push(index) });
+  waiting.addRead({ deadline: 30, done: (index) => reads.push(index) });
+  waiting.expire(20);
+  assert.equal(outcomes.length, 2);
+  assert.deepEqual(reads, [null]);
+  assert.deepEqual(
+    waiting.takeProposals().map(({ deadline }) => deadline),
+    [30, 40],
+  );
+  assert.equal(waiting.takeReads().length, 1);
+  assert.equal(waiting.isEmpty, true);
+});
+
+test('rejects requests beyond the limit at once', () => {
+  const waiting = new WaitingRequests();
+  const outcomes: ProposalOutcome[] = [];
+  const reads: (LogIndex | null)[] = [];
+  for (let count = 0; count <= MAX_WAITING_REQUESTS; count++) {
+    waiting.addProposal(proposal(outcomes));
+    waiting.addRead({ deadline: Infinity, done: (index) => reads.push(index) });
+  }
+  assert.deepEqual(reads, [null]);
+  assert.equal(outcomes.length, 1);
+  assert.ok(outcomes[0]?.kind === 'refused' && outcomes[0].error instanceof OverloadedError);
+});
+
+test('rejects proposals beyond the limit of bytes', () => {
+  const waiting = new WaitingRequests();
+  const outcomes: ProposalOutcome[] = [];
+  waiting.addProposal(proposal(outcomes, Infinity, MAX_WAITING_BYTES));
+  assert.equal(outcomes.length, 0);
+  waiting.addProposal(proposal(outcomes));
+  assert.equal(outcomes.length, 1);
+  waiting.takeProposals();
+  waiting.addProposal(proposal(outcomes));
+  assert.equal(outcomes.length, 1, 'there is room again');
+});
+
+test('fails reads beyond the limit at once', () => {
+  const rounds = new ReadRounds();
+  const answers: (LogIndex | null)[] = [];
+  for (let count = 0; count < MAX_READS_PER_ROUND; count++) rounds.add(() => {});
+  rounds.add((index) => answers.push(index));
+  assert.deepEqual(answers, [null]);
+});
+
+test('rejects two changed voters, no voters, and a member in both lists', () => {
+  const from = { voters: [1n, 2n, 3n], learners: [] };
+  for (const voters of [[], [1n], [1n, 2n, 4n], [2n, 1n, 3n]]) assert.ok(!isOneStep(from, { voters, learners: [] }));
+  assert.ok(!isOneStep(from, { voters: [1n, 2n, 3n], learners: [3n] }));
+  assert.ok(isOneStep(from, { voters: [1n, 2n, 3n, 4n], learners: [] }));
+  assert.ok(isOneStep(from, { voters: [1n, 2n], learners: [3n] }));
+});

@@ -1,0 +1,67 @@
+import { decodeRecords } from '../../src/raft/entry-codec.js';
+import type { HardState, LogIndex, Term } from '../../src/raft/messages.js';
+import { RAFT_DATABASE } from '../../src/storage/keyspace.js';
+import { decodeMarker, decodeState } from '../../src/storage/raft-records.js';
+import type { SyncedLog } from './invariants.js';
+import type { Batch, Pairs, VolumeObserver } from '../../src/testing/simulation/volume.js';
+
+const CHUNK_PREFIX = 'e';
+
+/** What a power cut at this moment would leave of one member's log, term and vote. Updated with each sync. */
+export class DurableLog implements VolumeObserver, SyncedLog {
+  hardState: HardState = { currentTerm: 0, votedFor: null };
+  /** The number of the last start that the member may have published. */
+  publishedStart = 0;
+  lastIndex: LogIndex = 0;
+  /** The log begins after this index. Earlier entries are in the state machine's store. */
+  markerIndex: LogIndex = 0;
+  markerTerm: Term = 0;
+  #terms: Term[] = [];
+
+  onSynced(database: string, batches: readonly Batch[]): void {
+    if (database !== RAFT_DATABASE) return;
+    for (const { operations } of batches) {
+      for (const [key, value] of operations) if (value !== null) this.#put(key, value);
+    }
+  }
+
+  /** The disk has lost or changed data. The log becomes what is still readable. */
+  onDamaged(database: string, content: Pairs): void {
+    if (database !== RAFT_DATABASE) return;
+    this.#terms = [];
+    for (const [key, value] of content.entries()) {
+      try {
+        this.#put(key, value);
+      } catch {
+        // A record with a flipped bit: the member will not be able to read it either.
+      }
+    }
+  }
+
+  holds(index: LogIndex, term: Term): boolean {
+    if (index < this.markerIndex) return true;
+    return this.termAt(index) === term;
+  }
+
+  termAt(index: LogIndex): Term | undefined {
+    if (index === this.markerIndex) return this.markerTerm;
+    return index > this.markerIndex && index <= this.lastIndex ? this.#terms[index] : undefined;
+  }
+
+  #put(key: string, value: Buffer): void {
+    if (key === 's') {
+      const state = decodeState(value);
+      if (state === null) throw new Error('the record of term and vote cannot be read back');
+      this.hardState = state.hardState;
+      this.publishedStart = state.starts.published;
+      this.lastIndex = state.lastIndex;
+    } else if (key === 'm') {
+      const marker = decodeMarker(value);
+      if (marker === null) throw new Error('the snapshot marker cannot be read back');
+      this.markerIndex = marker.index;
+      this.markerTerm = marker.term;
+    } else if (key.startsWith(CHUNK_PREFIX)) {
+      for (const { index, term } of decodeRecords(value)) this.#terms[index] = term;
+    }
+  }
+}

@@ -1,0 +1,183 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Member } from '../../src/member/member.js';
+import { quorumReached } from '../../src/raft/configuration.js';
+import { calm, type Profile } from './profile.js';
+import { runSeed } from './run-seed.js';
+import { type InvariantName, InvariantViolation } from './violation.js';
+
+/** A known bug, built into the members from outside, so that a check which no longer works is noticed. */
+interface Mutation {
+  /** Continues "a member that". */
+  readonly name: string;
+  readonly violates: InvariantName;
+  /** Conditions in which at least every third seed shows the bug. Then no change of the code shifts it out of MAX_SEEDS. */
+  readonly profile?: Partial<Profile>;
+  readonly mutate: (member: Member) => void;
+}
+
+const MAX_SEEDS = 30;
+
+/** Replaces a method of one object. `make` gets the original. */
+function override<T extends object, K extends keyof T>(target: T, name: K, make: (original: T[K]) => T[K]): void {
+  target[name] = make((target[name] as () => unknown).bind(target) as T[K]);
+}
+
+const failingLeaders: Partial<Profile> = {
+  raft: { ...calm.raft, electionTimeoutMs: 100, heartbeatIntervalMs: 25, maxAppendBytes: 1 },
+  network: { ...calm.network, meanDelayMs: 5, loss: 0.05 },
+  faults: { 'crash leader': 1_500, 'isolate leader': 1_500 },
+};
+const membership = { thinkMs: 50, minVoters: 3, maxVoters: 5, isStrict: false, maxStartMs: 10, lostDisks: 0 };
+
+const mutations: readonly Mutation[] = [
+  {
+    name: 'commits an entry of an earlier term by counting replicas (Figure 8)',
+    violates: 'commit rule',
+    profile: failingLeaders,
+    mutate({ node: { raft } }) {
+      const matched = (id: bigint): number => raft.progress.get(id)?.matchIndex ?? raft.disk.savedIndex;
+      raft.advanceCommitIndex = () => {
+        if (raft.role === 'leader') raft.raiseCommitIndex(quorumReached(raft.configuration.voters, matched));
+      };
+    },
+  },
+  {
+    name: 'grants its vote without comparing logs',
+    violates: 'leader completeness',
+    profile: failingLeaders,
+    mutate: ({ node }) => (node.raft.log.isUpToDate = () => true),
+  },
+  {
+    name: 'counts votes from an earlier election',
+    violates: 'election safety',
+    mutate: ({ node }) => (node.raft.votes.clear = () => undefined),
+  },
+  {
+    name: 'may vote again in the same term after a restart',
+    violates: 'one vote per term',
+    profile: failingLeaders,
+    mutate: ({ node }) => (node.raft.votedFor = null),
+  },
+  {
+    name: 'acknowledges entries before they are on its disk',
+    violates: 'durability',
+    mutate: ({ node }) => override(node.raft.disk, 'untilSaved', (original) => () => original(0)),
+  },
+  {
+    name: 'changes the members while an earlier change is not committed',
+    violates: 'configurations',
+    profile: {
+      membership,
+      raft: { ...calm.raft, electionTimeoutMs: 3_000 },
+      disk: { writeMs: 0.1, syncMs: 500 },
+      faultsMs: 60_000,
+    },
+    mutate: ({ node }) => Object.defineProperty(node.raft.log, 'configurationIndex', { get: () => 0 }),
+  },
+  {
+    name: 'takes part although it has lost its disk',
+    violates: 'durability',
+    profile: { membership: { ...membership, thinkMs: 500, lostDisks: 1 } },
+    mutate({ starts }) {
+      starts.onIntroduction = () => true;
+      starts.onMembers = () => undefined;
+    },
+  },
+  {
+    name: 'does not vote before it has received entries',
+    violates: 'progress',
+    profile: { startsLate: true, faultsMs: 2_000 },
+    mutate({ node: { raft } }) {
+      override(
+        raft.log,
+        'isUpToDate',
+        (original) => (term, index) => original(term, index) && (index === 0 || raft.log.lastIndex > 0),
+      );
+    },
+  },
+  {
+    name: 'proposes a write again whose first copy may be committed',
+    violates: 'exactly once',
+    profile: failingLeaders,
+    mutate({ node }) {
+      override(node, 'propose', (original) => (payload, deadline, done) => {
+        original(payload, deadline, (outcome) =>
+          outcome.kind === 'unknown' ? original(payload, deadline, done) : done(outcome),
+        );
+      });
+    },
+  },
+  {
+    name: 'serves reads without confirming its leadership',
+    violates: 'linearizability',
+    profile: { faults: { 'pause leader': 1_500 }, clients: 8, faultsMs: 30_000 },
+    mutate({ node }) {
+      override(
+        node,
+        'readIndex',
+        (original) => (deadline, done) =>
+          node.raft.role === 'leader' ? done(node.raft.commitIndex) : original(deadline, done),
+      );
+    },
+  },
+  {
+    name: 'skips an entry that the others apply',
+    violates: 'equal states',
+    profile: { clients: 0, faultsMs: 2_000 },
+    mutate({ state, options }) {
+      if (options.name !== 'm1') return;
+      const payload = Buffer.alloc(0);
+      override(
+        state,
+        'apply',
+        (original) => (entries) =>
+          original(entries.map((entry) => (entry.index === 2 ? { ...entry, payload } : entry))),
+      );
+    },
+  },
+  {
+    name: 'skips the events that a slow watcher has missed',
+    violates: 'watches',
+    profile: { watchers: 2 },
+    mutate(member) {
+      override(
+        member,
+        'watch',
+        (original) => (request, listener) =>
+          original(request, {
+            ...listener,
+            onEvents: (events, revision) => listener.onEvents(events, revision) || true,
+          }),
+      );
+    },
+  },
+  {
+    name: 'confirms renewals without sending them to the leader',
+    violates: 'leases',
+    profile: { clients: 0, leaseClients: 3 },
+    mutate: dropRenewals,
+  },
+  {
+    name: 'confirms the renewals of a lock without sending them to the leader',
+    violates: 'locks',
+    profile: { clients: 0, lockClients: 3, faultsMs: 30_000 },
+    mutate: dropRenewals,
+  },
+];
+
+function dropRenewals(member: Member): void {
+  override(member, 'leaseKeepAlive', (original) => async () => ({ ...(await original(1n)), ttlSeconds: 2 }));
+}
+
+for (const { name, violates, profile, mutate } of mutations) {
+  test(`the simulator detects a member that ${name}`, async () => {
+    for (let seed = 1; seed <= MAX_SEEDS; seed++) {
+      const error = await runSeed({ seed, mutate, profile: { ...calm, ...profile } }).catch(
+        (thrown: unknown) => thrown,
+      );
+      if (error instanceof InvariantViolation && error.invariant === violates) return;
+    }
+    assert.fail(`no violation of "${violates}" in ${MAX_SEEDS} seeds`);
+  });
+}
