@@ -244,11 +244,21 @@ test('asks for a login when authentication is enabled, and respects permissions'
     const response = await fetch(url, { method: 'POST', body: JSON.stringify(body) });
     assert.equal(response.status, 200, await response.text());
   };
-  await post('role/add', { name: 'reader' });
-  const perm = { permType: 'READ', key: btoa('/config/'), range_end: btoa('/config0') };
-  await post('role/grant', { name: 'reader', perm });
-  await post('user/add', { name: 'ann', password: 'secret' });
-  await post('user/grant', { user: 'ann', role: 'reader' });
+  const change = async (button: string, fields: Record<string, string | true>): Promise<void> => {
+    await page.getByRole('button', { name: button }).click();
+    const dialog = page.getByRole('dialog');
+    for (const [name, value] of Object.entries(fields)) {
+      const input = dialog.locator(`[name=${name}]`);
+      await (value === true ? input.check() : input.fill(value));
+    }
+    await dialog.locator('[type=submit]').click();
+    await dialog.waitFor({ state: 'detached' });
+  };
+  await open('users');
+  await change('Add role', { name: 'reader' });
+  await change('Add permission', { key: '/config/' });
+  await change('Add user', { name: 'ann', password: 'secret' });
+  await change('Roles', { reader: true });
   await post('user/add', { name: 'root', password: 'secret' });
   await post('user/grant', { user: 'root', role: 'root' });
   await post('enable', {});

@@ -5,7 +5,7 @@ import { count, hexId } from '../data/cluster.js';
 import { duration } from '../data/format.js';
 import { type Lease, readLease, readLeaseIds } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
-import { ActionForm, Dialog } from '../parts/dialog.js';
+import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
 import { VirtualList } from '../parts/virtual-list.js';
 import { Link, linkTo, parameter } from '../router.js';
@@ -45,23 +45,20 @@ export function LeasesPage() {
         attributes={{ role: 'list', 'aria-label': 'Leases', tabIndex: 0 }}
       />
       {revoked && (
-        <Dialog title={`Revoke lease ${hexId(revoked.id)}`} onClose={() => setRevoked(null)}>
-          <ActionForm
-            action="Revoke"
-            isDangerous
-            onCancel={() => setRevoked(null)}
-            onSubmit={async () => {
-              await call('lease/revoke', { ID: revoked.id });
-              setRevoked(null);
-            }}
-          >
-            <p>
-              {revoked.keys.length === 0
-                ? 'The lease has no keys.'
-                : `Its ${count(revoked.keys.length, 'key')} are deleted at once.`}
-            </p>
-          </ActionForm>
-        </Dialog>
+        <FormDialog
+          title={`Revoke lease ${hexId(revoked.id)}`}
+          onClose={() => setRevoked(null)}
+          action="Revoke"
+          isDangerous
+
+          onSubmit={() => call('lease/revoke', { ID: revoked.id })}
+        >
+          <p>
+            {revoked.keys.length === 0
+              ? 'The lease has no keys.'
+              : `Its ${count(revoked.keys.length, 'key')} are deleted at once.`}
+          </p>
+        </FormDialog>
       )}
     </div>
   );

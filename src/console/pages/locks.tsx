@@ -5,7 +5,7 @@ import { duration } from '../data/format.js';
 import { deleteKey } from '../data/keys.js';
 import { CoordinationReader, type Participant, type Queue } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
-import { ActionForm, Dialog } from '../parts/dialog.js';
+import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
 import { Link, linkTo } from '../router.js';
 
@@ -124,16 +124,13 @@ function Release({
     while (!result.isSaved && result.current?.createRevision === entry.createRevision) {
       result = await deleteKey(entry.key, result.current.modRevision);
     }
-    onClose();
   };
   return (
-    <Dialog title="Release by force" onClose={onClose}>
-      <ActionForm action="Release it anyway" isDangerous onSubmit={release} onCancel={onClose}>
-        <p>
-          <strong>The client may still be working</strong>, and is not informed. The next one in the queue then works at
-          the same time. Stop the client first; its lock is released when its lease ends.
-        </p>
-      </ActionForm>
-    </Dialog>
+    <FormDialog title="Release by force" onClose={onClose} action="Release it anyway" isDangerous onSubmit={release}>
+      <p>
+        <strong>The client may still be working</strong>, and is not informed. The next one in the queue then works at
+        the same time. Stop the client first; its lock is released when its lease ends.
+      </p>
+    </FormDialog>
   );
 }

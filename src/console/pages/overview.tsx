@@ -15,7 +15,8 @@ import { duration, number, size } from '../data/format.js';
 import { collectSamples, samples } from '../data/metrics.js';
 import { isReadOnly } from '../data/settings.js';
 import { Chart } from '../parts/chart.js';
-import { ActionForm, Dialog, Equivalent } from '../parts/dialog.js';
+import { FormDialog, Equivalent } from '../parts/dialog.js';
+import { Fact } from '../parts/fact.js';
 
 type Action =
   | { readonly kind: 'lead'; readonly member: Member }
@@ -141,23 +142,6 @@ function MemberCard({ member, onAction }: MemberCardProps) {
   );
 }
 
-function Fact({
-  name,
-  title,
-  children,
-}: {
-  readonly name: string;
-  readonly title?: string;
-  readonly children: preact.ComponentChildren;
-}) {
-  return (
-    <div title={title}>
-      <dt>{name}</dt>
-      <dd>{children}</dd>
-    </div>
-  );
-}
-
 function Charts() {
   const all = samples.value;
   const times = all.map(({ unixSeconds }) => unixSeconds);
@@ -205,59 +189,53 @@ function LeaderChanges() {
 }
 
 function ActionDialog({ action, onClose }: { readonly action: Action; readonly onClose: () => void }) {
-  const then = (run: (fields: FormData) => Promise<unknown>) => async (fields: FormData) => {
-    await run(fields);
-    await refreshCluster();
-    onClose();
-  };
+  const send = (path: string, request: object) => () => call(path, request).then(refreshCluster);
   switch (action.kind) {
     case 'lead':
       return (
-        <Dialog title={`Make ${action.member.name} the leader`} onClose={onClose}>
-          <ActionForm
-            action="Move the leader"
-            onCancel={onClose}
-            onSubmit={then(() => call('maintenance/transfer-leadership', { targetID: action.member.id }))}
-          >
-            <p>Writes wait for a moment while the members elect it.</p>
-            <Equivalent
-              command={`raftkv --endpoints ${leader.value?.clientUrls[0] ?? 'LEADER'} move-leader ${hexId(action.member.id)}`}
-            />
-          </ActionForm>
-        </Dialog>
+        <FormDialog
+          title={`Make ${action.member.name} the leader`}
+          onClose={onClose}
+          action="Move the leader"
+
+          onSubmit={send('maintenance/transfer-leadership', { targetID: action.member.id })}
+        >
+          <p>Writes wait for a moment while the members elect it.</p>
+          <Equivalent
+            command={`raftkv --endpoints ${leader.value?.clientUrls[0] ?? 'LEADER'} move-leader ${hexId(action.member.id)}`}
+          />
+        </FormDialog>
       );
     case 'remove':
       return (
-        <Dialog title={`Remove ${action.member.name || hexId(action.member.id)}`} onClose={onClose}>
-          <ActionForm
-            action="Remove member"
-            isDangerous
-            onCancel={onClose}
-            onSubmit={then(() => call('cluster/member/remove', { ID: action.member.id }))}
-          >
-            <p>The member leaves the cluster for good. It cannot join again with its data directory.</p>
-            <Equivalent command={`raftkv member remove ${hexId(action.member.id)}`} />
-          </ActionForm>
-        </Dialog>
+        <FormDialog
+          title={`Remove ${action.member.name || hexId(action.member.id)}`}
+          onClose={onClose}
+          action="Remove member"
+          isDangerous
+
+          onSubmit={send('cluster/member/remove', { ID: action.member.id })}
+        >
+          <p>The member leaves the cluster for good. It cannot join again with its data directory.</p>
+          <Equivalent command={`raftkv member remove ${hexId(action.member.id)}`} />
+        </FormDialog>
       );
     case 'disarm':
       return (
-        <Dialog title={`Disarm ${action.alarm.type}`} onClose={onClose}>
-          <ActionForm
-            action="Disarm"
-            onCancel={onClose}
-            onSubmit={then(() =>
-              call('maintenance/alarm', {
-                action: 'DEACTIVATE',
-                memberID: action.alarm.memberId,
-                alarm: action.alarm.type,
-              }),
-            )}
-          >
-            <p>{REMEDIES[action.alarm.type]} If the cause remains, the alarm is raised again.</p>
-            <Equivalent command="raftkv alarm disarm" />
-          </ActionForm>
-        </Dialog>
+        <FormDialog
+          title={`Disarm ${action.alarm.type}`}
+          onClose={onClose}
+          action="Disarm"
+
+          onSubmit={send('maintenance/alarm', {
+            action: 'DEACTIVATE',
+            memberID: action.alarm.memberId,
+            alarm: action.alarm.type,
+          })}
+        >
+          <p>{REMEDIES[action.alarm.type]} If the cause remains, the alarm is raised again.</p>
+          <Equivalent command="raftkv alarm disarm" />
+        </FormDialog>
       );
     case 'backup':
       return <Backup onClose={onClose} />;
@@ -277,16 +255,13 @@ function Backup({ onClose }: { readonly onClose: () => void }) {
       setBytes((total += part.length));
     }
     download(new Blob(parts), `raftkv-${new Date().toISOString().slice(0, 16).replace(':', '')}.db`);
-    onClose();
   };
   return (
-    <Dialog title="Download a backup" onClose={onClose}>
-      <ActionForm action="Download" onSubmit={save} onCancel={onClose}>
-        <p>All keys with their history, leases, users and roles, from the member that serves this page.</p>
-        <Equivalent command="raftkv snapshot save backup.db" />
-        {bytes > 0 && <p aria-live="polite">{size(bytes)} received …</p>}
-      </ActionForm>
-    </Dialog>
+    <FormDialog title="Download a backup" onClose={onClose} action="Download" onSubmit={save}>
+      <p>All keys with their history, leases, users and roles, from the member that serves this page.</p>
+      <Equivalent command="raftkv snapshot save backup.db" />
+      {bytes > 0 && <p aria-live="polite">{size(bytes)} received …</p>}
+    </FormDialog>
   );
 }
 

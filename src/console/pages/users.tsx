@@ -3,15 +3,11 @@ import { call } from '../data/api.js';
 import { endOfPrefix, parseKey } from '../data/bytes.js';
 import { isReadOnly } from '../data/settings.js';
 import { describeRange, permits, type Permission, readUsers, type Role, type User, type Users } from '../data/users.js';
-import { ActionForm, Dialog, textIn } from '../parts/dialog.js';
+import { FormDialog, textIn } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
 
-/** A change, with the dialog that asks for what it needs. */
-type Change =
-  | { readonly kind: 'addUser' | 'addRole' }
-  | { readonly kind: 'password' | 'deleteUser' | 'roles'; readonly user: User }
-  | { readonly kind: 'grant' | 'deleteRole'; readonly role: Role }
-  | { readonly kind: 'revoke'; readonly role: Role; readonly permission: Permission };
+/** The dialog for one change of users or roles. */
+type Change = Omit<Parameters<typeof FormDialog>[0], 'onClose'>;
 
 export function UsersPage() {
   const { value, failure, reload } = useLoaded(readUsers, []);
@@ -36,7 +32,7 @@ export function UsersPage() {
       <header class="toolbar">
         <h2>Users</h2>
         <span class="space" />
-        {!isReadOnly && <button onClick={() => setChange({ kind: 'addUser' })}>Add user</button>}
+        {!isReadOnly && <button onClick={() => setChange(addUser())}>Add user</button>}
       </header>
       {users.length === 0 && <p class="muted">There are no users.</p>}
       {users.map((user) => (
@@ -52,9 +48,9 @@ export function UsersPage() {
           </span>
           {!isReadOnly && (
             <span class="buttons">
-              <button onClick={() => setChange({ kind: 'roles', user })}>Roles</button>
-              <button onClick={() => setChange({ kind: 'password', user })}>Password</button>
-              <button onClick={() => setChange({ kind: 'deleteUser', user })}>Delete</button>
+              <button onClick={() => setChange(changeRoles(user, roles))}>Roles</button>
+              <button onClick={() => setChange(changePassword(user))}>Password</button>
+              <button onClick={() => setChange(deleteUser(user))}>Delete</button>
             </span>
           )}
         </article>
@@ -62,7 +58,7 @@ export function UsersPage() {
       <header class="toolbar">
         <h2>Roles</h2>
         <span class="space" />
-        {!isReadOnly && <button onClick={() => setChange({ kind: 'addRole' })}>Add role</button>}
+        {!isReadOnly && <button onClick={() => setChange(addRole())}>Add role</button>}
       </header>
       {roles.length === 0 && <p class="muted">There are no roles.</p>}
       {roles.map((role) => (
@@ -71,8 +67,8 @@ export function UsersPage() {
             <h3>{role.name}</h3>
             {!isReadOnly && role.name !== 'root' && (
               <span class="buttons">
-                <button onClick={() => setChange({ kind: 'grant', role })}>Add permission</button>
-                <button onClick={() => setChange({ kind: 'deleteRole', role })}>Delete</button>
+                <button onClick={() => setChange(grant(role))}>Add permission</button>
+                <button onClick={() => setChange(deleteRole(role))}>Delete</button>
               </span>
             )}
           </header>
@@ -81,7 +77,7 @@ export function UsersPage() {
               <li key={`${permission.key} ${permission.end}`}>
                 <span class="tag">{ACCESS[permission.type]}</span> <code>{describeRange(permission)}</code>{' '}
                 {!isReadOnly && role.name !== 'root' && (
-                  <button class="quiet" onClick={() => setChange({ kind: 'revoke', role, permission })}>
+                  <button class="quiet" onClick={() => setChange(revoke(role, permission))}>
                     Revoke
                   </button>
                 )}
@@ -90,7 +86,7 @@ export function UsersPage() {
           </ul>
         </article>
       ))}
-      {change && <ChangeDialog change={change} roles={roles} onClose={close} />}
+      {change && <FormDialog {...change} onClose={close} />}
     </div>
   );
 }
@@ -135,141 +131,101 @@ function PermissionCheck({ users: { users, roles } }: { readonly users: Users })
   );
 }
 
-interface ChangeDialogProps {
-  readonly change: Change;
-  readonly roles: readonly Role[];
-  readonly onClose: () => void;
+const addUser = (): Change => ({
+  title: 'Add user',
+  action: 'Add',
+  children: (
+    <>
+      <Field label="Name" name="name" />
+      <PasswordField />
+    </>
+  ),
+  onSubmit: (fields) => call('auth/user/add', { name: textIn(fields, 'name'), password: textIn(fields, 'password') }),
+});
+
+const changePassword = ({ name }: User): Change => ({
+  title: `New password for ${name}`,
+  action: 'Change',
+  children: <PasswordField />,
+  onSubmit: (fields) => call('auth/user/changepw', { name, password: textIn(fields, 'password') }),
+});
+
+function changeRoles(user: User, roles: readonly Role[]): Change {
+  // The role root exists as soon as authentication is enabled.
+  const names = [...new Set(['root', ...roles.map(({ name }) => name)])];
+  const children = names.map((role) => (
+    <label class="inline" key={role}>
+      <input type="checkbox" name={role} checked={user.roles.includes(role)} /> {role}
+    </label>
+  ));
+  const onSubmit = async (fields: FormData): Promise<void> => {
+    for (const role of names) {
+      const isWanted = fields.has(role);
+      if (isWanted === user.roles.includes(role)) continue;
+      if (isWanted) await call('auth/user/grant', { user: user.name, role });
+      else await call('auth/user/revoke', { name: user.name, role });
+    }
+  };
+  return { title: `Roles of ${user.name}`, action: 'Save', children, onSubmit };
 }
 
-function ChangeDialog({ change, roles, onClose }: ChangeDialogProps) {
-  const submit = (run: (fields: FormData) => Promise<unknown>) => async (fields: FormData) => {
-    await run(fields);
-    onClose();
-  };
-  const frame = { onClose };
-  const form = { onCancel: onClose };
-  switch (change.kind) {
-    case 'addUser':
-      return (
-        <Dialog title="Add user" {...frame}>
-          <ActionForm
-            action="Add"
-            {...form}
-            onSubmit={submit((fields) =>
-              call('auth/user/add', { name: textIn(fields, 'name'), password: textIn(fields, 'password') }),
-            )}
-          >
-            <Field label="Name" name="name" />
-            <PasswordField />
-          </ActionForm>
-        </Dialog>
-      );
-    case 'addRole':
-      return (
-        <Dialog title="Add role" {...frame}>
-          <ActionForm
-            action="Add"
-            {...form}
-            onSubmit={submit((fields) => call('auth/role/add', { name: textIn(fields, 'name') }))}
-          >
-            <Field label="Name" name="name" />
-          </ActionForm>
-        </Dialog>
-      );
-    case 'password': {
-      const { name } = change.user;
-      return (
-        <Dialog title={`New password for ${name}`} {...frame}>
-          <ActionForm
-            action="Change"
-            {...form}
-            onSubmit={submit((fields) => call('auth/user/changepw', { name, password: textIn(fields, 'password') }))}
-          >
-            <PasswordField />
-          </ActionForm>
-        </Dialog>
-      );
-    }
-    case 'roles':
-      return <RolesDialog user={change.user} roles={roles} onClose={onClose} />;
-    case 'deleteUser': {
-      const { name } = change.user;
-      return (
-        <Dialog title={`Delete user ${name}`} {...frame}>
-          <ActionForm action="Delete" isDangerous {...form} onSubmit={submit(() => call('auth/user/delete', { name }))}>
-            <p>Clients that use this user are rejected from now on.</p>
-          </ActionForm>
-        </Dialog>
-      );
-    }
-    case 'deleteRole': {
-      const { name } = change.role;
-      return (
-        <Dialog title={`Delete role ${name}`} {...frame}>
-          <ActionForm
-            action="Delete"
-            isDangerous
-            {...form}
-            onSubmit={submit(() => call('auth/role/delete', { role: name }))}
-          >
-            <p>All users with this role lose its permissions.</p>
-          </ActionForm>
-        </Dialog>
-      );
-    }
-    case 'grant':
-      return (
-        <Dialog title={`Add a permission to ${change.role.name}`} {...frame}>
-          <ActionForm
-            action="Add"
-            {...form}
-            onSubmit={submit((fields) => {
-              const key = parseKey(textIn(fields, 'key'));
-              const end = fields.has('prefix') ? endOfPrefix(key) : '';
-              const perm = {
-                permType: textIn(fields, 'type'),
-                key: btoa(key === '' && end !== '' ? '\0' : key),
-                range_end: btoa(end),
-              };
-              return call('auth/role/grant', { name: change.role.name, perm });
-            })}
-          >
-            <label>
-              Access
-              <select name="type">
-                <option value="READ">read</option>
-                <option value="WRITE">write</option>
-                <option value="READWRITE">read and write</option>
-              </select>
-            </label>
-            <Field label="Key" name="key" isRequired={false} />
-            <label class="inline">
-              <input type="checkbox" name="prefix" checked /> and all keys that begin with it
-            </label>
-          </ActionForm>
-        </Dialog>
-      );
-    case 'revoke': {
-      const { role, permission } = change;
-      return (
-        <Dialog title={`Revoke a permission of ${role.name}`} {...frame}>
-          <ActionForm
-            action="Revoke"
-            isDangerous
-            {...form}
-            onSubmit={submit(() =>
-              call('auth/role/revoke', { role: role.name, key: btoa(permission.key), range_end: btoa(permission.end) }),
-            )}
-          >
-            <p>
-              <code>{describeRange(permission)}</code>
-            </p>
-          </ActionForm>
-        </Dialog>
-      );
-    }
-  }
-}
+const deleteUser = ({ name }: User): Change => ({
+  title: `Delete user ${name}`,
+  action: 'Delete',
+  isDangerous: true,
+  children: <p>Clients that use this user are rejected from now on.</p>,
+  onSubmit: () => call('auth/user/delete', { name }),
+});
+
+const addRole = (): Change => ({
+  title: 'Add role',
+  action: 'Add',
+  children: <Field label="Name" name="name" />,
+  onSubmit: (fields) => call('auth/role/add', { name: textIn(fields, 'name') }),
+});
+
+const deleteRole = ({ name }: Role): Change => ({
+  title: `Delete role ${name}`,
+  action: 'Delete',
+  isDangerous: true,
+  children: <p>All users with this role lose its permissions.</p>,
+  onSubmit: () => call('auth/role/delete', { role: name }),
+});
+
+const grant = ({ name }: Role): Change => ({
+  title: `Add a permission to ${name}`,
+  action: 'Add',
+  children: (
+    <>
+      <label>
+        Access
+        <select name="type">
+          <option value="READ">read</option>
+          <option value="WRITE">write</option>
+          <option value="READWRITE">read and write</option>
+        </select>
+      </label>
+      <Field label="Key" name="key" isRequired={false} />
+      <label class="inline">
+        <input type="checkbox" name="prefix" checked /> and all keys that begin with it
+      </label>
+    </>
+  ),
+  onSubmit: (fields) => {
+    const key = parseKey(textIn(fields, 'key'));
+    const end = fields.has('prefix') ? endOfPrefix(key) : '';
+    const range = { key: btoa(key === '' && end !== '' ? '\0' : key), range_end: btoa(end) };
+    return call('auth/role/grant', { name, perm: { permType: textIn(fields, 'type'), ...range } });
+  },
+});
+
+const revoke = ({ name }: Role, permission: Permission): Change => ({
+  title: `Revoke a permission of ${name}`,
+  action: 'Revoke',
+  isDangerous: true,
+  children: <code>{describeRange(permission)}</code>,
+  onSubmit: () => call('auth/role/revoke', { role: name, key: btoa(permission.key), range_end: btoa(permission.end) }),
+});
 
 interface FieldProps {
   readonly label: string;
@@ -292,36 +248,5 @@ function PasswordField() {
       Password
       <input name="password" type="password" required autocomplete="new-password" />
     </label>
-  );
-}
-
-interface RolesDialogProps {
-  readonly user: User;
-  readonly roles: readonly Role[];
-  readonly onClose: () => void;
-}
-
-function RolesDialog({ user, roles, onClose }: RolesDialogProps) {
-  // The role root exists as soon as authentication is enabled.
-  const names = [...new Set(['root', ...roles.map(({ name }) => name)])];
-  const save = async (fields: FormData): Promise<void> => {
-    for (const role of names) {
-      const isWanted = fields.has(role);
-      if (isWanted === user.roles.includes(role)) continue;
-      if (isWanted) await call('auth/user/grant', { user: user.name, role });
-      else await call('auth/user/revoke', { name: user.name, role });
-    }
-    onClose();
-  };
-  return (
-    <Dialog title={`Roles of ${user.name}`} onClose={onClose}>
-      <ActionForm action="Save" onSubmit={save} onCancel={onClose}>
-        {names.map((role) => (
-          <label class="inline" key={role}>
-            <input type="checkbox" name={role} checked={user.roles.includes(role)} /> {role}
-          </label>
-        ))}
-      </ActionForm>
-    </Dialog>
   );
 }

@@ -1,7 +1,7 @@
 import { encodeText, parseKey } from '../data/bytes.js';
 import { grantLease, saveKey } from '../data/keys.js';
 import { setParameters } from '../router.js';
-import { ActionForm, Dialog, textIn } from './dialog.js';
+import { FormDialog, textIn } from './dialog.js';
 
 interface CreateKeyProps {
   readonly prefix: string;
@@ -14,23 +14,20 @@ export function CreateKey({ prefix, onClose }: CreateKeyProps) {
     const lease = await leaseIn(fields);
     const result = await saveKey(parseKey(name), encodeText(textIn(fields, 'value')), 0, lease);
     if (!result.isSaved) throw new Error('This key exists already. Select it to change its value.');
-    onClose();
     setParameters({ key: name });
   };
   return (
-    <Dialog title="New key" onClose={onClose}>
-      <ActionForm action="Create" onSubmit={create} onCancel={onClose}>
-        <label>
-          Key
-          <input name="key" value={prefix} required autofocus spellcheck={false} />
-        </label>
-        <label>
-          Value
-          <textarea name="value" rows={6} spellcheck={false} />
-        </label>
-        <LeaseFields />
-      </ActionForm>
-    </Dialog>
+    <FormDialog title="New key" onClose={onClose} action="Create" onSubmit={create}>
+      <label>
+        Key
+        <input name="key" value={prefix} required autofocus spellcheck={false} />
+      </label>
+      <label>
+        Value
+        <textarea name="value" rows={6} spellcheck={false} />
+      </label>
+      <LeaseFields />
+    </FormDialog>
   );
 }
 

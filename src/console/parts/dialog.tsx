@@ -36,7 +36,7 @@ interface ActionFormProps {
   readonly action: string;
   readonly isDangerous?: boolean;
   /** May throw: the message is shown, and the form stays open. */
-  readonly onSubmit: (fields: FormData) => Promise<void>;
+  readonly onSubmit: (fields: FormData) => Promise<unknown>;
   readonly onCancel?: () => void;
 }
 
@@ -75,6 +75,15 @@ export function ActionForm({ children, action, isDangerous = false, onSubmit, on
         </button>
       </div>
     </form>
+  );
+}
+
+/** A dialog with a form. It closes when the action has succeeded. */
+export function FormDialog({ title, onClose, onSubmit, ...form }: DialogProps & Omit<ActionFormProps, 'onCancel'>) {
+  return (
+    <Dialog title={title} onClose={onClose}>
+      <ActionForm {...form} onSubmit={(fields) => onSubmit(fields).then(onClose)} onCancel={onClose} />
+    </Dialog>
   );
 }
 

@@ -7,10 +7,11 @@ import { deleteKey, type Entry, followKey, type KeyState, renameKey, saveKey } f
 import { isReadOnly } from '../data/settings.js';
 import { type Format, formatOf, FORMATS, present } from '../data/values.js';
 import { linkTo, Link, setParameters } from '../router.js';
-import { ActionForm, Dialog, textIn } from './dialog.js';
+import { FormDialog, textIn } from './dialog.js';
 import { Differences } from './differences.js';
 import { History } from './history.js';
 import { useFollowed, useLoaded } from './hooks.js';
+import { Fact } from './fact.js';
 
 interface FollowedKey {
   /** Undefined: not read yet. Null: the key does not exist. */
@@ -93,25 +94,17 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
 function Facts({ entry }: { readonly entry: Entry }) {
   return (
     <dl class="facts">
-      <div>
-        <dt>Size</dt>
-        <dd>{size(entry.value.length)}</dd>
-      </div>
-      <div title="Each write of the key increases it by one">
-        <dt>Version</dt>
-        <dd>{number(entry.version)}</dd>
-      </div>
-      <div title="The revision of the cluster in which the key was last written">
-        <dt>Revision</dt>
-        <dd>{number(entry.modRevision)}</dd>
-      </div>
+      <Fact name="Size">{size(entry.value.length)}</Fact>
+      <Fact name="Version" title="Each write of the key increases it by one">
+        {number(entry.version)}
+      </Fact>
+      <Fact name="Revision" title="The revision of the cluster in which the key was last written">
+        {number(entry.modRevision)}
+      </Fact>
       {entry.lease !== '0' && (
-        <div title="The key is deleted when its lease expires">
-          <dt>Expires</dt>
-          <dd>
-            <Remaining lease={entry.lease} />
-          </dd>
-        </div>
+        <Fact name="Expires" title="The key is deleted when its lease expires">
+          <Remaining lease={entry.lease} />
+        </Fact>
       )}
     </dl>
   );
@@ -302,19 +295,16 @@ function Rename({ entry, onClose }: EntryDialogProps) {
     const name = textIn(fields, 'key');
     const result = await renameKey(entry, parseKey(name));
     if (!result.isSaved) throw new Error('The key has changed, or a key with the new name exists already.');
-    onClose();
     setParameters({ key: name });
   };
   return (
-    <Dialog title="Rename key" onClose={onClose}>
-      <ActionForm action="Rename" onSubmit={rename} onCancel={onClose}>
-        <label>
-          New name
-          <input name="key" value={showKey(entry.key)} required autofocus spellcheck={false} />
-        </label>
-        <p class="muted">The value is written to the new key and the old key is deleted, in one transaction.</p>
-      </ActionForm>
-    </Dialog>
+    <FormDialog title="Rename key" onClose={onClose} action="Rename" onSubmit={rename}>
+      <label>
+        New name
+        <input name="key" value={showKey(entry.key)} required autofocus spellcheck={false} />
+      </label>
+      <p class="muted">The value is written to the new key and the old key is deleted, in one transaction.</p>
+    </FormDialog>
   );
 }
 
@@ -322,16 +312,13 @@ function Delete({ entry, onClose, onDeleted }: EntryDialogProps & { readonly onD
   const remove = async (): Promise<void> => {
     const result = await deleteKey(entry.key, entry.modRevision);
     if (!result.isSaved) throw new Error('The key has changed in the meantime, so it was not deleted.');
-    onClose();
     onDeleted();
   };
   return (
-    <Dialog title="Delete key" onClose={onClose}>
-      <ActionForm action="Delete" isDangerous onSubmit={remove} onCancel={onClose}>
-        <p>
-          Delete <code>{showKey(entry.key)}</code>? Its history remains until the next compaction.
-        </p>
-      </ActionForm>
-    </Dialog>
+    <FormDialog title="Delete key" onClose={onClose} action="Delete" isDangerous onSubmit={remove}>
+      <p>
+        Delete <code>{showKey(entry.key)}</code>? Its history remains until the next compaction.
+      </p>
+    </FormDialog>
   );
 }
