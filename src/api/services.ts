@@ -11,7 +11,7 @@ import { clusterService } from './services/cluster.js';
 import { clusterStatusService } from './services/cluster-status.js';
 import type { ServiceTable } from '../http2/handlers.js';
 import { ResponseEncoder } from './services/handler.js';
-import { type Health, healthService } from './services/health.js';
+import { type ServingState, healthService } from './services/health.js';
 import { Audit, type AuditOptions } from './interceptors/audit.js';
 import { type ClientRequests, Interceptors } from './interceptors/interceptors.js';
 import type { Tracing } from './interceptors/tracing.js';
@@ -26,7 +26,7 @@ import { DEFAULT_PROGRESS_INTERVAL_MS, watchService, type WatchServiceOptions } 
 /** The gRPC services of one member for clients. */
 export interface ClientServices {
   readonly tables: readonly ServiceTable[];
-  readonly health: Health;
+  readonly health: ServingState;
   readonly clientRequests: ClientRequests;
 }
 

@@ -33,10 +33,7 @@ export interface CallContext extends MemberCallContext {
    * each message. Calls inside the process have it from the start.
    */
   caller?: Credentials | null;
-  /**
-   * For watch streams: why no watch may be created. For other calls: why the call was rejected before its request was decoded. The handler
-   * gets an empty request then.
-   */
+  /** For watch streams: why no watch may be created. */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
   onDenied?: (status: CallStatus, range: KeyRange) => void;
@@ -75,21 +72,10 @@ export interface StreamListener {
   onCancel(): void;
 }
 
-export type StreamHandler<Stream extends ServerStream = ServerStream> = (
-  stream: Stream,
-  context: CallContext,
-) => StreamListener;
-
-/** A stream over HTTP/2, whose handler can slow down the client. */
-export interface PausableStream extends ServerStream {
-  /** Further messages wait, and the client can send only until its flow control window is used up. */
-  pause(): void;
-  /** Delivers what has waited. */
-  resume(): void;
-}
+export type StreamHandler = (stream: ServerStream, context: CallContext) => StreamListener;
 
 /** A gRPC service by full method path, such as `/etcdserverpb.KV/Put`. */
-export interface ServiceTable<Stream extends ServerStream = ServerStream> {
+export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
-  readonly streams: ReadonlyMap<string, StreamHandler<Stream>>;
+  readonly streams: ReadonlyMap<string, StreamHandler>;
 }

@@ -2,14 +2,7 @@ import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
 import { type CallMeter, CallMeters } from './call-meters.js';
-import {
-  type CallStatus,
-  type PausableStream,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-  type UnaryHandler,
-} from './handlers.js';
+import { type CallStatus, type ServiceTable, Status, type StreamHandler, type UnaryHandler } from './handlers.js';
 import { ReceiveLimit, ReplyMemory, RequestMemory } from './limits.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
@@ -28,7 +21,7 @@ const CHECK_INTERVAL_MS = 100;
 
 export interface GrpcServerOptions {
   /** What clients can call. */
-  readonly tables: readonly ServiceTable<PausableStream>[];
+  readonly tables: readonly ServiceTable[];
   /** How the client sees an error that a handler throws. */
   readonly statusOf: (error: Error) => CallStatus;
   /** The largest request that may enter the log (`--max-request-bytes`). */
@@ -60,7 +53,7 @@ interface MeteredHandler<Handler> {
 export interface ServerContext extends Required<Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>> {
   /** By path. */
   readonly unary: ReadonlyMap<string, MeteredHandler<UnaryHandler>>;
-  readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler<PausableStream>>>;
+  readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
   /** How a call of a path without a handler is answered. */
   readonly unknownMethod: (path: string) => CallStatus;
   readonly limit: ReceiveLimit;
@@ -78,7 +71,7 @@ export class GrpcServer {
 
   constructor({ tables, maxRequestBytes, meters = new CallMeters(), ...options }: GrpcServerOptions) {
     const unary = new Map<string, MeteredHandler<UnaryHandler>>();
-    const streams = new Map<string, MeteredHandler<StreamHandler<PausableStream>>>();
+    const streams = new Map<string, MeteredHandler<StreamHandler>>();
     for (const table of tables) {
       for (const [path, handler] of table.unary) unary.set(path, { handler, meter: meters.of(path, false) });
       for (const [path, handler] of table.streams) streams.set(path, { handler, meter: meters.of(path, true) });

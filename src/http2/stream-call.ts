@@ -1,23 +1,21 @@
 import { asError } from '../lib/errors.js';
 import { Call } from './call.js';
-import { type CallStatus, type PausableStream, Status, type StreamHandler, type StreamListener } from './handlers.js';
+import { type CallStatus, type ServerStream, Status, type StreamHandler, type StreamListener } from './handlers.js';
 
 /** When more bytes wait to be sent, `send` returns false. `onDrain` follows when half of them are sent. */
 const HIGH_WATER_BYTES = 1024 * 1024;
 
 /** A call that streams, in one direction or both. */
-export class StreamCall extends Call implements PausableStream {
+export class StreamCall extends Call implements ServerStream {
   readonly isStream = true;
   #listener: StreamListener | null = null;
   #onDrain: (() => void) | null = null;
   /** `send` has returned false, and `onDrain` has not followed yet. */
   #isWaiting = false;
-  /** Messages that wait for `resume`; null: the end. */
-  #paused: (Buffer | null)[] | null = null;
   protected readonly waitingBytes = 0;
 
   /** Calls the handler. */
-  start(handler: StreamHandler<PausableStream>): void {
+  start(handler: StreamHandler): void {
     this.#guarded(() => (this.#listener = handler(this, this)));
   }
 
@@ -31,19 +29,6 @@ export class StreamCall extends Call implements PausableStream {
     return !this.#isWaiting;
   }
 
-  pause(): void {
-    this.#paused ??= [];
-  }
-
-  resume(): void {
-    const paused = this.#paused ?? [];
-    this.#paused = null;
-    for (const message of paused) {
-      if (message) this.onMessage(message);
-      else this.onRequestEnd();
-    }
-  }
-
   onDrain(listener: () => void): void {
     this.#onDrain = listener;
   }
@@ -55,13 +40,11 @@ export class StreamCall extends Call implements PausableStream {
   }
 
   protected onMessage(message: Buffer): void {
-    if (this.#paused) return void this.#paused.push(message);
     this.meter.onReceived(message.length);
     this.#guarded(() => this.#listener?.onMessage(message));
   }
 
   protected onRequestEnd(): void {
-    if (this.#paused) return void this.#paused.push(null);
     this.#guarded(() => this.#listener?.onEnd());
   }
 

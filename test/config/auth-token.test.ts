@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { authToken, type JwtPlan, readJwtKeys } from '../../src/config/auth-token.js';
 import { loadConfig } from '../../src/config/config.js';
-import { ConfigError } from '../../src/config/errors.js';
 import { Authority } from '../tls/certificates.js';
 
 const authority = new Authority();
@@ -73,11 +72,7 @@ test('reports invalid token options in one line', () => {
     ['jwt,priv-key=a,sign-method=RS256,ttl=-5m', /found "-5m"/],
   ];
   for (const [text, expected] of cases) {
-    assert.throws(
-      () => parse(text),
-      (error) => error instanceof ConfigError && expected.test(error.message),
-      text,
-    );
+    assert.throws(() => parse(text), { code: 'CONFIG_INVALID', message: expected }, text);
   }
 });
 
@@ -112,10 +107,6 @@ test('rejects keys that are missing, have the wrong type or do not match', () =>
     [`sign-method=RS256,priv-key=${rsa.secret},pub-key=${otherRsa.open}`, /do not belong together$/],
   ];
   for (const [text, expected] of cases) {
-    assert.throws(
-      () => keysOf(`jwt,${text}`),
-      (error) => error instanceof ConfigError && expected.test(error.message),
-      text,
-    );
+    assert.throws(() => keysOf(`jwt,${text}`), { code: 'CONFIG_INVALID', message: expected }, text);
   }
 });

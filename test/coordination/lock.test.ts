@@ -4,17 +4,10 @@ import type { Lock } from '../../src/coordination/recipes/lock.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
-async function held(promise: Promise<Lock>): Promise<Lock> {
-  const seen = watched(promise);
-  await settle();
-  assert.ok(seen.value !== undefined, String(seen.error));
-  return seen.value;
-}
-
 test('clients get a lock in the order of their requests, with increasing tokens', async () => {
   const { cluster, join } = world();
   const parties = Array.from({ length: 5 }, () => join().coordinator);
-  const first = await held((parties[0] as (typeof parties)[0]).lock('jobs'));
+  const first = await (parties[0] as (typeof parties)[0]).lock('jobs');
   const waiting = [];
   for (const party of parties.slice(1)) {
     waiting.push(watched(party.lock('jobs')));
@@ -35,7 +28,7 @@ test('clients get a lock in the order of their requests, with increasing tokens'
 
 test('a release wakes only the next waiting client', async () => {
   const { cluster, join } = world();
-  const first = await held(join().coordinator.lock('jobs'));
+  const first = await join().coordinator.lock('jobs');
   const channels = Array.from({ length: 20 }, () => {
     const { coordinator, channel } = join();
     void watched(coordinator.lock('jobs'));
@@ -53,7 +46,7 @@ test('a release wakes only the next waiting client', async () => {
 
 test('waitMs 0 makes one attempt and leaves no key behind', async () => {
   const { cluster, join } = world();
-  const lock = await held(join().coordinator.lock('jobs'));
+  const lock = await join().coordinator.lock('jobs');
   const other = join().coordinator;
   await assert.rejects(other.lock('jobs', { waitMs: 0 }), { code: 'COORDINATION_LOCK_TIMEOUT', retryable: true });
   assert.deepEqual(cluster.keys(), [lock.key]);
@@ -78,7 +71,7 @@ test('waiting for a lock includes times without a cluster, beyond the default ti
 
 test('a wait ends after waitMs', async () => {
   const { clock, cluster, join } = world();
-  await held(join().coordinator.lock('jobs'));
+  await join().coordinator.lock('jobs');
   const waiting = watched(join().coordinator.lock('jobs', { waitMs: 1_000 }));
   await clock.run(999);
   assert.equal(waiting.isPending, true);
@@ -89,7 +82,7 @@ test('a wait ends after waitMs', async () => {
 
 test('an aborted wait deletes its key', async () => {
   const { cluster, join } = world();
-  await held(join().coordinator.lock('jobs'));
+  await join().coordinator.lock('jobs');
   const abort = new AbortController();
   const waiting = watched(join().coordinator.lock('jobs', { signal: abort.signal }));
   await settle();
@@ -114,7 +107,7 @@ test('finds its key again if the response to its creation was lost', async () =>
 test('a lock is lost at once when another client deletes its key', async () => {
   const { cluster, join } = world();
   const { coordinator } = join();
-  const lock = await held(coordinator.lock('jobs'));
+  const lock = await coordinator.lock('jobs');
   assert.equal(lock.signal.aborted, false);
   cluster.delete(lock.key);
   await settle();
@@ -126,7 +119,7 @@ test('a lock is lost at once when another client deletes its key', async () => {
 
 test('a client that loses its key while it waits continues at the end of the queue', async () => {
   const { cluster, join } = world();
-  const first = await held(join().coordinator.lock('jobs'));
+  const first = await join().coordinator.lock('jobs');
   const waiting = watched(join().coordinator.lock('jobs'));
   await settle();
   cluster.revoke([...cluster.leases.keys()][1] as bigint);
@@ -144,7 +137,7 @@ test('a client that loses its key while it waits continues at the end of the que
 
 test('a client does not get the lock after a pause longer than its lease', async () => {
   const { clock, cluster, join } = world();
-  const first = await held(join().coordinator.lock('jobs'));
+  const first = await join().coordinator.lock('jobs');
   const { coordinator, channel } = join();
   const waiting = watched(coordinator.lock('jobs', { ttlMs: 5_000 }));
   await settle();
@@ -178,7 +171,7 @@ test('a wait ends when the application closes the client', async () => {
 test('close() releases locks and rejects waiting calls', async () => {
   const { cluster, join } = world();
   const { coordinator } = join();
-  const lock = await held(coordinator.lock('jobs'));
+  const lock = await coordinator.lock('jobs');
   const waiting = watched(coordinator.lock('jobs'));
   const other = watched(join().coordinator.lock('jobs'));
   await settle();
@@ -225,7 +218,7 @@ test('a lock timeout names the blocking key, and says if it has no lease', async
   assert.equal((waiting.error as Error).message, `jobs was not free within 1000 ms: ${named}`);
   assert.deepEqual(told, ['jobs/data']);
   await assert.rejects(join().coordinator.lock('jobs', { waitMs: 0 }), { message: new RegExp(named) });
-  const lock = await held(join().coordinator.lock('others'));
+  const lock = await join().coordinator.lock('others');
   await assert.rejects(join().coordinator.lock('others', { waitMs: 0 }), {
     message: `others was not free within 0 ms: key ${lock.key} is in front`,
   });

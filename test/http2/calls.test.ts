@@ -229,21 +229,16 @@ test('accepts further frames of a call that was rejected early', async () => {
 
 test('answers requests that are not gRPC with an HTTP status', async () => {
   const client = await connected();
-  const get = Buffer.concat([Buffer.from([0x82, 0x86, 0x84])]);
-  const grpcGet = Buffer.concat([
-    Buffer.from([0x82, 0x86, 0x04]),
-    text(ECHO),
-    field('content-type', 'application/grpc+proto'),
-  ]);
-  const web = Buffer.concat([
-    Buffer.from([0x83, 0x86, 0x04]),
-    text(ECHO),
-    field('content-type', 'application/grpc-web'),
-  ]);
-  client.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, get), frame(HEADERS, END_HEADERS | END_STREAM, 3, grpcGet));
-  client.send(frame(HEADERS, END_HEADERS, 5, web), frame(DATA, END_STREAM, 5, message('')));
-  assert.deepEqual([(await client.outcome(1)).http, (await client.outcome(3)).http], ['415', '405']);
-  assert.equal((await client.outcome(5)).http, '415');
+  const [GET, POST] = [0x82, 0x83];
+  for (const [stream, method, type, status] of [
+    [1, GET, 'text/html', '415'],
+    [3, GET, 'application/grpc+proto', '405'],
+    [5, POST, 'application/grpc-web', '415'],
+  ] as const) {
+    const block = Buffer.from([method, 0x86, 0x04, ...text(ECHO), ...field('content-type', type)]);
+    client.send(frame(HEADERS, END_HEADERS, stream, block), frame(DATA, END_STREAM, stream, message('')));
+    assert.equal((await client.outcome(stream)).http, status);
+  }
 });
 
 test('accepts any :authority: etcdctl sends a URL, other clients the path of a socket', async () => {

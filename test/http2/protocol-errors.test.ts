@@ -39,7 +39,7 @@ const nothing = Buffer.alloc(0);
 const repeat = (count: number, part: Buffer): Buffer => Buffer.concat(Array.from({ length: count }, () => part));
 
 /** Frames after the preface and SETTINGS, and the error that ends the connection. */
-const connectionErrors: [string, Buffer, number][] = [
+const connectionErrors: [string, Buffer | Buffer[], number][] = [
   ['DATA on no stream', frame(DATA, 0, 0), PROTOCOL_ERROR],
   ['HEADERS on no stream', frame(HEADERS, END_HEADERS, 0, headersOf(ECHO)), PROTOCOL_ERROR],
   ['HEADERS on an even stream', frame(HEADERS, END_HEADERS, 2, headersOf(ECHO)), PROTOCOL_ERROR],
@@ -52,19 +52,11 @@ const connectionErrors: [string, Buffer, number][] = [
   ['RST_STREAM of a stream that was not opened', frame(RST_STREAM, 0, 1, uint32(8)), PROTOCOL_ERROR],
   ['WINDOW_UPDATE of a stream that was not opened', frame(WINDOW_UPDATE, 0, 1, uint32(8)), PROTOCOL_ERROR],
   ['WINDOW_UPDATE of an even stream', frame(WINDOW_UPDATE, 0, 2, uint32(8)), PROTOCOL_ERROR],
-  ['a stream id that is lower than the one before', Buffer.concat([callOf(5, ECHO), callOf(3, ECHO)]), STREAM_CLOSED],
+  ['a stream id that is lower than the one before', [callOf(5, ECHO), callOf(3, ECHO)], STREAM_CLOSED],
   ['PUSH_PROMISE', frame(PUSH_PROMISE, END_HEADERS, 1, Buffer.alloc(4)), PROTOCOL_ERROR],
   ['CONTINUATION without HEADERS', frame(CONTINUATION, END_HEADERS, 1), PROTOCOL_ERROR],
-  [
-    'a frame within a header block',
-    Buffer.concat([frame(HEADERS, 0, 1), frame(PING, 0, 0, Buffer.alloc(8))]),
-    PROTOCOL_ERROR,
-  ],
-  [
-    'a CONTINUATION on another stream',
-    Buffer.concat([frame(HEADERS, 0, 1), frame(CONTINUATION, 0, 3)]),
-    PROTOCOL_ERROR,
-  ],
+  ['a frame within a header block', [frame(HEADERS, 0, 1), frame(PING, 0, 0, Buffer.alloc(8))], PROTOCOL_ERROR],
+  ['a CONTINUATION on another stream', [frame(HEADERS, 0, 1), frame(CONTINUATION, 0, 3)], PROTOCOL_ERROR],
   ['more padding than DATA', frame(DATA, PADDED, 1, Buffer.from([1])), PROTOCOL_ERROR],
   ['padded DATA of no length', frame(DATA, PADDED, 1), PROTOCOL_ERROR],
   ['more padding than HEADERS', frame(HEADERS, PADDED | END_HEADERS, 1, Buffer.from([9, 0x83])), PROTOCOL_ERROR],
@@ -95,12 +87,12 @@ const connectionErrors: [string, Buffer, number][] = [
   ['a malformed header block', frame(HEADERS, END_HEADERS, 1, Buffer.from([0x80])), COMPRESSION_ERROR],
   [
     'a header block without an end',
-    Buffer.concat([frame(HEADERS, 0, 1), repeat(40_000, frame(CONTINUATION, 0, 1))]),
+    [frame(HEADERS, 0, 1), repeat(40_000, frame(CONTINUATION, 0, 1))],
     ENHANCE_YOUR_CALM,
   ],
   [
     'a header block of more than 64 KiB',
-    Buffer.concat([frame(HEADERS, 0, 1), repeat(5, frame(CONTINUATION, 0, 1, Buffer.alloc(16_384)))]),
+    [frame(HEADERS, 0, 1), repeat(5, frame(CONTINUATION, 0, 1, Buffer.alloc(16_384)))],
     ENHANCE_YOUR_CALM,
   ],
 ];
@@ -108,27 +100,10 @@ const connectionErrors: [string, Buffer, number][] = [
 for (const [name, said, code] of connectionErrors) {
   test(`${name} ends the connection with ${code}`, async () => {
     const client = await dial();
-    client.send(opening, said);
+    client.send(opening, ...[said].flat());
     assert.equal(await client.goAway(), code);
   });
 }
-
-/** The server answers this request at once and closes its stream, while the client may still be sending. */
-const rejected = frame(HEADERS, END_HEADERS, 1, Buffer.from([0x83, 0x86, 0x84]));
-
-test('ignores DATA on a stream that the server has closed', async () => {
-  const client = await dial();
-  client.send(opening, rejected, frame(DATA, 0, 1, Buffer.alloc(9)), frame(DATA, END_STREAM, 1), callOf(3, ECHO));
-  assert.equal((await client.outcome(1)).http, '415');
-  assert.equal((await client.outcome(3)).status, 0);
-});
-
-test('accepts trailers', async () => {
-  const client = await dial();
-  const trailers = frame(HEADERS, END_HEADERS | END_STREAM, 1, field('key', 'v'));
-  client.send(opening, openCall(1, ECHO), frame(DATA, 0, 1, message('other')), trailers);
-  assert.equal((await client.outcome(1)).status, 0);
-});
 
 test('ends a connection whose first frame is not SETTINGS', async () => {
   for (const first of [frame(PING, 0, 0, Buffer.alloc(8)), frame(SETTINGS, ACK), callOf(1, ECHO)]) {
@@ -145,6 +120,9 @@ test('GOAWAY contains the id of the last stream that was processed', async () =>
   assert.equal(client.frames.find(({ type }) => type === GOAWAY)?.payload.readUInt32BE(0), 7);
 });
 
+const withHeaders = (...fields: Buffer[]): Buffer => frame(HEADERS, END_HEADERS, 1, Buffer.concat(fields));
+/** 3 KiB for the header table. The byte 0xbe repeats it. */
+const largeField = Buffer.from([0x40, ...text('k'), 0x7f, 0x81, 0x17, ...Buffer.alloc(3_072, 'v')]);
 const withTrailers = (block: Buffer): Buffer =>
   Buffer.concat([
     openCall(1, WAIT),
@@ -153,24 +131,16 @@ const withTrailers = (block: Buffer): Buffer =>
   ]);
 
 /** Frames on stream 1, and the error with which that stream is reset. Stream 3 goes on. */
-const streamErrors: [string, Buffer, number][] = [
-  [
-    'WINDOW_UPDATE by nothing',
-    Buffer.concat([openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(0))]),
-    PROTOCOL_ERROR,
-  ],
+const streamErrors: [string, Buffer | Buffer[], number][] = [
+  ['WINDOW_UPDATE by nothing', [openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(0))], PROTOCOL_ERROR],
   [
     'a window that is too large',
-    Buffer.concat([openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(MAX_WINDOW))]),
+    [openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(MAX_WINDOW))],
     FLOW_CONTROL_ERROR,
   ],
-  ['DATA after the end', Buffer.concat([callOf(1, WAIT), frame(DATA, 0, 1)]), STREAM_CLOSED],
-  ['HEADERS after the end', Buffer.concat([callOf(1, WAIT), openCall(1, WAIT)]), STREAM_CLOSED],
-  [
-    'HEADERS without END_STREAM on an open stream',
-    Buffer.concat([openCall(1, WAIT), openCall(1, WAIT)]),
-    PROTOCOL_ERROR,
-  ],
+  ['DATA after the end', [callOf(1, WAIT), frame(DATA, 0, 1)], STREAM_CLOSED],
+  ['HEADERS after the end', [callOf(1, WAIT), openCall(1, WAIT)], STREAM_CLOSED],
+  ['HEADERS without END_STREAM on an open stream', [openCall(1, WAIT), openCall(1, WAIT)], PROTOCOL_ERROR],
   ['less DATA than announced', callOf(1, WAIT, 'abc', ['content-length', '9']), PROTOCOL_ERROR],
   ['more DATA than announced', callOf(1, WAIT, 'abc', ['content-length', '7']), PROTOCOL_ERROR],
   ['a content-length that is not a number', callOf(1, WAIT, 'abc', ['content-length', '+8']), PROTOCOL_ERROR],
@@ -184,39 +154,15 @@ const streamErrors: [string, Buffer, number][] = [
   ['a connection-specific trailer', withTrailers(field('transfer-encoding', 'chunked')), PROTOCOL_ERROR],
   ['a te other than trailers', callOf(1, WAIT, '', ['te', 'gzip']), PROTOCOL_ERROR],
   ['a pseudo-header after other headers', callOf(1, WAIT, '', [':authority', 'a']), PROTOCOL_ERROR],
-  [
-    'an unknown pseudo-header',
-    frame(HEADERS, END_HEADERS, 1, Buffer.concat([field(':a', 'b'), headersOf(WAIT)])),
-    PROTOCOL_ERROR,
-  ],
-  [
-    'a repeated :path',
-    frame(HEADERS, END_HEADERS, 1, Buffer.concat([Buffer.from([0x04]), text(WAIT), headersOf(WAIT)])),
-    PROTOCOL_ERROR,
-  ],
-  [
-    'no path',
-    frame(HEADERS, END_HEADERS, 1, Buffer.concat([Buffer.from([0x83, 0x86]), field('a', 'b')])),
-    PROTOCOL_ERROR,
-  ],
-  ['no scheme', frame(HEADERS, END_HEADERS, 1, Buffer.concat([Buffer.from([0x83, 0x04]), text(WAIT)])), PROTOCOL_ERROR],
-  ['no method', frame(HEADERS, END_HEADERS, 1, Buffer.concat([Buffer.from([0x86, 0x04]), text(WAIT)])), PROTOCOL_ERROR],
+  ['an unknown pseudo-header', withHeaders(field(':a', 'b'), headersOf(WAIT)), PROTOCOL_ERROR],
+  ['a repeated :path', withHeaders(Buffer.from([0x04]), text(WAIT), headersOf(WAIT)), PROTOCOL_ERROR],
+  ['no path', withHeaders(Buffer.from([0x83, 0x86]), field('a', 'b')), PROTOCOL_ERROR],
+  ['no scheme', withHeaders(Buffer.from([0x83, 0x04]), text(WAIT)), PROTOCOL_ERROR],
+  ['no method', withHeaders(Buffer.from([0x86, 0x04]), text(WAIT)), PROTOCOL_ERROR],
   ['no headers at all', frame(HEADERS, END_HEADERS, 1, nothing), PROTOCOL_ERROR],
   [
     'headers of more than 64 KiB in all',
-    frame(
-      HEADERS,
-      END_HEADERS,
-      1,
-      Buffer.concat([
-        headersOf(WAIT),
-        Buffer.from([0x40]),
-        text('k'),
-        Buffer.from([0x7f, 0x81, 0x17]),
-        Buffer.alloc(3_072, 'v'),
-        Buffer.alloc(30, 0xbe),
-      ]),
-    ),
+    withHeaders(headersOf(WAIT), largeField, Buffer.alloc(30, 0xbe)),
     ENHANCE_YOUR_CALM,
   ],
 ];
@@ -224,7 +170,7 @@ const streamErrors: [string, Buffer, number][] = [
 for (const [name, said, code] of streamErrors) {
   test(`${name} resets the stream with ${code}, and other streams go on`, async () => {
     const client = await dial();
-    client.send(opening, said, callOf(3, ECHO, 'other'));
+    client.send(opening, ...[said].flat(), callOf(3, ECHO, 'other'));
     const { reset, http } = await client.outcome(1);
     assert.deepEqual([reset, http], [code, undefined]);
     assert.equal((await client.outcome(3)).body.subarray(5).toString(), 'other');

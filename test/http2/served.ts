@@ -1,4 +1,11 @@
-import type { CallContext, ServerStream, ServiceTable, UnaryReply } from '../../src/http2/handlers.js';
+import type {
+  CallContext,
+  ServerStream,
+  ServiceTable,
+  StreamHandler,
+  UnaryHandler,
+  UnaryReply,
+} from '../../src/http2/handlers.js';
 import type { ClientListenerOptions } from '../../src/api/http/listen.js';
 import { atEnd, MAX_REQUEST_BYTES, serve, type Served } from '../api/server.js';
 import { RawClient } from './raw-client.js';
@@ -23,46 +30,30 @@ export interface Seen {
 export function testTable(): { table: ServiceTable; seen: Seen } {
   const seen: Seen = { requests: [], events: [], contexts: [], replies: [], streams: [] };
   const { requests, events, contexts, replies, streams } = seen;
-  const table: ServiceTable = {
-    unary: new Map([
-      [
-        ECHO,
-        (request, context, reply) => {
-          requests.push(Buffer.from(request));
-          contexts.push(context);
-          reply(null, request);
-        },
-      ],
-      [
-        WAIT,
-        (request, context, reply) => {
-          requests.push(Buffer.from(request));
-          contexts.push(context);
-          replies.push(reply);
-          events.push('call');
-          context.onCancel(() => events.push('cancel'));
-        },
-      ],
-    ]),
-    streams: new Map([
-      [
-        STREAM,
-        (stream, context) => {
-          streams.push(stream);
-          contexts.push(context);
-          return {
-            onMessage: (message) => {
-              requests.push(Buffer.from(message));
-              events.push('message');
-            },
-            onEnd: () => events.push('end'),
-            onCancel: () => events.push('cancel'),
-          };
-        },
-      ],
-    ]),
+  const echo: UnaryHandler = (request, context, reply) => {
+    requests.push(Buffer.from(request));
+    contexts.push(context);
+    reply(null, request);
   };
-  return { table, seen };
+  const wait: UnaryHandler = (request, context, reply) => {
+    echo(request, context, () => replies.push(reply));
+    events.push('call');
+    context.onCancel(() => events.push('cancel'));
+  };
+  const onMessage = (message: Buffer): void => {
+    requests.push(Buffer.from(message));
+    events.push('message');
+  };
+  const open: StreamHandler = (stream, context) => {
+    streams.push(stream);
+    contexts.push(context);
+    return { onMessage, onEnd: () => events.push('end'), onCancel: () => events.push('cancel') };
+  };
+  const unary = new Map([
+    [ECHO, echo],
+    [WAIT, wait],
+  ]);
+  return { table: { unary, streams: new Map([[STREAM, open]]) }, seen };
 }
 
 /** Connects a client that is disconnected after all tests of the file. */

@@ -21,14 +21,14 @@ const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = HealthCheckResponse_ServingSta
 const UNKNOWN_SERVICE: CallStatus = { code: Status.NOT_FOUND, message: 'unknown service' };
 
 /** The health of the member. In the health protocol this is the service with an empty name. */
-export interface Health {
+export interface ServingState {
   readonly table: ServiceTable;
   /** Sends the state to all clients that watch it. */
   setServing(isServing: boolean): void;
 }
 
 /** The standard grpc.health.v1.Health. */
-export function healthService(logger: Logger): Health {
+export function healthService(logger: Logger): ServingState {
   let isServing = true;
   const watchers = new Set<ServerStream>();
   const current = () => encodeHealth(isServing ? SERVING : NOT_SERVING);
