@@ -173,6 +173,7 @@ export function peek(socket: Socket, length: number, onBytes: (bytes: Buffer) =>
     onBytes(bytes);
   };
   socket.on('readable', onReadable).on('error', drop).on('close', drop);
+  onReadable(); // there is no event for bytes that an earlier call has put back
 }
 
 /**

@@ -7,7 +7,7 @@ import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { heapBytes } from '../api/heap.js';
-import { memberHome, peers, put, startLeader } from './support.js';
+import { memberHome, peers, startLeader } from './support.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
 
@@ -49,7 +49,7 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
   heapBytes();
   const before = process.memoryUsage().arrayBuffers;
   for (let i = 1; i <= 100; i++) {
-    put(member, 'k', Buffer.alloc(1024 * 1024)).catch(() => undefined);
+    member.propose(CommandKind.put, PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) }), {}, () => {});
     await until('the write is forwarded', () => forwarded >= i);
   }
   heapBytes();
