@@ -12,7 +12,7 @@
 # Path to the data directory. Use a local disk with fast fsync. Default: <name>.raftkv.
 # data-dir:
 
-# Path to a separate directory for the Raft log, on a faster disk. Only a member without data can change it.
+# Path to a separate directory for the Raft log, on a faster disk.
 # wal-dir: ''
 
 # URLs to listen on for peer traffic, such as http://0.0.0.0:2380.

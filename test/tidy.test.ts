@@ -12,7 +12,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   rpc: ['lib'],
   raft: ['rpc', 'lib'],
   kv: ['rpc', 'lib'],
-  storage: ['raft', 'kv', 'lib'],
+  storage: ['raft', 'kv', 'rpc', 'lib'],
   tls: ['lib'],
   transport: ['http2', 'raft', 'tls', 'rpc', 'lib'],
   member: ['storage', 'raft', 'kv', 'rpc', 'lib'],

@@ -29,7 +29,7 @@ export const groups = {
   Member: {
     name: option('name', text, 'default', 'Name of this member. Must be one of the names in --initial-cluster.'),
     dataDir: option('data-dir', text, null, 'Path to the data directory. Use a local disk with fast fsync. Default: <name>.raftkv.'),
-    walDir: option('wal-dir', file, '', 'Path to a separate directory for the Raft log, on a faster disk. Only a member without data can change it.'),
+    walDir: option('wal-dir', file, '', 'Path to a separate directory for the Raft log, on a faster disk.'),
     listenPeerUrls: option('listen-peer-urls', urls, 'http://localhost:2380', 'URLs to listen on for peer traffic, such as http://0.0.0.0:2380.'),
     listenClientUrls: option('listen-client-urls', urls, 'http://localhost:2379', 'URLs to listen on for client traffic, such as http://0.0.0.0:2379. Port 0 selects a free port.'),
   },

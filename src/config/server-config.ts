@@ -141,8 +141,8 @@ function checkTimes(heartbeatMs: number, electionMs: number, nameOf: NameOf): vo
   );
 }
 
-/** Names that the data directory uses itself, for its databases and for what replaces or removes one. */
-const RESERVED = /^(raft|kv|kv-incoming|lock)(\.[^/]*)?(\/|$)|^[^/]*\.(next|old|new|part|creating|removing)(\/|$)/;
+/** Names that the data directory uses itself for its databases. */
+const RESERVED = /^(raft|kv-[01]|lock)(\/|$)/;
 
 /** The log may be inside the data directory, but not in a place that the data directory uses itself. @throws ConfigError */
 export function checkWalDir(dataDir: string, walDir: string | null, nameOf: NameOf): void {

@@ -1,8 +1,7 @@
 import { AlarmResponse, type TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Alarm as AlarmCommand } from '../rpc/generated/raftkv.commands.js';
 import { CommandKind } from './commands.js';
-import { contentOf, withChecksum } from './checksum.js';
-import { DamagedStoreError, KvError } from './errors.js';
+import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
@@ -41,7 +40,7 @@ export function isAlarmType(type: number): type is AlarmType {
   return type === AlarmType.noSpace || type === AlarmType.corrupt;
 }
 
-/* In the table `alarm`: under the type (1 byte) and the member id (8 bytes, big-endian) a checksum and `isAutomatic` (1 byte). */
+/* In the table `alarm`: under the type (1 byte) and the member id (8 bytes, big-endian) the flag `isAutomatic` (1 byte). */
 const KEY_BYTES = 9;
 
 export function encodeAlarmKey({ type, memberId }: Pick<Alarm, 'type' | 'memberId'>): Buffer {
@@ -52,17 +51,11 @@ export function encodeAlarmKey({ type, memberId }: Pick<Alarm, 'type' | 'memberI
 }
 
 export function encodeAlarmRecord(alarm: Alarm): Buffer {
-  return withChecksum(Buffer.of(alarm.isAutomatic ? 1 : 0), encodeAlarmKey(alarm));
+  return Buffer.of(alarm.isAutomatic ? 1 : 0);
 }
 
-/** @throws DamagedStoreError */
 export function decodeAlarmRecord(key: Buffer, record: Buffer): Alarm {
-  const type = key[0] ?? 0;
-  const content = contentOf(record, key);
-  if (content?.length === 1 && key.length === KEY_BYTES && isAlarmType(type)) {
-    return { type, memberId: key.readBigUInt64BE(1), isAutomatic: content[0] === 1 };
-  }
-  throw new DamagedStoreError('alarm', key.toString('hex'), 'the record is inconsistent');
+  return { type: key[0] as Alarm['type'], memberId: key.readBigUInt64BE(1), isAutomatic: record[0] === 1 };
 }
 
 export function noSpace(): KvError {

@@ -103,11 +103,6 @@ export class DamagedStoreError extends RaftkvError {
   }
 }
 
-/** A newer version of raftkv has written the store. Nothing was changed. */
-export class NewerStoreError extends RaftkvError {
-  readonly code = 'KV_NEWER_FORMAT';
-}
-
 /** The error for the client if `error` means that the request was rejected. Null: the member itself has failed. */
 export function refusalOf(error: unknown): KvError | null {
   if (error instanceof KvError) return error;

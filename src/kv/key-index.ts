@@ -1,4 +1,5 @@
 import sortedBtree from 'sorted-btree';
+import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
 import { compareKeys, type Key, keyAfter } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
 
@@ -23,7 +24,7 @@ export type KeyVisitor = (key: Key, history: KeyHistory) => boolean;
 
 /** The index in memory: the history of each key, in byte order of the keys. Like etcd's treeIndex. */
 export class KeyIndex {
-  readonly #tree = new BTree<Key, KeyHistory>(undefined, compareKeys, FAN_OUT);
+  #tree = new BTree<Key, KeyHistory>(undefined, compareKeys, FAN_OUT);
   /** The keys whose newest change is a deletion. Used to count the existing keys of a range without visiting them. */
   readonly #deleted = new BTree<Key, undefined>(undefined, compareKeys, FAN_OUT);
   #keyBytes = 0;
@@ -51,6 +52,15 @@ export class KeyIndex {
   insert(key: Key, history: KeyHistory): void {
     this.#tree.set(key, history);
     this.#keyBytes += key.length;
+  }
+
+  /** The keys must be new ones. An empty tree is built from its leaves up, which is much faster than single insertions. */
+  insertAll(histories: ReadonlyMap<Key, KeyHistory>): void {
+    const keys = [...histories.keys()].sort();
+    const values = keys.map((key) => histories.get(key)!);
+    if (this.size === 0) this.#tree = bulkLoad(keys, values, FAN_OUT, compareKeys);
+    else for (const [position, key] of keys.entries()) this.#tree.set(key, values[position]!);
+    for (const key of keys) this.#keyBytes += key.length;
   }
 
   remove(key: Key): void {

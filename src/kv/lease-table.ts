@@ -1,4 +1,3 @@
-import { CHECKSUM_BYTES, contentOf, withChecksum } from './checksum.js';
 import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
 import type { Key } from './key.js';
 import type { KvWrite } from './ports.js';
@@ -15,7 +14,7 @@ export interface LeaseRecord extends LeaseIdentity {
 }
 
 /*
- * In the table `lease`, under the id (8 bytes, two's complement, big-endian): a checksum and two numbers (8 bytes each, big-endian). They
+ * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes each, big-endian). They
  * are the TTL in seconds, and the index of the entry that granted the lease.
  */
 const LEASE_KEY_BYTES = 8;
@@ -31,15 +30,11 @@ export function encodeLeaseRecord(lease: LeaseRecord): Buffer {
   const content = Buffer.allocUnsafe(CONTENT_BYTES);
   content.writeBigUInt64BE(BigInt(lease.ttlSeconds), 0);
   content.writeBigUInt64BE(BigInt(lease.grantIndex), 8);
-  return withChecksum(content, encodeLeaseKey(lease.id));
+  return content;
 }
 
-/** @throws DamagedStoreError */
-export function decodeLeaseRecord(key: Buffer, record: Buffer): LeaseRecord {
-  const content = contentOf(record, key);
-  if (content?.length !== CONTENT_BYTES) throw damagedLease(key, 'the checksum does not match');
-  const id = key.length === LEASE_KEY_BYTES ? key.readBigInt64BE() : 0n;
-  if (id === 0n) throw damagedLease(key, 'the key is not a lease id');
+export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
+  const id = key.readBigInt64BE();
   return { id, ttlSeconds: Number(content.readBigUInt64BE(0)), grantIndex: Number(content.readBigUInt64BE(8)) };
 }
 
@@ -71,7 +66,7 @@ interface Reattachment {
 const LEASE_MEMORY_BYTES = 400;
 const ATTACHED_KEY_BYTES = 60;
 
-const WRITE_BYTES = LEASE_KEY_BYTES + CHECKSUM_BYTES + CONTENT_BYTES;
+const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
 
 /**
  * All leases and their keys. The table does not measure time: a lease exists until a command removes it.

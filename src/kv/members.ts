@@ -1,8 +1,7 @@
 import { MemberChange as MemberChangeCommand, MemberChange_Kind as Kind } from '../rpc/generated/raftkv.commands.js';
 import { Member, type Start } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
-import { contentOf, withChecksum } from './checksum.js';
-import { DamagedStoreError, notCapable } from './errors.js';
+import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
 
 /** The replicated data of a member. `name` and `clientURLs` are empty until the member publishes them. */
@@ -35,7 +34,7 @@ export function membersText(
   return lines.sort().join('\n');
 }
 
-/* In the table `member`: under the id (8 bytes, big-endian) a checksum and a raftkv.store.Member. */
+/* In the table `member`: under the id (8 bytes, big-endian) a raftkv.store.Member. */
 export const MEMBER_KEY_BYTES = 8;
 
 export function encodeMemberKey(id: bigint): Buffer {
@@ -45,29 +44,12 @@ export function encodeMemberKey(id: bigint): Buffer {
 }
 
 export function encodeMemberRecord(member: MemberRecord): Buffer {
-  return withChecksum(Member.encode(member));
+  return Member.encode(member);
 }
 
 /** The record of a removed member. */
 export function encodeTombstone(id: bigint): Buffer {
-  return withChecksum(Member.encode({ id, isRemoved: true }));
-}
-
-/** Returns only the id of a removed member. @throws DamagedStoreError */
-export function decodeMemberRecord(key: Buffer, record: Buffer): MemberRecord | bigint {
-  const content = contentOf(record);
-  if (content === null) throw damagedMember(key, 'the checksum does not match');
-  try {
-    const { isRemoved, ...member } = Member.decode(content);
-    if (key.equals(encodeMemberKey(member.id))) return isRemoved ? member.id : member;
-  } catch (error) {
-    if (!(error instanceof MalformedMessageError)) throw error;
-  }
-  throw damagedMember(key, 'the record is inconsistent');
-}
-
-function damagedMember(key: Buffer, problem: string): DamagedStoreError {
-  return new DamagedStoreError('member', key.toString('hex'), problem);
+  return Member.encode({ id, isRemoved: true });
 }
 
 /** A membership change. It is the command for the state machine; the same log entry contains the new voters. */
@@ -176,26 +158,19 @@ export function memberChangeOf({ kind, member }: MemberChangeCommand): MemberCha
   }
 }
 
-/** The members in the store. */
-export interface LoadedMembers {
-  readonly members: Map<bigint, MemberRecord>;
-  /** Ids of removed members. They cannot be used again. */
-  readonly removed: Set<bigint>;
-  /** See MemberTable.commandVersion. */
-  readonly commandVersion: number;
-}
-
 /** The members of the cluster. */
 export class MemberTable {
-  readonly #members: Map<bigint, MemberRecord>;
-  readonly #removed: Set<bigint>;
+  readonly #members = new Map<bigint, MemberRecord>();
+  readonly #removed = new Set<bigint>();
   #commandVersion: number;
   /** Members that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
 
-  constructor({ members, removed, commandVersion }: LoadedMembers) {
-    this.#members = members;
-    this.#removed = removed;
+  constructor(records: readonly Member[], commandVersion: number) {
+    for (const { isRemoved, ...member } of records) {
+      if (isRemoved) this.#removed.add(member.id);
+      else this.#members.set(member.id, member);
+    }
     this.#commandVersion = commandVersion;
   }
 

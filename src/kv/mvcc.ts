@@ -4,7 +4,8 @@ import type { Key } from './key.js';
 import type { LeaseTable } from './lease-table.js';
 import type { ApplyOutcome } from './results.js';
 import type { StepBudget, Steps } from './steps.js';
-import { decodeRecord, encodeDeletion, encodeRecord, type RevisionStore, storedBytes } from './revision-store.js';
+import { encodeDeletion, type RevisionStore, storedBytes } from './revision-store.js';
+import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
 
 /** The revision of an empty store. */
 export const FIRST_REVISION = 1;
@@ -72,7 +73,7 @@ export class Mvcc {
     const isLive = history?.isLive === true;
     const create = isLive ? history.create(history.newest) : main;
     const version = isLive ? history.version(history.newest) + 1 : 1;
-    const record = encodeRecord(key, create, main, sub, version, value, lease);
+    const record = encodeKeyValue(key, create, main, version, value, lease);
     const bytes = storedBytes(record);
     if (history === undefined) {
       this.index.insert(key, new KeyHistory(main, sub, create, version, bytes));
@@ -91,7 +92,7 @@ export class Mvcc {
   delete(key: Key, history: KeyHistory): void {
     const main = this.#revision + 1;
     const sub = this.#changes;
-    const bytes = storedBytes(encodeDeletion(key, main, sub));
+    const bytes = storedBytes(encodeDeletion(key, main));
     history.append(main, sub, 0, 0, bytes);
     this.index.setLive(key, false);
     this.records.append(main, key, bytes);
@@ -136,7 +137,7 @@ export class Mvcc {
     const records = this.records.unflushedRecords(main);
     for (let sub = this.#changes - 1; sub >= 0; sub--) {
       const record = records[sub] as Buffer;
-      this.#undo(decodeRecord(record, main, sub).key);
+      this.#undo(decodeKeyValue(record).key);
       budget.spend(record.length);
       if (budget.isOver) yield;
     }

@@ -25,15 +25,15 @@ export interface KvWrite {
   readonly value: Buffer | null;
 }
 
-/** The store of the state machine. `storage` implements it with LevelDB. */
+/** The store of the state machine. `storage` implements it with LevelDB. Reads throw if a record is damaged. */
 export interface KvStore {
   /** Takes a few microseconds. The value is a copy that the caller may keep. */
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
-   * Writes all of `writes` or none, after all earlier calls. With `sync`, all writes so far are on disk when it resolves. `writes` may
-   * be millions, and is read once.
+   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves. `writes` may be millions, and is read once.
+   * A revision may be put only if it does not exist, and removed only if it does. Other keys may occur once per call.
    */
-  write(writes: Iterable<KvWrite>, options: { readonly sync: boolean }): Promise<void>;
-  /** Reads a table in key order, in pages, as it was when the scan began. The keys have no table prefix. */
+  write(writes: Iterable<KvWrite>): Promise<void>;
+  /** Reads a table in key order, in pages, as it was when the scan began. Throws at the end if records are missing or outdated. */
   scan(table: Table): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
 }

@@ -252,7 +252,7 @@ function keyValueOf(mvcc: Mvcc, request: RangeRequest, key: Key, history: KeyHis
 
 function keyFromIndex(key: Key, history: KeyHistory, position: number, lease = 0n): Buffer {
   const version = history.version(position);
-  return encodeKeyValue(0, key, history.create(position), history.main(position), version, EMPTY, lease);
+  return encodeKeyValue(key, history.create(position), history.main(position), version, EMPTY, lease);
 }
 
 /* The limits of one part of a range. A part is read in one turn of the event loop. */

@@ -1,88 +1,21 @@
 import { LRUCache } from 'lru-cache';
-import { crc32 } from '../lib/crc32.js';
 import { asError } from '../lib/errors.js';
-import { MalformedMessageError } from '../rpc/wire.js';
 import { DamagedStoreError } from './errors.js';
 import type { Key } from './key.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
-import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from './wire/key-value.js';
+import { encodeKeyValue } from './wire/key-value.js';
 
-/*
- * Format of a record in the table `revision`. Its key is the revision (12 bytes: main, sub).
- *
- *   offset  size  field
- *        0     4  CRC-32 of the record with zeros here. The revision is the initial value, so a record under a wrong key is detected
- *        4     1  kind: 1 put, 2 deletion
- *        5     n  mvccpb.KeyValue; for a deletion only key and mod_revision
- */
-
+/* In the table `revision`, under main and sub: a mvccpb.KeyValue; for a deletion only key and mod_revision. */
 export const REVISION_KEY_BYTES = 12;
-const CHECKSUM_BYTES = 4;
-const NO_CHECKSUM = Buffer.alloc(CHECKSUM_BYTES);
-const RECORD_HEADER_BYTES = 5;
 const NO_VALUE = Buffer.alloc(0);
-const PUT = 1;
-const DELETION = 2;
 
-/** A `version` of 0 is a deletion. */
-export function encodeRecord(
-  key: Key,
-  createRevision: number,
-  main: number,
-  sub: number,
-  version: number,
-  value: Uint8Array,
-  lease: bigint,
-): Buffer {
-  const record = encodeKeyValue(RECORD_HEADER_BYTES, key, createRevision, main, version, value, lease);
-  record.writeUInt32BE(0, 0);
-  record[4] = version > 0 ? PUT : DELETION;
-  record.writeUInt32BE(crc32(record, seedOf(main, sub)), 0);
-  return record;
-}
-
-export function encodeDeletion(key: Key, main: number, sub: number): Buffer {
-  return encodeRecord(key, 0, main, sub, 0, NO_VALUE, 0n);
+export function encodeDeletion(key: Key, main: number): Buffer {
+  return encodeKeyValue(key, 0, main, 0, NO_VALUE, 0n);
 }
 
 /** The size of a record in the store, including its key. */
 export function storedBytes(record: Buffer): number {
   return record.length + REVISION_KEY_BYTES;
-}
-
-/** The encoded KeyValue in a record, as a view. */
-export function keyValueOf(record: Buffer): Buffer {
-  return record.subarray(RECORD_HEADER_BYTES);
-}
-
-/** @throws DamagedStoreError */
-export function verifyRecord(record: Buffer, main: number, sub: number): void {
-  if (record.length >= RECORD_HEADER_BYTES) {
-    const checksum = crc32(record.subarray(CHECKSUM_BYTES), crc32(NO_CHECKSUM, seedOf(main, sub)));
-    if (record.readUInt32BE(0) === checksum) return;
-  }
-  throw damagedRevision(main, sub, 'the checksum does not match');
-}
-
-/** For a deletion, version and createRevision are 0. @throws DamagedStoreError */
-export function decodeRecord(record: Buffer, main: number, sub: number): StoredKeyValue {
-  verifyRecord(record, main, sub);
-  const kv = decodeOrNull(record);
-  const kind = record[4];
-  const isConsistent =
-    kv?.modRevision === main &&
-    ((kind === PUT && kv.version > 0 && kv.createRevision > 0) || (kind === DELETION && kv.version === 0));
-  if (!isConsistent) throw damagedRevision(main, sub, 'the record is inconsistent');
-  return kv;
-}
-
-function decodeOrNull(record: Buffer): StoredKeyValue | null {
-  try {
-    return decodeKeyValue(keyValueOf(record));
-  } catch (error) {
-    if (error instanceof MalformedMessageError) return null; // the caller reports a damaged record
-    throw error;
-  }
 }
 
 export function encodeRevision(main: number, sub: number): Buffer {
@@ -94,18 +27,7 @@ export function encodeRevision(main: number, sub: number): Buffer {
 }
 
 export function decodeRevision(key: Buffer): Revision {
-  const high = key.length === REVISION_KEY_BYTES ? key.readUInt32BE(0) : Infinity;
-  if (high >= 2 ** 21) throw new DamagedStoreError('revision', key.toString('hex'), 'the key is not a revision');
-  return { main: high * 2 ** 32 + key.readUInt32BE(4), sub: key.readUInt32BE(8) };
-}
-
-export function damagedRevision(main: number, sub: number, problem: string): DamagedStoreError {
-  return new DamagedStoreError('revision', `${main}.${sub}`, problem);
-}
-
-/** The odd multiplier gives each sub-revision of a revision another initial value. */
-function seedOf(main: number, sub: number): number {
-  return ((main % 2 ** 32) ^ Math.floor(main / 2 ** 32) ^ Math.imul(sub, 0x9e3779b1)) >>> 0;
+  return { main: key.readUInt32BE(0) * 2 ** 32 + key.readUInt32BE(4), sub: key.readUInt32BE(8) };
 }
 
 /** Memory that a cache entry needs in addition to the record. */
@@ -126,8 +48,8 @@ export interface RecordTotals {
  */
 type Unflushed = Buffer | Key;
 
-function recordOf(unflushed: Unflushed, main: number, sub: number): Buffer {
-  return typeof unflushed === 'string' ? encodeDeletion(unflushed, main, sub) : unflushed;
+function recordOf(unflushed: Unflushed, main: number): Buffer {
+  return typeof unflushed === 'string' ? encodeDeletion(unflushed, main) : unflushed;
 }
 
 /** Changes to write to the store. Pass the batch to flushed() afterwards. */
@@ -147,7 +69,7 @@ function* writesOf(
   for (const [place, records] of revisions.entries()) {
     for (const [sub, record] of records.entries()) {
       const main = from + place;
-      yield { table: 'revision', key: encodeRevision(main, sub), value: recordOf(record, main, sub) };
+      yield { table: 'revision', key: encodeRevision(main, sub), value: recordOf(record, main) };
     }
   }
   // After the new records: a record can be compacted before it is written.
@@ -231,8 +153,8 @@ export class RevisionStore {
   }
 
   /** The records of a revision that is not flushed yet. */
-  unflushedRecords(main: number): readonly Buffer[] {
-    return (this.#unflushed[main - this.#unflushedFrom] ?? []).map((record, sub) => recordOf(record, main, sub));
+  unflushedRecords(main: number): Buffer[] {
+    return (this.#unflushed[main - this.#unflushedFrom] ?? []).map((record) => recordOf(record, main));
   }
 
   /** Whether the revision has records that compaction has not removed. */
@@ -274,7 +196,7 @@ export class RevisionStore {
    * @throws DamagedStoreError
    */
   readRevision(main: number): Buffer[] {
-    if (main >= this.#unflushedFrom) return this.unflushedRecords(main).map(keyValueOf);
+    if (main >= this.#unflushedFrom) return this.unflushedRecords(main);
     // Sub-revisions have no gaps, so the first missing one is the end.
     const kvs = [this.readOnce(main, 0)];
     for (let sub = 1; ; sub++) {
@@ -323,22 +245,19 @@ export class RevisionStore {
   #readUnflushed(main: number, sub: number): Buffer {
     const record = this.#unflushed[main - this.#unflushedFrom]?.[sub];
     if (record === undefined) throw new Error(`revision ${main}.${sub} is in the index but has no record`);
-    return keyValueOf(recordOf(record, main, sub));
+    return recordOf(record, main);
   }
 
   #load(main: number, sub: number): Buffer {
     const kv = this.#find(main, sub);
-    if (kv === null) throw this.onDamage(damagedRevision(main, sub, 'the record is missing'));
+    if (kv === null) throw this.onDamage(new DamagedStoreError('revision', `${main}.${sub}`, 'the record is missing'));
     return kv;
   }
 
   /** Null: the store has no such record. */
   #find(main: number, sub: number): Buffer | null {
     try {
-      const record = this.#store.get('revision', encodeRevision(main, sub));
-      if (record === undefined) return null;
-      verifyRecord(record, main, sub);
-      return keyValueOf(record);
+      return this.#store.get('revision', encodeRevision(main, sub)) ?? null;
     } catch (thrown) {
       throw this.onDamage(asError(thrown));
     }

@@ -1,7 +1,7 @@
 import { crc32 } from '../lib/crc32.js';
 import { asError } from '../lib/errors.js';
-import { AlarmTable, encodeAlarmRecord } from './alarms.js';
-import { type AuthListener, AuthStore, type AuthView } from './auth/auth-store.js';
+import { AlarmTable, decodeAlarmRecord, encodeAlarmKey, encodeAlarmRecord } from './alarms.js';
+import { type AuthListener, AuthStore, type AuthView, decodeAuthRecord } from './auth/auth-store.js';
 import type { Credentials } from './auth/permissions.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
 import { ChangeLog } from './change-log.js';
@@ -10,18 +10,8 @@ import { Compaction } from './compaction.js';
 import { refusalOf } from './errors.js';
 import { execute } from './execute.js';
 import { HashRead, type KeySpaceHash, hashIndex, hashLeases } from './hash.js';
-import { LeaseTable } from './lease-table.js';
-import {
-  FRESH_STATE,
-  loadAlarms,
-  loadAuth,
-  loadIndex,
-  loadLeases,
-  loadMembers,
-  readState,
-  type StateRecord,
-  stateWrite,
-} from './load.js';
+import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
+import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
 import { type MemberRecord, MemberTable } from './members.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { Mvcc } from './mvcc.js';
@@ -37,7 +27,7 @@ export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
   readonly cacheBytes?: number;
   /**
-   * Called when a read or a write of the store has failed. Returns the error to be thrown instead. May call close().
+   * Called when a read or a write of the store has failed. Returns the error to be thrown instead.
    */
   readonly onDamage?: (error: Error) => Error;
 }
@@ -60,8 +50,6 @@ export class KvStateMachine {
   readonly #alarms: AlarmTable;
   #appliedIndex: number;
   #appliedTerm: number;
-  /** The state of the last flush, which may still be under way. */
-  #takenState: StateRecord;
   readonly #onDamage: (error: Error) => Error;
   /** The current step of the command that is being applied. */
   readonly #budget = new StepBudget(0);
@@ -73,15 +61,16 @@ export class KvStateMachine {
   /**
    * Reads the whole store to build the index. The caller must close `store` after close().
    *
-   * @throws DamagedStoreError when a record of the store is damaged
+   * @throws the error of the store when it is damaged
    */
   static async open(store: KvStore, options: KvStateMachineOptions = {}): Promise<KvStateMachine> {
-    const state = readState(store) ?? FRESH_STATE;
-    const { index, bytes, attachments } = await loadIndex(store, state);
-    const leases = new LeaseTable(await loadLeases(store, state), attachments);
-    const members = new MemberTable(await loadMembers(store, state));
-    const auth = new AuthStore(await loadAuth(store, state));
-    const alarms = new AlarmTable(await loadAlarms(store, state));
+    const state = await loadState(store);
+    const { index, bytes, attachments } = await loadIndex(store);
+    const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
+    const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
+    const members = new MemberTable(storedMembers, state.commandVersion);
+    const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
+    const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
     const held = { count: state.revisionRecords, bytes };
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
     const records = new RevisionStore(store, state.revision, held, cacheBytes, onDamage);
@@ -106,7 +95,6 @@ export class KvStateMachine {
     this.#alarms = tables.alarms;
     this.#appliedIndex = state.appliedIndex;
     this.#appliedTerm = state.appliedTerm;
-    this.#takenState = state;
   }
 
   /** The index of the last applied log entry; 0: none. */
@@ -303,7 +291,7 @@ export class KvStateMachine {
     hash = crc32(Buffer.from(String(hashIndex(this.#mvcc))), hash);
     hash = crc32(Buffer.from(String(hashLeases(this.#mvcc.leases))), hash);
     hash = crc32(this.#auth.content(), hash);
-    for (const alarm of this.#alarms.list()) hash = crc32(encodeAlarmRecord(alarm), hash);
+    for (const alarm of this.#alarms.list()) hash = crc32(encodeAlarmRecord(alarm), crc32(encodeAlarmKey(alarm), hash));
     for (const member of this.members()) hash = crc32(Member.encode(member), hash);
     hash = crc32(Buffer.from([...this.removedMembers].sort().join(' ')), hash);
     return hash;
@@ -326,13 +314,12 @@ export class KvStateMachine {
   }
 
   /**
-   * Writes all pending changes and the applied index in one batch. Changes that are applied meanwhile go into the next batch. Must not be
+   * Writes all pending changes and the applied index in one synced batch. Changes that are applied meanwhile go into the next batch. Must not be
    * called between the steps of beginApply() and continueApply().
    *
-   * @param options with `sync`, everything that was applied before the call is on disk when it resolves
    * @throws the error of the store. The member must stop, and every later flush fails too
    */
-  async flush(options: { readonly sync: boolean }): Promise<void> {
+  async flush(): Promise<void> {
     this.#expectSound();
     if (this.isApplying) throw new Error('a command is being applied, its changes must not be written yet');
     const state = this.#currentState();
@@ -343,11 +330,8 @@ export class KvStateMachine {
       ...this.#auth.takeWrites(),
       ...this.#alarms.takeWrites(),
     ];
-    const isEmpty = batch.bytes === 0 && others.length === 0;
-    if (isEmpty && equalStates(state, this.#takenState) && !options.sync) return;
-    this.#takenState = state;
     try {
-      await this.#store.write(joined(batch.writes, others, [stateWrite(state)]), options);
+      await this.#store.write(joined(batch.writes, others, [stateWrite(state)]));
     } catch (error) {
       this.#failure ??= asError(error);
       throw this.#onDamage(asError(error));
@@ -385,10 +369,6 @@ export class KvStateMachine {
       compactRevision: this.#mvcc.compactRevision,
       finishedCompactRevision: this.#compaction.finished,
       revisionRecords: this.#mvcc.records.count,
-      memberRecords: this.#members.size,
-      leaseRecords: this.#mvcc.leases.size,
-      authRecords: this.#auth.records,
-      alarmRecords: this.#alarms.size,
       commandVersion: this.#members.commandVersion,
     };
   }
@@ -411,8 +391,4 @@ export class KvStateMachine {
 
 function* joined(...parts: readonly Iterable<KvWrite>[]): Iterable<KvWrite> {
   for (const part of parts) yield* part;
-}
-
-function equalStates(a: StateRecord, b: StateRecord): boolean {
-  return (Object.keys(a) as (keyof StateRecord)[]).every((name) => a[name] === b[name]);
 }

@@ -2,10 +2,10 @@ import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js
 import type { Credentials } from '../kv/auth/permissions.js';
 import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
-import type { ReplicatedState } from './replicated-state.js';
+import type { Applier } from './applier.js';
 
 /** Users and roles of a member. Reads the current state each time, since a snapshot may replace it. */
-export function authOf(state: ReplicatedState, tokens: Tokens): AuthApi {
+export function authOf(state: Applier, tokens: Tokens): AuthApi {
   return {
     get view() {
       return state.kv.auth;

@@ -1,9 +1,9 @@
-import { type AuthRecord, encodeUser, Role } from '../kv/auth/auth-store.js';
-import { encodeLeaseKey, type LeaseRecord } from '../kv/lease-table.js';
-import { checkRecordCount, FRESH_STATE, loadAuth, loadLeases, readState, type StateRecord } from '../kv/load.js';
+import { type AuthRecord, decodeAuthRecord, encodeUser, Role } from '../kv/auth/auth-store.js';
+import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../kv/lease-table.js';
+import { loadState, loadTable, type StateRecord } from '../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
 import type { KvStore } from '../kv/ports.js';
-import { decodeRevision, keyValueOf, REVISION_KEY_BYTES, verifyRecord } from '../kv/revision-store.js';
+import { decodeRevision, REVISION_KEY_BYTES } from '../kv/revision-store.js';
 import { deletedKeyOf } from '../kv/wire/key-value.js';
 import { BackupLease } from '../rpc/generated/raftkv.store.js';
 import { withHash } from '../storage/backup-files.js';
@@ -11,7 +11,7 @@ import { bboltChunks, type Bucket, type Pair } from '../storage/bbolt.js';
 import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
 
 /** The key space at one moment. */
-type View = Pick<KvStore, 'get' | 'scan'>;
+type View = Pick<KvStore, 'scan'>;
 
 /** A lease has a key of 8 bytes, and two numbers of up to 11. */
 const LEASE_KEY_BYTES = 8;
@@ -22,11 +22,11 @@ const MAX_LEASE_BYTES = 30;
  * above its own, and nothing in the file needs a recent one.
  *
  * @param recordBytes KvStateMachine.bytes at the moment of the view
- * @throws DamagedStoreError
+ * @throws DamageError
  */
 export async function* backupChunks(view: View, recordBytes: number): AsyncGenerator<Buffer, undefined> {
-  const state = readState(view) ?? FRESH_STATE;
-  const leases = await loadLeases(view, state);
+  const state = await loadState(view);
+  const leases = await loadTable(view, 'lease', decodeLeaseRecord);
   const buckets: Record<string, Bucket> = {
     key: {
       maxPairs: state.revisionRecords + 1,
@@ -40,7 +40,7 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
       maxKeyBytes: LEASE_KEY_BYTES,
       pages: [leasePairs(leases)],
     },
-    ...authBuckets(await loadAuth(view, state)),
+    ...authBuckets(await loadTable(view, 'auth', decodeAuthRecord)),
     meta: bucketOf(compactionPairs(state)),
   };
   for (const name of ['alarm', 'cluster', 'members', 'members_removed']) buckets[name] = bucketOf([]);
@@ -48,20 +48,15 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
 }
 
 async function* changePairs(view: View, state: StateRecord): AsyncIterable<Pair[]> {
-  let count = 0;
   let last = FIRST_REVISION;
   for await (const page of view.scan('revision')) {
-    count += page.length;
-    yield page.map(([key, record]) => {
+    yield page.map(([key, kv]) => {
       const { main, sub } = decodeRevision(key);
-      verifyRecord(record, main, sub);
       last = main;
-      const kv = keyValueOf(record);
       const deleted = deletedKeyOf(kv);
       return [revisionKey(main, sub, deleted !== null), deleted ?? kv];
     });
   }
-  checkRecordCount('revision', count, state.revisionRecords);
   // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }

@@ -51,7 +51,7 @@ export type MemberErrorCode =
   | 'MEMBER_DATA_LOST'
   /** The key space is damaged, and the member waits for a snapshot of the leader. Other members can answer. */
   | 'MEMBER_REPAIRING'
-  /** The key space is damaged and cannot be repaired. The member stops, or does not start. */
+  /** The key space is damaged. The member stops, and replaces it at its next start. */
   | 'MEMBER_DATA_DAMAGED'
   /** The disk is almost full, and the other members have a majority without this one. The member stops. */
   | 'MEMBER_DISK_FULL'

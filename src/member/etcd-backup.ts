@@ -1,12 +1,11 @@
 import { AuthSettings, bytewise, encodeUser, Role, roleKey, SETTINGS_KEY, userKey } from '../kv/auth/auth-store.js';
-import { withChecksum } from '../kv/checksum.js';
 import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../kv/load.js';
 import type { Key } from '../kv/key.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
 import type { KvWrite, Revision } from '../kv/ports.js';
-import { encodeRecord, encodeRevision, keyValueOf } from '../kv/revision-store.js';
-import { decodeKeyValue } from '../kv/wire/key-value.js';
+import { encodeRevision } from '../kv/revision-store.js';
+import { decodeKeyValue, encodeKeyValue } from '../kv/wire/key-value.js';
 import { Role as EtcdRole, User as EtcdUser } from '../rpc/generated/authpb.js';
 import { BackupLease } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
@@ -80,7 +79,7 @@ export class EtcdBackup {
   readonly revision: number;
   readonly #file: BboltFile;
   readonly #leases = new Set<bigint>();
-  readonly #counts = { revision: 0, lease: 0, auth: 0 };
+  #revisionRecords = 0;
   /** Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a later change deletes the key. */
   readonly #orphans = new Map<Key, Revision>();
 
@@ -94,8 +93,8 @@ export class EtcdBackup {
     const keys = new Set<Key>();
     for (const writes of this.writes()) {
       for (const { table, value } of writes) {
-        if (table !== 'revision') continue;
-        const { key, version } = decodeKeyValue(keyValueOf(value!));
+        if (table !== 'revision' || value === null) continue;
+        const { key, version } = decodeKeyValue(value);
         if (version === 0) keys.delete(key);
         else keys.add(key);
       }
@@ -113,9 +112,7 @@ export class EtcdBackup {
       compactRevision: this.#compactRevision(),
       // The member compacts again after its start: the old one may have been interrupted, and etcd keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
-      revisionRecords: this.#counts.revision,
-      leaseRecords: this.#counts.lease,
-      authRecords: this.#counts.auth,
+      revisionRecords: this.#revisionRecords,
     };
   }
 
@@ -146,7 +143,6 @@ export class EtcdBackup {
   #lease(key: Buffer, value: Buffer): KvWrite {
     const { id, ttlSeconds } = BackupLease.decode(value);
     if (key.length !== 8 || key.readBigInt64BE() !== id) throw inconsistent('lease', key);
-    this.#counts.lease++;
     this.#leases.add(id);
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex: FIRST_ENTRY.index });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
@@ -161,9 +157,9 @@ export class EtcdBackup {
     const isOrphan = !isDeletion && kv.lease !== NO_LEASE && !this.#leases.has(kv.lease);
     if (isOrphan) this.#orphans.set(kv.key, { main, sub });
     else if (this.#orphans.size > 0) this.#orphans.delete(kv.key);
-    this.#counts.revision++;
+    this.#revisionRecords++;
     const version = isDeletion ? 0 : kv.version;
-    const record = encodeRecord(kv.key, kv.createRevision, main, sub, version, kv.value, kv.lease);
+    const record = encodeKeyValue(kv.key, kv.createRevision, main, version, kv.value, kv.lease);
     return [{ table: 'revision', key: encodeRevision(main, sub), value: record }];
   }
 
@@ -180,8 +176,9 @@ export class EtcdBackup {
         const kv = decodeKeyValue(value);
         const orphan = this.#orphans.get(kv.key);
         if (orphan?.main !== main || orphan.sub !== sub) continue;
-        const record = encodeRecord(kv.key, kv.createRevision, main, sub, kv.version, kv.value, NO_LEASE);
-        yield [{ table: 'revision', key: encodeRevision(main, sub), value: record }];
+        const record = encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, NO_LEASE);
+        // A revision cannot be overwritten, so it is removed first.
+        yield [null, record].map((next) => ({ table: 'revision', key: encodeRevision(main, sub), value: next }));
       }
     }
   }
@@ -217,8 +214,7 @@ export class EtcdBackup {
   }
 
   #auth(key: Buffer, content: Buffer): KvWrite {
-    this.#counts.auth++;
-    return { table: 'auth', key, value: withChecksum(content, key) };
+    return { table: 'auth', key, value: content };
   }
 }
 

@@ -1,14 +1,13 @@
 import { CommandKind, encodeCommand } from '../kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../kv/members.js';
-import { readState } from '../kv/load.js';
 import { makeEntry } from '../raft/entry-codec.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, Entry, MemberId } from '../raft/messages.js';
 import type { Disk } from '../storage/disk.js';
 import { DamageError } from '../storage/errors.js';
-import { readMemberMarker, writeMemberMarker } from '../storage/member-records.js';
-import { openMemberStore } from '../storage/member-store.js';
+import { readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
 import { MemberError } from './errors.js';
+import { openMemberDisk } from './member-disk.js';
 
 /** Added to the number of the last start. The log may hold later starts, if this directory is an older copy. */
 const SKIPPED_STARTS = 2 ** 32;
@@ -63,19 +62,21 @@ export async function forceNewCluster(disk: Disk, { newClusterId, bootId }: Forc
   // Written before the log changes: a member that is a majority by itself must never use the id of the old cluster.
   const forced = (stage: 'begun' | 'done') => ({ ...marker, clusterId, forced: { formerClusterId, stage } });
   await writeMemberMarker(disk, forced('begun'));
-  const left = await removeOtherMembers(disk, memberId, bootId);
+  const left = await removeOtherMembers(disk, memberId, clusterId, bootId);
   await writeMemberMarker(disk, forced('done'));
   return { kind: 'done', memberId, clusterId, formerClusterId, left };
 }
 
-async function removeOtherMembers(disk: Disk, memberId: MemberId, bootId: number): Promise<readonly MemberId[]> {
-  const store = await openMemberStore(disk, {
-    identity: null,
-    bootstrap: null,
-    appliedIndexOf: (kv) => readState(kv)?.appliedIndex ?? null,
-  });
+async function removeOtherMembers(
+  disk: Disk,
+  memberId: MemberId,
+  clusterId: bigint,
+  bootId: number,
+): Promise<readonly MemberId[]> {
+  const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk);
   try {
-    const { hardState, snapshot, entries } = await store.raft.load();
+    if (store.keySpace.damage) throw store.keySpace.damage.error;
+    const { hardState, snapshot, entries } = store.loaded;
     const log = new RaftLog(snapshot, entries);
     const { voters, learners } = log.configuration;
     const others = [...voters, ...learners].filter((id) => id !== memberId);
@@ -86,7 +87,10 @@ async function removeOtherMembers(disk: Disk, memberId: MemberId, bootId: number
       );
     }
     // The data may have been refused in the old cluster. The new one has no others.
-    await store.raft.saveStarts({ published: store.raft.starts.published + SKIPPED_STARTS, isRefused: false });
+    await store.raftStore.saveStarts({
+      published: store.raftStore.starts.published + SKIPPED_STARTS,
+      isRefused: false,
+    });
     const changes: MemberChange[] = learners.includes(memberId) ? [{ kind: 'promote', id: memberId }] : [];
     changes.push(...others.map((id): MemberChange => ({ kind: 'remove', id })));
     if (changes.length === 0) return others;
@@ -99,7 +103,7 @@ async function removeOtherMembers(disk: Disk, memberId: MemberId, bootId: number
       const payload = encodeCommand(CommandKind.changeMember, bootId, sequence + 1, encodeMemberChange(change));
       newEntries.push(makeEntry(log.lastIndex + 1 + sequence, term, payload, configuration));
     }
-    await store.raft.save({ hardState: { currentTerm: term, votedFor: memberId }, entries: newEntries });
+    await store.raftStore.save({ hardState: { currentTerm: term, votedFor: memberId }, entries: newEntries });
     return others;
   } finally {
     await store.close();

@@ -1,153 +1,206 @@
+import { DamagedStoreError } from '../kv/errors.js';
+import { loadState } from '../kv/load.js';
+import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine } from '../kv/state-machine.js';
-import { FRESH_STATE, readState, totalRecords } from '../kv/load.js';
 import { asError } from '../lib/errors.js';
+import { hexId } from '../lib/ids.js';
 import { RaftLog } from '../raft/log.js';
-import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
+import type { Configuration, LogIndex } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
-import type { Disk } from '../storage/disk.js';
-import { type MemberStore, openMemberStore } from '../storage/member-store.js';
-import type { RaftStoreOnDisk } from '../storage/raft-store.js';
-import type { KvStoreOnDisk } from '../storage/kv-store.js';
-import { SnapshotWriter } from '../storage/snapshot-stream.js';
+import { type Disk, kvDatabase } from '../storage/disk.js';
+import { DamageError, OtherMemberError } from '../storage/errors.js';
+import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
+import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
+import { RaftStoreOnDisk } from '../storage/raft-store.js';
+import { snapshotChunks, SnapshotWriter } from '../storage/snapshot.js';
 import type { Backup } from './api.js';
 import { backupChunks } from './backup.js';
+import { MemberError } from './errors.js';
 import type { MemberOptions } from './options.js';
-import { isDamage, type StateStore } from './replicated-state.js';
+
+type Identity = Pick<MemberOptions, 'memberId' | 'clusterId' | 'initialMembers' | 'joinedMembers'>;
 
 /** The opened and verified databases of a member. */
 export interface MemberDisk {
   readonly loaded: Loaded;
   readonly raftStore: RaftStoreOnDisk;
-  readonly state: StateStore;
-  /** Set if the state machine's data were damaged: `state` is empty until a snapshot is installed. Null if they are intact. */
-  readonly damage: Error | null;
+  readonly keySpace: KeySpace;
   close(): Promise<void>;
 }
 
 /**
  * Opens the data of a member, or creates them in an empty data directory. Rejects if they are damaged. Exception: if only the
- * state machine's data are damaged and there are other voters, a snapshot from the leader can replace them.
+ * key space is damaged and there are other voters, a snapshot from the leader can replace it.
  */
-export async function openMemberDisk(options: MemberOptions, disk: Disk): Promise<MemberDisk> {
-  const { memberId, clusterId, initialMembers } = options;
-  const snapshot: SnapshotMarker = { index: 0, term: 0, configuration: configurationOf(initialMembers) };
-  const store = await openMemberStore(disk, {
-    identity: { memberId, clusterId },
-    bootstrap: {
-      memberId,
-      clusterId,
-      snapshot,
-      fill: async (kv) => {
-        // A joining member has no state until it receives a snapshot.
-        if (initialMembers.length === 0) return;
-        const state = await KvStateMachine.open(kv);
-        state.bootstrapMembers(initialMembers);
-        await state.flush({ sync: true });
-        state.close();
-      },
-    },
-    appliedIndexOf: (kv) => readState(kv)?.appliedIndex ?? null,
-    canReplaceKv: isDamage,
-  });
+export async function openMemberDisk(identity: Identity, disk: Disk): Promise<MemberDisk> {
+  const { memberId, clusterId } = identity;
+  const marker = await readMemberMarker(disk);
+  if (!marker?.created) await createMember(identity, disk);
+  else if (marker.clusterId !== clusterId || marker.memberId !== memberId) {
+    throw new OtherMemberError(
+      `data directory ${disk.path} belongs to member ${hexId(marker.memberId)} of cluster ${hexId(marker.clusterId)}, ` +
+        `expected member ${hexId(memberId)} of cluster ${hexId(clusterId)}`,
+    );
+  }
+  const raftStore = await RaftStoreOnDisk.open(disk);
+  const keySpace = new KeySpace(disk, raftStore.generation, await KvStateMachine.open(NO_DATA));
+  const close = () => keySpace.close().finally(() => raftStore.close());
   try {
-    const loaded = await store.raft.load();
-    const { state, damage } = await openState(disk, store, options, loaded.snapshot.index);
-    if (damage !== null && !hasOtherVoters(loaded, memberId)) throw damage;
-    return { loaded, raftStore: store.raft, state, damage, close: () => store.close() };
+    const loaded = await raftStore.load();
+    const log = new RaftLog(loaded.snapshot, loaded.entries);
+    await keySpace.open(log);
+    if (keySpace.damage && log.configuration.voters.every((voter) => voter === memberId)) throw keySpace.damage.error;
+    return { loaded, raftStore, keySpace, close };
   } catch (error) {
-    await store.close();
+    await close();
     throw error;
   }
 }
 
-async function openState(
+/** A member that joins a cluster has no initial members: its key space is empty until it receives a snapshot. */
+function createMember(
+  { memberId, clusterId, initialMembers, joinedMembers = [] }: Identity,
   disk: Disk,
-  { kv: store, kvDamage }: MemberStore,
-  options: MemberOptions,
-  logBegin: LogIndex,
-): Promise<Pick<MemberDisk, 'state' | 'damage'>> {
-  let damage = kvDamage;
-  if (damage !== null) await store.giveUp();
-  const open = () => KvStateMachine.open(store, { onDamage: (error) => state.onDamage(error) });
-  const kv = await open().catch(async (thrown: unknown) => {
-    if (!isDamage(thrown)) throw thrown;
-    damage = thrown;
-    await store.giveUp();
-    return open();
+): Promise<void> {
+  const voters = initialMembers.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
+  return createMemberStore(disk, {
+    memberId,
+    clusterId,
+    snapshot: { index: 0, term: 0, configuration: { voters, learners: [] } },
+    knownMembers: voters.length > 0 ? initialMembers : joinedMembers,
+    fill: async (store) => {
+      const kv = await KvStateMachine.open(store);
+      kv.bootstrapMembers(initialMembers);
+      await kv.flush();
+    },
   });
-  const state: StateStore = new StateStoreOnDisk(disk, store, options, kv, damage && logBegin);
-  return { state, damage };
 }
 
-function hasOtherVoters({ snapshot, entries }: Loaded, memberId: bigint): boolean {
-  const { voters } = new RaftLog(snapshot, entries).configuration;
-  return voters.some((voter) => voter !== memberId);
+const unavailable = () => new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
+
+const NO_DATA: KvStore = { get: () => undefined, write: () => Promise.reject(unavailable()), async *scan() {} };
+
+function isDamage(error: unknown): error is DamageError | DamagedStoreError {
+  return error instanceof DamageError || error instanceof DamagedStoreError;
 }
 
-function configurationOf(members: MemberOptions['initialMembers']): Configuration {
-  return { voters: members.map((member) => member.id).sort((a, b) => (a < b ? -1 : 1)), learners: [] };
-}
-
-class StateStoreOnDisk implements StateStore {
-  onDamage = (error: Error): Error => error;
-  /** Number of installed snapshots. A read that began before the last one fails because its store is closed, not damaged. */
-  #generation = 0;
+/**
+ * The state machine with its database. There is one way to replace them, for a member that joins, lags behind or has damaged data: a
+ * snapshot is written to the database of the next generation, and one write of the log (RaftStore.install) switches to it.
+ */
+export class KeySpace {
+  /** Found at the start. Until a snapshot is installed, `kv` is empty and rejects reads, and `index` counts as applied. */
+  damage: { readonly error: Error; readonly index: LogIndex } | null = null;
+  /** Called when a read finds damage later. The member must stop. */
+  onDamage: (error: MemberError) => void = () => {};
+  #store: KvStoreOnDisk | null = null;
 
   constructor(
     private readonly disk: Disk,
-    private readonly store: KvStoreOnDisk,
-    private readonly options: MemberOptions,
-    readonly kv: KvStateMachine,
-    readonly damagedAt: LogIndex | null,
+    private generation: number,
+    public kv: KvStateMachine,
   ) {}
 
-  async openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot> {
-    const view = this.store.view();
-    const state = readState(view);
-    const { appliedIndex: index, appliedTerm: term, revision } = state ?? FRESH_STATE;
-    const marker: SnapshotMarker = { index, term, configuration: configurationAt(index) };
-    const { clusterId, memberId } = this.options;
-    const stream = view.stream({ clusterId, memberId, marker, revision }, state ? totalRecords(state) : 0);
-    return { marker, nextChunk: () => this.#detectDamage(() => stream.nextChunk()), close: () => stream.close() };
+  /** Loads the state machine, or sets `damage`. Rejects if the log has lost entries: a snapshot does not bring them back. */
+  async open({ marker, lastIndex }: RaftLog): Promise<void> {
+    const { path } = this.disk;
+    try {
+      const kv = await this.#load();
+      const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
+      if (kv.appliedIndex < marker.index || lacksMembers) {
+        throw new DamageError(path, `the key space is older than the log, which begins after entry ${marker.index}`);
+      }
+      this.kv = kv;
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      this.damage = { error, index: marker.index };
+      this.kv.close(unavailable());
+      await this.close();
+    }
+    if (this.kv.appliedIndex > lastIndex) {
+      const found = `the key space holds entries through ${this.kv.appliedIndex}, but the log ends with ${lastIndex}`;
+      throw new DamageError(path, `${found}: saved entries are gone`);
+    }
+    await this.disk.remove(this.#otherDatabase);
   }
 
+  /** Opens a snapshot of the flushed data. */
+  async openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot> {
+    const view = this.#view();
+    const { appliedIndex: index, appliedTerm: term } = await loadState(view).catch(this.#rethrow);
+    const marker = { index, term, configuration: configurationAt(index) };
+    return { marker, ...this.#stream(view, snapshotChunks(view)) };
+  }
+
+  /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
   openBackup(recordBytes: number): Backup {
-    const view = this.store.view();
-    const chunks = backupChunks(view, recordBytes);
+    const view = this.#view();
+    return this.#stream(view, backupChunks(view, recordBytes));
+  }
+
+  receiveSnapshot(): Promise<IncomingSnapshot> {
+    return SnapshotWriter.open(this.disk, this.#otherDatabase);
+  }
+
+  /** Called when the log has switched to the received snapshot. Returns its state machine, which the caller assigns to `kv`. */
+  async loadSnapshot(): Promise<KvStateMachine> {
+    await this.close();
+    this.generation++;
+    await this.disk.remove(this.#otherDatabase);
+    return this.#load().catch(this.#rethrow);
+  }
+
+  sizeBytes(): Promise<number> {
+    return this.disk.sizeOf(kvDatabase(this.generation));
+  }
+
+  /** Returns the space of removed data to the file system. Reads and writes continue. */
+  async compact(): Promise<void> {
+    const store = this.#store;
+    await store?.compact().catch((thrown: unknown) => {
+      if (store === this.#store) this.#rethrow(thrown); // else nothing is left of what was to be compacted
+    });
+  }
+
+  async close(): Promise<void> {
+    const store = this.#store;
+    this.#store = null;
+    await store?.close();
+  }
+
+  /** That of the last generation, and of the next one. */
+  get #otherDatabase(): string {
+    return kvDatabase(this.generation + 1);
+  }
+
+  async #load(): Promise<KvStateMachine> {
+    this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), { create: false });
+    return KvStateMachine.open(this.#store, { onDamage: (error) => this.#report(error) });
+  }
+
+  #view(): KvView {
+    if (this.#store === null) throw unavailable();
+    return this.#store.view();
+  }
+
+  #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>): Backup {
     return {
-      nextChunk: () => this.#detectDamage(async () => (await chunks.next()).value ?? null),
+      nextChunk: () => chunks.next().then(({ value }) => value ?? null, this.#rethrow),
       close: () => chunks.return(undefined).then(() => view.close()),
     };
   }
 
-  async receiveSnapshot(): Promise<IncomingSnapshot> {
-    return SnapshotWriter.open(this.disk);
-  }
+  readonly #rethrow = (thrown: unknown): never => {
+    throw this.#report(asError(thrown));
+  };
 
-  async installSnapshot(): Promise<KvStateMachine> {
-    this.#generation++;
-    await this.store.installIncoming();
-    return KvStateMachine.open(this.store, { onDamage: (error) => this.onDamage(error) });
-  }
-
-  sizeBytes(): Promise<number> {
-    return this.store.sizeBytes();
-  }
-
-  freeBytes(): Promise<number> {
-    return this.disk.freeBytes();
-  }
-
-  compact(): Promise<void> {
-    return this.#detectDamage(() => this.store.compact());
-  }
-
-  async #detectDamage<T>(read: () => Promise<T>): Promise<T> {
-    const generation = this.#generation;
-    try {
-      return await read();
-    } catch (thrown) {
-      throw generation === this.#generation ? this.onDamage(asError(thrown)) : thrown;
-    }
+  /** Returns the error for the caller of a read or write that has failed. */
+  #report(cause: Error): Error {
+    if (!isDamage(cause)) return cause;
+    const text =
+      'the key space is damaged; start the member again to replace it: see docs/operating.md, "Damaged data"';
+    const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
+    this.onDamage(error);
+    return error;
   }
 }

@@ -8,8 +8,6 @@ export interface MemberPorts {
   readonly random: Random;
   readonly disk: Disk;
   readonly transport: Transport;
-  /** Milliseconds since 1970. Dates repairs of damaged data across restarts. Default: `clock`. */
-  readonly wallClock?: () => number;
   /** Without it the member cannot compare its starts and its data with those of its peers. */
   readonly peerClient?: PeerClient;
   readonly logger: Logger;

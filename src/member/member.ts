@@ -1,5 +1,5 @@
-import { capabilityRefusal, CommandKind, encodeCommand } from '../kv/commands.js';
-import type { MemberRecord } from '../kv/members.js';
+import { capabilityRefusal, type Command, CommandKind, encodeCommand } from '../kv/commands.js';
+import { type MemberRecord, membersText } from '../kv/members.js';
 import type { KeySpaceHash } from '../kv/hash.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
@@ -7,10 +7,10 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
 import { CompactionRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { Condition } from '../lib/condition.js';
 import { asError, type RaftkvError } from '../lib/errors.js';
-import { LimitedLog } from '../lib/logger.js';
 import { RaftNode } from '../raft/node.js';
 import {
   type AuthApi,
@@ -31,7 +31,8 @@ import {
 } from './api.js';
 import { StatusReporter, memberStatus } from './cluster-status.js';
 import { commandVersionOf, requireUpToDate } from './command-version.js';
-import { AppliedWaiters, ReplicatedState, SlowApplies } from './replicated-state.js';
+import type { AppliedWaiters } from './applied-waiters.js';
+import { Applier } from './applier.js';
 import { AS_ROOT, authOf, withRevision, Tokens } from './auth.js';
 import { MemberError } from './errors.js';
 import { Membership, REMOVED_TEXT, transferLeadership } from './membership/membership.js';
@@ -45,7 +46,6 @@ import { type MemberMeters, metersOf } from './meters.js';
 import { DEFAULT_MAX_LEARNERS, DEFAULT_TOKEN_TTL_MS, requestTimeoutMs, type MemberOptions } from './options.js';
 import { OWN_COMMANDS, PendingProposals, writeRefusal } from './proposals.js';
 import { Queries, ReadBarrier, runHash } from './reads.js';
-import { Repair } from './repair.js';
 import { metricNameOf, RequestDurations } from './request-durations.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
@@ -57,10 +57,9 @@ const TIMEOUT_POLL_MS = 100;
 
 /** One member of a cluster: consensus, state machine and disk. The daemon, embedded nodes and the simulator all use this class. */
 export class Member implements MemberApi {
-  readonly #node: RaftNode;
+  readonly node: RaftNode;
   readonly #pending: PendingProposals;
-  readonly #waiters: AppliedWaiters;
-  readonly #state: ReplicatedState;
+  readonly state: Applier;
   readonly barrier: ReadBarrier;
   readonly #queries: Queries;
   readonly #durations: RequestDurations;
@@ -85,84 +84,51 @@ export class Member implements MemberApi {
     readonly options: MemberOptions,
     private readonly ports: MemberPorts,
     private readonly disk: MemberDisk,
-    readonly repair: Repair,
   ) {
-    const bootId = ports.random.below(2 ** 48 - 1);
+    // Each part uses only the parts above it while it is constructed. No callback runs before #start().
+    const { clock, random, peerClient = null, onPeers = () => undefined } = ports;
+    const { keySpace } = disk;
     this.timeoutMs = requestTimeoutMs(options);
-    this.#pending = new PendingProposals(bootId);
-    this.#waiters = new AppliedWaiters();
-    const { maxUnflushedBytes, applyStepKeys, watchTurnChanges: turnChanges } = options.tuning ?? {};
-    this.watches = new WatchHub(disk.state.kv, { random: ports.random, clock: ports.clock, turnChanges });
-    const slowApplies = new SlowApplies(ports.clock, ports.logger, options.slowApplyMs);
-    this.#state = new ReplicatedState(
-      disk.state,
-      this.#pending,
-      this.#waiters,
-      this.watches,
-      slowApplies,
-      ports.clock,
-      maxUnflushedBytes,
-      applyStepKeys,
-    );
-    this.#node = new RaftNode(options.memberId, disk.loaded, options.raft, {
-      clock: ports.clock,
-      random: ports.random,
+    this.#pending = new PendingProposals(random.below(2 ** 48 - 1));
+    this.watches = new WatchHub(keySpace.kv, { random, clock, turnChanges: options.tuning?.watchTurnChanges });
+    this.state = new Applier(keySpace, this.#pending, this.watches, options, ports, {
+      onMembers: (command) => this.#onMembers(command),
+      onCommandVersion: (version) => this.#onCommandVersion(version),
+    });
+    this.node = new RaftNode(options.memberId, disk.loaded, options.raft, {
+      clock,
+      random,
       store: disk.raftStore,
       transport: ports.transport,
-      stateMachine: this.#state,
+      stateMachine: this.state,
       onForwardedRequest: (request) => this.#answerForwarded(request),
       onConfiguration: () => this.membership.onConfiguration(),
       logger: ports.logger.child({ component: 'raft' }),
-      onFailure: (error) => {
-        this.releaseClients();
-        ports.onFailure(error);
-      },
+      onFailure: (error) => this.#onFailure(error),
     });
-    this.barrier = new ReadBarrier(this.#node, this.#state, this.#waiters, ports.clock, this.timeoutMs);
-    this.#durations = new RequestDurations(ports.clock);
-    this.#queries = new Queries(this.#state, this.barrier, ports.clock, this.#durations);
+    this.barrier = new ReadBarrier(this.node, this.state, this.waiters, clock, this.timeoutMs);
+    this.#durations = new RequestDurations(clock);
+    this.#queries = new Queries(this.state, this.barrier, clock, this.#durations);
     this.#leases = new Leases(this);
-    const tokens = new Tokens(ports.clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
-    disk.state.kv.auth.listener = tokens;
-    this.auth = authOf(this.#state, tokens);
-    this.maintenance = new Maintenance(this, () => disk.state.compact(), ports.peerClient ?? null);
-    this.#clusterStatus = new StatusReporter(this, ports.peerClient ?? null);
-    const callPeer: PeerCallHandler['callPeer'] = async (request) => {
-      const response = this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
-      return response ? { memberId: this.memberId, response } : null;
-    };
-    this.peerHandler = { ...this.#node.peerHandler, callPeer };
+    const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
+    keySpace.kv.auth.listener = tokens;
+    this.auth = authOf(this.state, tokens);
+    this.maintenance = new Maintenance(this, () => keySpace.compact(), peerClient);
+    this.#clusterStatus = new StatusReporter(this, peerClient);
     const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
-    const { onPeers = () => undefined } = ports;
     this.membership = new Membership(this, this.#pending, { isStrict, maxLearners }, onPeers);
-    this.starts = new MemberStarts(this, disk.raftStore, ports.random);
-    disk.state.onDamage = (error) => repair.begin(this, error);
-    this.#state.onMembers = (command) => {
-      if (command === null) repair.onInstalled(this);
-      this.membership.onApplied(command);
-      this.starts.onMembers();
-    };
-    this.#state.onCommandVersion = (version) => {
-      if (!this.membership.isRemoved(this.memberId)) requireUpToDate(version, commandVersionOf(options));
-      ports.logger.info({ commandVersion: version }, 'enabled the features that all members support');
-    };
-    const ignoredCommands = new LimitedLog(ports.logger, () => ports.clock.now());
-    this.#state.onIgnoredCommand = (index, reason) =>
-      ignoredCommands.error(reason.message, { index, reason: reason.message }, 'ignored a command, as all members do');
+    this.starts = new MemberStarts(this, disk.raftStore, random);
+    this.peerHandler = { ...this.node.peerHandler, callPeer: (request) => this.#answerPeer(request) };
   }
 
   /** Opens the data directory, creates the member's data if it is empty, and starts. Rejects if the data are damaged beyond repair. */
   static async start(options: MemberOptions, ports: MemberPorts): Promise<Member> {
-    // Before the databases are created: the member may be restarted before it has received the list of members from the leader.
-    const repair = await Repair.open(ports, options.joinedMembers);
     const disk = await openMemberDisk(options, ports.disk);
     try {
-      if (disk.state.kv.removedMembers.has(options.memberId)) throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
-      requireUpToDate(disk.state.kv.commandVersion, commandVersionOf(options));
-      const startOptions = { ...options, joinedMembers: repair.knownMembers };
-      const member = new Member(startOptions, ports, disk, repair);
+      if (disk.keySpace.kv.removedMembers.has(options.memberId)) throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
+      requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
+      const member = new Member(options, ports, disk);
       if (member.starts.refusal) throw member.starts.refusal;
-      if (disk.damage) repair.begin(member, disk.damage);
       await ports.beforeStart?.(member);
       member.#start();
       return member;
@@ -173,20 +139,59 @@ export class Member implements MemberApi {
   }
 
   #start(): void {
+    const { keySpace } = this.disk;
+    // Deferred, because it is called during a read, and the callbacks of released clients run synchronously.
+    keySpace.onDamage = (error) => this.clock.defer(() => this.node.raft.fail(error));
+    if (keySpace.damage) {
+      const { error: err } = keySpace.damage;
+      this.logger.error({ err }, 'the data of this member are damaged, waiting for a snapshot from the leader');
+      this.watches.close();
+      this.node.requestSnapshot();
+    }
+    this.#saveKnownMembers();
     this.membership.start();
-    this.#node.start();
+    this.node.start();
     this.#tasks = Promise.all(
       [
         runFlusher(this),
         this.#runRequestTimeouts(),
-        this.repair.run(this),
         runPublisher(this),
         this.#leases.run(),
         runWatchCatchUp(this),
         this.maintenance.run(),
         this.ports.peerClient ? this.starts.introduce(this.ports.peerClient) : Promise.resolve(),
-      ].map((task) => task.catch((error: unknown) => this.#node.raft.fail(error))),
+      ].map((task) => task.catch((error: unknown) => this.node.raft.fail(error))),
     );
+  }
+
+  #onMembers(command: Command | null): void {
+    if (command === null && !this.isStopped) this.watches.reopen(); // they are closed while the key space is damaged
+    this.#saveKnownMembers();
+    this.membership.onApplied(command);
+    this.starts.onMembers();
+  }
+
+  /** A member needs the addresses of its peers also when its key space is damaged. */
+  #saveKnownMembers(): void {
+    const { raftStore } = this.disk;
+    const members = this.peersAndSelf();
+    if (membersText(members) === membersText(raftStore.knownMembers)) return;
+    raftStore.saveKnownMembers(members).catch((error: unknown) => this.node.raft.fail(error));
+  }
+
+  #onCommandVersion(commandVersion: number): void {
+    if (!this.membership.isRemoved(this.memberId)) requireUpToDate(commandVersion, commandVersionOf(this.options));
+    this.logger.info({ commandVersion }, 'enabled the features that all members support');
+  }
+
+  #onFailure(error: Error): void {
+    this.#releaseClients();
+    this.ports.onFailure(error);
+  }
+
+  async #answerPeer(request: PeerRequest): Promise<PeerResponse | null> {
+    const response = this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
+    return response ? { memberId: this.memberId, response } : null;
   }
 
   async #answerForwarded(request: ForwardedRequest['request']): Promise<ForwardedResponse['response']> {
@@ -207,20 +212,20 @@ export class Member implements MemberApi {
   }
 
   get term(): number {
-    return this.#node.raft.currentTerm;
+    return this.node.raft.currentTerm;
   }
 
   get revision(): number {
-    return this.#state.kv.revision;
+    return this.state.kv.revision;
   }
 
   /** The version of the commands that the cluster may use. */
   get commandVersion(): number {
-    return this.#state.kv.commandVersion;
+    return this.state.kv.commandVersion;
   }
 
   get compactRevision(): number {
-    return this.#state.kv.compactRevision;
+    return this.state.kv.compactRevision;
   }
 
   get clock(): Clock {
@@ -231,17 +236,8 @@ export class Member implements MemberApi {
     return this.ports.logger;
   }
 
-  /** For the member's background tasks, tests and the simulator. */
-  get node(): RaftNode {
-    return this.#node;
-  }
-
-  get state(): ReplicatedState {
-    return this.#state;
-  }
-
   get waiters(): AppliedWaiters {
-    return this.#waiters;
+    return this.state.waiters;
   }
 
   get random(): Random {
@@ -254,20 +250,20 @@ export class Member implements MemberApi {
 
   /** Notified when the role, term or leader changes, and when the member stops. */
   get leadershipChanged(): Condition {
-    return this.#node.raft.leadershipChanged;
+    return this.node.raft.leadershipChanged;
   }
 
   get isStopped(): boolean {
-    return this.#node.raft.stopped;
+    return this.node.raft.stopped;
   }
 
   get isLeader(): boolean {
-    return this.#node.raft.role === 'leader';
+    return this.node.raft.role === 'leader';
   }
 
   get isUpToDate(): boolean {
-    const { raft } = this.#node;
-    return raft.knowsRecentCommits() && this.#state.lastApplied >= raft.commitIndex;
+    const { raft } = this.node;
+    return raft.knowsRecentCommits() && this.state.lastApplied >= raft.commitIndex;
   }
 
   get dbSizeBytes(): number {
@@ -281,9 +277,9 @@ export class Member implements MemberApi {
   propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>): void {
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
     const refusal =
-      writeRefusal(this.#node, request.length, this.#pending.size, maxRequestBytes) ??
+      writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
       this.maintenance.refusalOf(kind, request) ??
-      capabilityRefusal(kind, this.#state.kv.commandVersion);
+      capabilityRefusal(kind, this.state.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
       this.ports.clock.defer(() => done(refusal));
@@ -301,12 +297,12 @@ export class Member implements MemberApi {
       this.#pending.bootId,
       sequence,
       request,
-      caller ? withRevision(this.#state.kv.auth, caller) : null,
+      caller ? withRevision(this.state.kv.auth, caller) : null,
     );
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
     const send = (): void => {
       if (this.ports.clock.now() >= sendBefore) return;
-      this.#node.propose(payload, sendBefore, (outcome) => this.#pending.onOutcome(sequence, outcome));
+      this.node.propose(payload, sendBefore, (outcome) => this.#pending.onOutcome(sequence, outcome));
     };
     this.#pending.keep(sequence, payload.length, send);
     send();
@@ -354,12 +350,12 @@ export class Member implements MemberApi {
   }
 
   hashKV(revision: number): Promise<KeySpaceHash> {
-    return promised((done) => this.#state.read((kv) => runHash(kv, this.clock, revision, done)));
+    return promised((done) => this.state.read((kv) => runHash(kv, this.clock, revision, done)));
   }
 
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    return this.#state.openBackup();
+    return this.state.openBackup();
   }
 
   leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted> {
@@ -401,17 +397,17 @@ export class Member implements MemberApi {
   }
 
   members(): readonly MemberRecord[] {
-    return this.#state.kv.members();
+    return this.state.kv.members();
   }
 
   /** Like `members()`, but a member that has not received the data of the cluster yet uses the last known list. */
   peersAndSelf(): readonly MemberRecord[] {
     const members = this.members();
-    return members.length > 0 ? members : (this.options.joinedMembers ?? []);
+    return members.length > 0 ? members : this.disk.raftStore.knownMembers;
   }
 
   transferLeadership(target?: bigint): Promise<void> {
-    return transferLeadership(this.#node, target);
+    return transferLeadership(this.node, target);
   }
 
   /** Fails requests whose deadline has passed. It never waits for the disk, which may hang. */
@@ -421,7 +417,7 @@ export class Member implements MemberApi {
       await clock.sleep(TIMEOUT_POLL_MS);
       const now = clock.now();
       this.#pending.expire(now, this.term);
-      this.#waiters.expire(now);
+      this.waiters.expire(now);
       this.membership.expire(now);
     }
   }
@@ -429,18 +425,17 @@ export class Member implements MemberApi {
   /** Stops permanently, for example because the member was removed from the cluster. */
   leave(reason: RaftkvError): void {
     this.ports.logger.warn({ memberId: this.memberId.toString(16), code: reason.code }, reason.message);
-    this.#node.raft.stop();
-    this.releaseClients();
-    this.ports.onFailure(reason);
+    this.node.raft.stop();
+    this.#onFailure(reason);
   }
 
   async measure(): Promise<void> {
-    this.#dbSizeBytes = await this.disk.state.sizeBytes();
+    this.#dbSizeBytes = await this.disk.keySpace.sizeBytes();
     await this.measureFreeSpace();
   }
 
   async measureFreeSpace(): Promise<void> {
-    this.#freeBytes = await this.disk.state.freeBytes();
+    this.#freeBytes = await this.ports.disk.freeBytes();
   }
 
   /** Stops, fails pending requests, and closes the disk, even if it rejects. All acknowledged writes are durable. Idempotent. */
@@ -449,28 +444,22 @@ export class Member implements MemberApi {
   }
 
   async #stop(): Promise<void> {
-    this.#node.raft.stop();
-    this.releaseClients();
+    this.node.raft.stop();
+    this.#releaseClients();
     try {
-      await this.#node.stop();
+      await this.node.stop();
       await this.#tasks;
-      if (!this.#node.raft.failure) await this.#state.flush();
+      if (!this.node.raft.failure && !this.state.isDamaged) await this.state.flush();
     } finally {
       await this.disk.close();
     }
   }
 
   /** Fails all pending requests and closes the watches, so that clients use another member. */
-  releaseClients(): void {
+  #releaseClients(): void {
     this.#pending.failAll();
-    this.#waiters.failAll();
+    this.waiters.failAll();
     this.#leases.failAll();
     this.watches.close();
-  }
-
-  /** Serves clients again after `releaseClients`. */
-  acceptClients(): void {
-    this.#waiters.reopen();
-    this.watches.reopen();
   }
 }

@@ -24,7 +24,7 @@ export class MaintenanceMeters {
 export type MemberMeters = ReturnType<typeof metersOf>;
 
 export function metersOf(
-  { node, state, barrier, watches, maintenance, membership, repair }: Member,
+  { node, state, barrier, watches, maintenance, membership }: Member,
   own: {
     readonly pending: number;
     readonly failed: number;
@@ -36,8 +36,8 @@ export function metersOf(
   const { kv } = state;
   return {
     ...raft.counts,
-    /** Repairs of damaged data by a snapshot. */
-    repairs: repair.counts,
+    /** The key space is damaged, and no snapshot has replaced it yet. */
+    isDamaged: state.isDamaged,
     slowApplies: state.slowApplies.count,
     applies: state.slowApplies.durations,
     durations: own.durations,

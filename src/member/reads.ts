@@ -9,7 +9,8 @@ import type { RaftNode } from '../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { CallContext, Done, FlowControl } from './api.js';
 import { MemberError } from './errors.js';
-import type { AppliedWaiters, ReplicatedState } from './replicated-state.js';
+import type { AppliedWaiters } from './applied-waiters.js';
+import type { Applier } from './applier.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** The most reads that may wait until their read index is applied. */
@@ -25,7 +26,7 @@ export class ReadBarrier {
 
   constructor(
     private readonly node: RaftNode,
-    private readonly state: ReplicatedState,
+    private readonly state: Applier,
     private readonly waiters: AppliedWaiters,
     private readonly clock: Clock,
     private readonly timeoutMs: number,
@@ -85,7 +86,7 @@ export class Queries {
   readonly #long = new LongReads();
 
   constructor(
-    private readonly state: ReplicatedState,
+    private readonly state: Applier,
     private readonly barrier: ReadBarrier,
     private readonly clock: Clock,
     private readonly durations: RequestDurations,

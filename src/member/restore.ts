@@ -1,9 +1,12 @@
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../kv/members.js';
 import type { KvStore, KvWrite } from '../kv/ports.js';
-import { readState, stateWrite, type StateRecord } from '../kv/load.js';
+import { stateWrite, type StateRecord } from '../kv/load.js';
 import type { Disk } from '../storage/disk.js';
-import { openMemberStore } from '../storage/member-store.js';
+import { createMemberStore } from '../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY } from './etcd-backup.js';
+
+/** Each write is synced, so it should not be small. */
+const BATCH_BYTES = 4 * 1024 * 1024;
 
 /** The member to create from a backup. */
 export interface RestoreOptions {
@@ -23,21 +26,32 @@ export async function restoreMember(disk: Disk, backup: EtcdBackup, options: Res
   const { memberId, clusterId, members } = options;
   const voters = members.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
   const snapshot = { ...FIRST_ENTRY, configuration: { voters, learners: [] } };
-  const store = await openMemberStore(disk, {
-    identity: null,
-    bootstrap: { memberId, clusterId, snapshot, fill: (kv) => fill(kv, backup, options) },
-    appliedIndexOf: (kv) => readState(kv)?.appliedIndex ?? 0,
+  await createMemberStore(disk, {
+    memberId,
+    clusterId,
+    snapshot,
+    knownMembers: members,
+    fill: (kv) => fill(kv, backup, options),
   });
-  await store.close();
 }
 
 async function fill(kv: KvStore, backup: EtcdBackup, { members, bumpRevision }: RestoreOptions): Promise<void> {
-  for (const writes of backup.writes()) await kv.write(writes, { sync: false });
+  const batch: KvWrite[] = [];
+  let batchBytes = 0;
+  for (const writes of backup.writes()) {
+    for (const write of writes) {
+      batch.push(write);
+      batchBytes += write.key.length + (write.value?.length ?? 0);
+    }
+    if (batchBytes < BATCH_BYTES) continue;
+    await kv.write(batch.splice(0));
+    batchBytes = 0;
+  }
   const records = members.map((member): KvWrite => {
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
-  const restored = { ...bumped(backup.state(), bumpRevision), memberRecords: records.length };
-  await kv.write([...records, stateWrite(restored)], { sync: true });
+  const restored = bumped(backup.state(), bumpRevision);
+  await kv.write([...batch, ...records, stateWrite(restored)]);
 }
 
 /** The member removes the compacted revisions from the disk after its start. */

@@ -8,7 +8,7 @@ import type { ConnectionBudget } from '../lib/listener.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/meters.js';
-import type { DiskMeters } from '../storage/disk-meters.js';
+import type { DiskMeters } from '../storage/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
 
@@ -153,7 +153,7 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
 function addDisk(
   out: MetricsText,
   { raft, kv }: DiskMeters,
-  { quotaBytes, disk, maintenance, repairs }: MemberMeters,
+  { quotaBytes, disk, maintenance, isDamaged }: MemberMeters,
 ): void {
   out.histogram('etcd_disk_wal_fsync_duration_seconds', 'Latency of synced writes to the Raft log.', raft);
   out.histogram('etcd_disk_backend_commit_duration_seconds', 'Latency of synced writes to the key space.', kv);
@@ -167,12 +167,7 @@ function addDisk(
     out.gauge('raftkv_disk_free_bytes', 'Free space on the file system of the data directory.', disk.freeBytes);
   }
   out.gauge('raftkv_disk_low', 'Whether there is too little free space.', disk.isLow);
-  out.counter('raftkv_data_damages_total', 'How often damage was found in the data of this member.', repairs.begun);
-  out.counter(
-    'raftkv_data_repairs_total',
-    'How often a snapshot of another member replaced damaged data.',
-    repairs.completed,
-  );
+  out.gauge('raftkv_data_damaged', 'Whether the member waits for a snapshot to replace damaged data.', isDamaged);
 }
 
 /** The network between members. As in etcd, labels name members by their ids. */

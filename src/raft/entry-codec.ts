@@ -13,8 +13,6 @@ import type { Configuration, Entry, LogIndex, MemberId, Term } from './messages.
  *       16     8  term, big-endian
  *       24     n  payload; before it, in a change of the configuration: number of voters (2), number of learners (2), their
  *                 ids (8 each)
- *
- * Versions without kinds read the first byte as a part of the index, find it beyond 2^53, and stop.
  */
 
 /** Bytes of a record before its payload. */
@@ -76,6 +74,10 @@ function encodeConfiguration({ voters, learners }: Configuration): Buffer {
 /** The records of consecutive entries, one after the other. */
 export function encodeRecords(entries: readonly Entry[]): Buffer {
   return Buffer.concat(entries.map((entry) => entry.record));
+}
+
+export function recordChecksum({ record }: Entry): number {
+  return record.readUInt32BE(4);
 }
 
 /**

@@ -116,7 +116,6 @@ export async function runApplier(raft: Raft): Promise<void> {
       continue;
     }
     await raft.ports.stateMachine.apply(entries);
-    if (raft.neededSnapshot !== null) continue; // the state machine found its data damaged
     onApplied(raft, entries);
     if (entries.length >= raft.options.maxApplyBatch)
       await new Promise<void>((resume) => raft.ports.clock.defer(resume));
@@ -135,17 +134,15 @@ function onApplied(raft: Raft, entries: readonly Entry[]): void {
   compactIfDue(raft);
 }
 
-/** The store records that an installation is under way, so that a restarted member completes it. */
 async function installPending(raft: Raft): Promise<void> {
   const install = raft.pendingInstall;
   if (!install) return;
   const { marker, incoming } = install;
   // The log does not change meanwhile: a member with a pending installation appends nothing.
   const keepFollowing = raft.log.termAt(marker.index) === marker.term;
-  await raft.ports.store.beginInstall(marker);
-  raft.neededSnapshot = null; // damage that is found from now on is in the new data
+  await raft.ports.store.install(marker, keepFollowing);
   await raft.ports.stateMachine.installSnapshot(marker, incoming);
-  await raft.ports.store.finishInstall(marker, keepFollowing);
+  raft.neededSnapshot = null;
   raft.restartLogAt(marker, keepFollowing);
   raft.pendingInstall = null;
   raft.ports.logger.info({ index: marker.index, term: marker.term }, 'installed snapshot');

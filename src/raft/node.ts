@@ -65,7 +65,7 @@ export class RaftNode {
   }
 
   /**
-   * Called when the state machine's data are damaged. The member applies nothing until a snapshot of the leader has replaced them. Its log is
+   * Called at the start if the state machine's data are damaged. The member applies nothing until a snapshot of the leader has replaced them. Its log is
    * intact, so it still votes and stores entries. If it is the leader, it transfers leadership.
    */
   requestSnapshot(): void {

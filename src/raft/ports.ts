@@ -32,8 +32,6 @@ export interface Loaded {
   readonly snapshot: SnapshotMarker;
   /** All entries after `snapshot.index`, without a gap. */
   readonly entries: readonly Entry[];
-  /** A snapshot whose installation had begun when the member stopped (RaftStore.beginInstall). */
-  readonly installing: SnapshotMarker | null;
 }
 
 /** Written atomically. */
@@ -51,25 +49,23 @@ export interface RaftStore {
   save(change: Change): Promise<void>;
   /** Deletes the entries through `marker.index`, which the state machine has durably applied. Resolves when that is on disk. */
   compact(marker: SnapshotMarker): Promise<void>;
-  /** Records that the snapshot `marker` is about to replace the state machine's data. */
-  beginInstall(marker: SnapshotMarker): Promise<void>;
   /**
-   * Called when the snapshot is installed: the log starts at `marker`. With `keepFollowing` the entries after it are kept, otherwise the
-   * log is empty. Deletes the record of beginInstall.
+   * Switches to the snapshot that was received last, in one write: after a restart the state machine has its data, and the log starts at
+   * `marker`. With `keepFollowing` the entries after it are kept, otherwise the log is empty.
    */
-  finishInstall(marker: SnapshotMarker, keepFollowing: boolean): Promise<void>;
+  install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void>;
   close(): Promise<void>;
 }
 
 /** A consistent copy of the state machine that is sent to a follower. */
 export interface OutgoingSnapshot {
   readonly marker: SnapshotMarker;
-  /** The next chunk of at most 1 MiB, or null after the last one. */
+  /** The next chunk of about 1 MiB at most, or null after the last one. */
   nextChunk(): Promise<Buffer | null>;
   close(): Promise<void>;
 }
 
-/** A snapshot that is being received. It has no effect before StateMachine.installSnapshot. */
+/** A snapshot that is being received. It has no effect before RaftStore.install. */
 export interface IncomingSnapshot {
   write(data: Buffer): Promise<void>;
   /** Called after the last chunk. Verifies the checksum and syncs. Rejects when the snapshot is damaged. */
@@ -94,7 +90,7 @@ export interface StateMachine {
   /** @param configurationAt the configuration as of an index, for the snapshot's marker */
   openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot>;
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot>;
-  /** Durably replaces all data with the snapshot. */
+  /** Continues with the data of the snapshot. Called after RaftStore.install. */
   installSnapshot(marker: SnapshotMarker, incoming: IncomingSnapshot): Promise<void>;
 }
 

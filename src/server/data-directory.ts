@@ -2,34 +2,21 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { accessSync, constants, statSync } from 'node:fs';
 import { requireBootstrap, type Bootstrap, type ServerConfig } from '../config/server-config.js';
-import { asError, RaftkvError } from '../lib/errors.js';
-import { checkLogDirectory } from '../storage/directory-markers.js';
-import { type MemberMarker, readMemberMarker } from '../storage/member-records.js';
+import { RaftkvError } from '../lib/errors.js';
+import { RAFT_DATABASE } from '../storage/disk.js';
+import { LogElsewhereError } from '../storage/errors.js';
+import { exists, nullIfMissing } from '../storage/files.js';
+import { type MemberMarker, readMemberMarker } from '../storage/member-store.js';
 import { makeDirectory } from '../lib/files.js';
 import { ConfigError } from '../config/errors.js';
-
-/**
- * Reads which member a data directory belongs to, without locking it. Null when it contains no member.
- * @throws NewerFormatError, DamageError
- */
-export function readDataDirMarker(path: string): Promise<MemberMarker | null> {
-  return readMemberMarker({
-    path,
-    readFile: async (name) => {
-      try {
-        return await readFile(join(path, name));
-      } catch (thrown) {
-        if ((asError(thrown) as NodeJS.ErrnoException).code === 'ENOENT') return null;
-        throw thrown;
-      }
-    },
-  });
-}
 
 /** Null when no member has started in the directory, or the directory cannot be read. */
 async function storedIdentity(path: string): Promise<MemberMarker | null> {
   try {
-    const marker = await readDataDirMarker(path);
+    const marker = await readMemberMarker({
+      path,
+      readFile: (name) => readFile(join(path, name)).catch(nullIfMissing),
+    });
     return marker?.created ? marker : null;
   } catch (thrown) {
     // The caller opens the directory next, and reports the error.
@@ -51,9 +38,10 @@ export async function identityAtStart(config: ServerConfig): Promise<MemberMarke
   return (await storedIdentity(config.dataDir)) ?? requireBootstrap(config);
 }
 
-/** Checks that the log of a data directory is in `walDir`. @throws LogElsewhereError, DamageError */
+/** Checks that a data directory with data finds a log in `walDir`. @throws LogElsewhereError, DamageError */
 export async function requireLogDirectory(dataDir: string, walDir: string | null): Promise<void> {
-  await checkLogDirectory(dataDir, walDir);
+  const path = join(walDir ?? dataDir, RAFT_DATABASE);
+  if ((await hasData(dataDir)) && !(await exists(path))) throw new LogElsewhereError(dataDir, `${path} does not exist`);
 }
 
 /** Creates the data directory if necessary, and checks that it is writable. @throws ConfigError */
@@ -82,6 +70,7 @@ function reasonOf(failure: NodeJS.ErrnoException, path: string): string {
 
 /** @throws DirectoryLockedError when a member is running in the directory */
 export async function requireUnused(dataDir: string): Promise<void> {
-  const { assertUnlocked } = await import('../storage/level-disk.js');
-  await assertUnlocked(dataDir);
+  const { lockDirectory } = await import('../storage/directory-lock.js');
+  const unlock = await lockDirectory(dataDir);
+  await unlock();
 }

@@ -4,7 +4,7 @@ import type { ServerConfig } from '../config/server-config.js';
 import type { Logger } from '../lib/logger.js';
 import { forceNewCluster } from '../member/force-new-cluster.js';
 import type { Disk } from '../storage/disk.js';
-import { readMemberMarker, writeMemberMarker } from '../storage/member-records.js';
+import { readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
 import { hexId } from '../lib/ids.js';
 
 /**

@@ -8,8 +8,7 @@ import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
-import { readMemberMarker } from '../storage/member-records.js';
-import { refuseUnmarkedData } from '../storage/member-store.js';
+import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { hexId } from '../lib/ids.js';
 
@@ -41,7 +40,7 @@ export async function ownIdentity(
     const { memberId, clusterId } = marker;
     return { memberId, clusterId, initialMembers: [], joinedMembers: [], hasData: true };
   }
-  if (marker === null) await refuseUnmarkedData(disk);
+  await assertNoData(disk);
   if (config.initialClusterState === 'existing') {
     const { members: joinedMembers, ...ids } = await joinCluster(config, security, logger);
     return { ...ids, joinedMembers, initialMembers: [], hasData: false };

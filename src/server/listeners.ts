@@ -9,7 +9,7 @@ import { assertCanListen, ConnectionBudget, type ConnectionLimits, listen } from
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
-import type { DiskMeters } from '../storage/disk-meters.js';
+import type { DiskMeters } from '../storage/level-disk.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { BackupCounts } from './scheduled-backups.js';
 import type { PeerMeters } from '../transport/peer-meters.js';

@@ -56,8 +56,7 @@ async function createMember(backup: EtcdBackup, restore: Restore): Promise<numbe
   await removeParts();
   const placed: string[] = [];
   try {
-    const knownAs = { dataDir: path, logDir: logPath ?? path };
-    const directory = await openDataDirectory(dataPart, { logDir: logPart, knownAs });
+    const directory = await openDataDirectory(dataPart, { logDir: logPart });
     try {
       await restoreMember(directory.disk, backup, options);
     } finally {

@@ -194,7 +194,6 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
   resources.add(() => transport.close());
   const starting = Member.start(memberOptions(config, identity), {
     clock: new TickClock(),
-    wallClock: Date.now,
     random: new SystemRandom(),
     disk: directory.disk,
     transport,
@@ -281,11 +280,7 @@ async function openDirectory(
   signal: AbortSignal | undefined,
 ): ReturnType<typeof openDataDirectory> {
   for (const path of [dataDir, ...(walDir === null ? [] : [walDir])]) await waitForDiskSpace(path, logger, signal);
-  const directory = await openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync });
-  if (directory.mayLackData) {
-    logger.error({ dataDir }, 'the machine crashed while --unsafe-no-fsync was set, data may be lost');
-  }
-  return directory;
+  return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync });
 }
 
 function memberOptions(

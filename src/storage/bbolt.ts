@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { SnapshotStreamError } from './errors.js';
-import { crc32c } from './leveldb/format.js';
+import { crc32c } from './crc32c.js';
 
 /*
  * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta pages; the valid one with the

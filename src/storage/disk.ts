@@ -1,3 +1,11 @@
+/** The database with term, vote and log. */
+export const RAFT_DATABASE = 'raft';
+
+/** The database with the key space. A snapshot is written to that of the next generation, so two names take turns. */
+export function kvDatabase(generation: number): string {
+  return `kv-${generation % 2}`;
+}
+
 /** One change of a batch. A null value deletes the key. */
 export interface BatchOperation {
   readonly key: Buffer;
@@ -13,17 +21,17 @@ export interface KeyRange {
 /**
  * One LevelDB, or the simulator's model of one.
  *
- * What a crash leaves is a prefix of the writes in call order that holds at least everything synced. Where a real disk
- * breaks that (a batch lost or damaged while a later one is there), `Disk.open` rejects with a DamageError.
+ * A crash leaves all completed writes, and all or nothing of the one under way. A damaged database may lack any write without an error:
+ * its user has to detect that.
  */
 export interface Database {
   /** Synchronous. The value is a copy that the caller may keep. */
   get(key: Buffer): Buffer | undefined;
   /**
-   * Atomic, and in call order. With `sync`, this and all earlier writes are on disk when it resolves. After one write has failed, all later
+   * Atomic, and in call order. The write is on disk when it resolves. After one write has failed, all later
    * ones fail: after a failed sync it is unknown what the disk contains. `operations` is read once.
    */
-  write(operations: Iterable<BatchOperation>, options: { readonly sync: boolean }): Promise<void>;
+  write(operations: Iterable<BatchOperation>): Promise<void>;
   /** A consistent view that does not show later writes. */
   snapshot(): DatabaseView;
   /** Returns the space of deleted keys to the file system. Reads and writes continue meanwhile. */
@@ -35,27 +43,24 @@ export interface Database {
 export interface DatabaseView {
   /** Synchronous, as Database.get, but of the moment the view was taken. */
   get(key: Buffer): Buffer | undefined;
-  /** Pages of at most `pageSize` pairs in key order. */
-  pages(range: KeyRange, pageSize?: number): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
+  /** Pages of pairs in key order. */
+  pages(range: KeyRange): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
   close(): Promise<void>;
 }
 
 /**
  * The data directory of one member: databases and small files, by name.
  *
- * A crash inside `remove` may leave a database that cannot be opened, only removed. One inside `open` with `create` leaves
- * nothing or an empty database.
+ * A crash may leave a database that cannot be opened, only removed: after `remove`, and between its creation and its first write.
  */
 export interface Disk {
   /** For messages. */
   readonly path: string;
-  /** Path of a database for messages, if it is not in the data directory. */
-  locationOf?(name: string): string;
-  /** Opens the database, creating it only with `create`. Rejects with a DamageError that names the file if it cannot. */
+  /** Path of a database, for messages. */
+  locationOf(name: string): string;
+  /** Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing or unreadable. */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
   exists(name: string): Promise<boolean>;
-  /** Replaces a database with another closed one, atomically and durably. */
-  replace(name: string, by: string): Promise<void>;
   /** Removes a closed database, if it exists. */
   remove(name: string): Promise<void>;
   /** null when there is none. */

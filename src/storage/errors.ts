@@ -16,30 +16,24 @@ export class DamageError extends RaftkvError {
 }
 
 /** The advice in messages about damaged data. */
-const WAY_OUT =
-  'nothing was changed; others of its cluster still have the data, see docs/operating.md, "A member refuses its data"';
+const WAY_OUT = 'see docs/operating.md, "A member refuses its data"';
 
 /** Another process, or another member of this process, uses the data directory. */
 export class DirectoryLockedError extends RaftkvError {
   readonly code = 'STORAGE_LOCKED';
 
-  /** @param holder such as `process 123` */
-  constructor(
-    path: string,
-    readonly holder: string,
-  ) {
+  constructor(path: string, holder: string) {
     super(`data directory ${path} is in use by ${holder}; stop that one first or give this member another`);
   }
 }
 
-/** The log of a data directory is not where `--wal-dir` says. Nothing was changed. */
+/** The log of a data directory is not where `--wal-dir` says. */
 export class LogElsewhereError extends RaftkvError {
   readonly code = 'STORAGE_LOG_ELSEWHERE';
-}
 
-/** The machine went down while the member ran with `--unsafe-no-fsync`. */
-export class UnsyncedError extends RaftkvError {
-  readonly code = 'STORAGE_UNSYNCED';
+  constructor(dataDir: string, found: string) {
+    super(`the log of data directory ${dataDir} is missing: ${found}; check --wal-dir. If the log is lost, ${WAY_OUT}`);
+  }
 }
 
 /** The data directory belongs to another member or another cluster. */
@@ -47,7 +41,7 @@ export class OtherMemberError extends RaftkvError {
   readonly code = 'STORAGE_OTHER_MEMBER';
 }
 
-/** The data directory was written by a newer version of this program. Nothing was changed. */
+/** The data directory was written by another version of this program. Nothing was changed. */
 export class NewerFormatError extends RaftkvError {
   readonly code = 'STORAGE_NEWER_FORMAT';
 }

@@ -1,38 +1,8 @@
-import { readFile, rename, rm, stat, statfs } from 'node:fs/promises';
+import { rename, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { crc32 } from '../lib/crc32.js';
 import { syncFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
-import { DamageError } from './errors.js';
-
-/*
- * The small files of a data directory are JSON with fixed fields: `{"format":1, ... ,"crc32":123}`.
- */
-
-/** Adds the checksum. @param fields the JSON without its last brace */
-export function sealedJson(fields: string): Buffer {
-  return Buffer.from(`${fields},"crc32":${crc32(Buffer.from(fields))}}\n`);
-}
-
-const SEALED = /^(.*),"crc32":(\d+)\}\n$/s;
-
-/**
- * Returns the groups of `pattern`, which must match the JSON without its checksum and its last brace.
- * @param expected describes the content, for the error
- * @throws DamageError
- */
-export function openSealedJson(path: string, content: Buffer, pattern: RegExp, expected: string): RegExpExecArray {
-  const [, fields = '', checksum] = SEALED.exec(content.toString()) ?? [];
-  const found = pattern.exec(fields);
-  if (found === null) throw new DamageError(path, `expected ${expected}, found something else`);
-  if (Number(checksum) !== crc32(Buffer.from(fields))) throw new DamageError(path, 'its checksum is wrong');
-  return found;
-}
-
-export async function readFileIfAny(path: string): Promise<Buffer | null> {
-  return readFile(path).catch(nullIfMissing);
-}
 
 export async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(nullIfMissing)) !== null;

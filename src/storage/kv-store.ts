@@ -1,150 +1,134 @@
 import type { KvStore, KvWrite, Table } from '../kv/ports.js';
-import { StorageError } from '../raft/errors.js';
-import type { Database, DatabaseView, Disk, BatchOperation } from './disk.js';
+import { crc32 } from '../lib/crc32.js';
+import { seal, unseal } from './checksums.js';
+import type { BatchOperation, Database, DatabaseView, Disk } from './disk.js';
 import { DamageError } from './errors.js';
-import {
-  KV_DATABASE,
-  KV_INCOMING_DATABASE,
-  PREFIX_BYTES,
-  sealValue,
-  tableKey,
-  tableRange,
-  unsealValue,
-} from './keyspace.js';
-import { type SnapshotHeader, type SnapshotStream, openSnapshotStream } from './snapshot-stream.js';
 
-/** A consistent view of the store. The caller closes it, or the stream that it has opened. */
-export interface KvView extends Pick<KvStore, 'get' | 'scan'> {
-  /**
-   * All data as a snapshot (snapshot-stream.ts). Closing the stream closes the view.
-   *
-   * @param records the expected number of records: LevelDB does not report missing ones
-   */
-  stream(header: SnapshotHeader, records?: number): SnapshotStream;
-  close(): Promise<void>;
+/*
+ * A key of the database is one byte, the position of its table in TABLES plus one, and the key within the table. Every value has a
+ * checksum, which reveals changed bytes.
+ *
+ * LevelDB also skips damaged batches and blocks without an error. Then records are missing, or older ones are back. So every batch contains
+ * a sum over the records of each table (4 bytes each, big-endian), and every scan compares it with what it has read.
+ */
+export const TABLES: readonly Table[] = ['alarm', 'auth', 'lease', 'member', 'meta', 'revision'];
+const SUMS_KEY = Buffer.of(0, 0);
+const SUM_BYTES = 4;
+
+export function tableKey(table: Table, key: Buffer): Buffer {
+  const prefixed = Buffer.allocUnsafe(1 + key.length);
+  prefixed[0] = TABLES.indexOf(table) + 1;
+  prefixed.set(key, 1);
+  return prefixed;
 }
 
-/** Used instead of a damaged database. */
-const UNREADABLE: Database = {
-  get: () => undefined,
-  write: () => Promise.reject(new StorageError('the database is damaged, and is being replaced')),
-  snapshot: () => ({ get: () => undefined, pages: () => noPages(), close: () => Promise.resolve() }),
-  compact: () => Promise.resolve(),
-  close: () => Promise.resolve(),
-};
+/** What a record adds to the sum of its table. A revision never changes, so its key is enough, and it can be removed without a read. */
+function summandOf(table: Table, keyChecksum: number, value: Buffer): number {
+  return table === 'revision' ? keyChecksum : crc32(value, keyChecksum);
+}
 
-/** The state machine's data in a LevelDB database. Reads verify checksums. */
-export class KvStoreOnDisk implements KvStore {
-  readonly #disk: Disk;
-  readonly #path: string;
-  #database: Database;
-  /** The database that a snapshot replaces or has replaced. */
-  #replaced: Database | null = null;
-
-  private constructor(disk: Disk, database: Database) {
-    this.#disk = disk;
-    this.#path = `${disk.path}/${KV_DATABASE}`;
-    this.#database = database;
-  }
-
-  /** @throws DamageError when it is damaged, or missing without `create` */
-  static async open(disk: Disk, options: { readonly create: boolean }): Promise<KvStoreOnDisk> {
-    return new KvStoreOnDisk(disk, await disk.open(KV_DATABASE, options));
-  }
-
-  /** For a member whose database is damaged: as after giveUp(). */
-  static unreadable(disk: Disk): KvStoreOnDisk {
-    return new KvStoreOnDisk(disk, UNREADABLE);
-  }
-
-  /** Called when the database is damaged. The store is empty until a snapshot was installed. The damaged files stay until then. */
-  async giveUp(): Promise<void> {
-    const damaged = this.#database;
-    this.#database = UNREADABLE;
-    await damaged.close();
-  }
+/** Reads records and verifies their checksums. All methods throw DamageError. */
+class KvReader<Source extends Database | DatabaseView> {
+  constructor(
+    protected readonly path: string,
+    protected readonly source: Source,
+  ) {}
 
   get(table: Table, key: Buffer): Buffer | undefined {
-    return checkedGet(this.#path, this.#database, table, key);
+    return this.read(tableKey(table, key));
   }
 
-  /** Rejects with StorageError once a write has failed. */
-  write(writes: Iterable<KvWrite>, options: { readonly sync: boolean }): Promise<void> {
-    return this.#database.write(operationsOf(writes), options);
+  /** The sums of all tables. */
+  sums(): Buffer {
+    return this.read(SUMS_KEY) ?? Buffer.alloc(TABLES.length * SUM_BYTES);
+  }
+
+  protected read(key: Buffer): Buffer | undefined {
+    const sealed = this.source.get(key);
+    return sealed && this.verified(key, crc32(key), sealed);
+  }
+
+  protected verified(key: Buffer, keyChecksum: number, sealed: Buffer): Buffer {
+    const value = unseal(sealed, keyChecksum);
+    if (value === null) throw new DamageError(this.path, `the value of key ${key.toString('hex')} is damaged`);
+    return value;
+  }
+}
+
+/** The store at one moment. */
+export class KvView extends KvReader<DatabaseView> {
+  async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
+    const position = TABLES.indexOf(table);
+    let rest = this.sums().readUInt32BE(position * SUM_BYTES);
+    for await (const page of this.source.pages({ gte: Buffer.of(position + 1), lt: Buffer.of(position + 2) })) {
+      yield page.map(([key, sealed]) => {
+        const keyChecksum = crc32(key);
+        const value = this.verified(key, keyChecksum, sealed);
+        rest = (rest - summandOf(table, keyChecksum, value)) | 0;
+        return [key.subarray(1), value];
+      });
+    }
+    if (rest !== 0) throw new DamageError(this.path, `records of table ${table} are missing or outdated`);
+  }
+
+  close(): Promise<void> {
+    return this.source.close();
+  }
+}
+
+/** The state machine's data in a database. */
+export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
+  #lastWrite: Promise<void> = Promise.resolve();
+
+  /** @throws DamageError when it cannot be opened, or is missing without `create` */
+  static async open(disk: Disk, name: string, options: { readonly create: boolean }): Promise<KvStoreOnDisk> {
+    return new KvStoreOnDisk(disk.locationOf(name), await disk.open(name, options));
+  }
+
+  /** One at a time, because each reads what the last one has written. After a write has failed, all later ones fail. */
+  write(writes: Iterable<KvWrite>): Promise<void> {
+    return (this.#lastWrite = this.#lastWrite.then(() => this.source.write(this.#operationsOf(writes))));
   }
 
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
-    const view = this.#database.snapshot();
+    const view = this.view();
     try {
-      yield* this.#scan(table, view);
+      yield* view.scan(table);
     } finally {
       await view.close();
     }
   }
 
-  /** Shows all completed writes, including those that are not synced. */
+  /** Shows all completed writes. The caller closes it. */
   view(): KvView {
-    const view = this.#database.snapshot();
-    return {
-      get: (table, key) => checkedGet(this.#path, view, table, key),
-      scan: (table) => this.#scan(table, view),
-      stream: (header, records) => openSnapshotStream(this.#path, view, header, records),
-      close: () => view.close(),
-    };
-  }
-
-  /** Replaces the database with the snapshot that a SnapshotWriter has written. No reads or writes may be under way. */
-  async installIncoming(): Promise<void> {
-    this.#replaced = this.#database;
-    await this.#database.close();
-    await this.#disk.replace(KV_DATABASE, KV_INCOMING_DATABASE);
-    this.#database = await this.#disk.open(KV_DATABASE, { create: false });
-  }
-
-  /** Approximate size on disk. */
-  sizeBytes(): Promise<number> {
-    return this.#disk.sizeOf(KV_DATABASE);
+    return new KvView(this.path, this.source.snapshot());
   }
 
   /** Returns the space of deleted keys to the file system. Reads and writes continue meanwhile. */
-  async compact(): Promise<void> {
-    const database = this.#database;
-    try {
-      await database.compact();
-    } catch (thrown) {
-      if (this.#replaced !== database) throw thrown; // else nothing is left of what was to be compacted
-    }
+  compact(): Promise<void> {
+    return this.source.compact();
   }
 
   /** Waits for writes under way. */
-  close(): Promise<void> {
-    return this.#database.close();
+  async close(): Promise<void> {
+    await this.#lastWrite.catch(() => undefined); // its caller has the error
+    await this.source.close();
   }
 
-  async *#scan(table: Table, view: DatabaseView): AsyncIterable<(readonly [Buffer, Buffer])[]> {
-    for await (const page of view.pages(tableRange(table))) {
-      yield page.map(([key, sealed]) => [key.subarray(PREFIX_BYTES), checked(this.#path, key, sealed)]);
+  *#operationsOf(writes: Iterable<KvWrite>): Iterable<BatchOperation> {
+    const sums = this.sums();
+    for (const { table, key, value } of writes) {
+      const prefixed = tableKey(table, key);
+      const keyChecksum = crc32(prefixed);
+      let change = value ? summandOf(table, keyChecksum, value) : 0;
+      if (table !== 'revision') {
+        const replaced = this.read(prefixed);
+        if (replaced) change -= summandOf(table, keyChecksum, replaced);
+      } else if (value === null) change -= keyChecksum;
+      const at = TABLES.indexOf(table) * SUM_BYTES;
+      sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);
+      yield { key: prefixed, value: value && seal(value, keyChecksum) };
     }
-  }
-}
-
-async function* noPages(): AsyncIterable<[Buffer, Buffer][]> {}
-
-function checkedGet(path: string, from: Database | DatabaseView, table: Table, key: Buffer): Buffer | undefined {
-  const prefixed = tableKey(table, key);
-  const sealed = from.get(prefixed);
-  return sealed && checked(path, prefixed, sealed);
-}
-
-function checked(path: string, key: Buffer, sealed: Buffer): Buffer {
-  const value = unsealValue(key, sealed);
-  if (value === null) throw new DamageError(path, `the value of key ${key.toString('hex')} is damaged`);
-  return value;
-}
-
-function* operationsOf(writes: Iterable<KvWrite>): Iterable<BatchOperation> {
-  for (const { table, key, value } of writes) {
-    const prefixed = tableKey(table, key);
-    yield { key: prefixed, value: value && sealValue(prefixed, value) };
+    yield { key: SUMS_KEY, value: seal(sums, crc32(SUMS_KEY)) };
   }
 }

@@ -1,6 +1,4 @@
 import { statSync } from 'node:fs';
-import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import type { Level } from 'level';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { StorageError } from '../raft/errors.js';
@@ -8,7 +6,7 @@ import type { Database, DatabaseView, KeyRange, BatchOperation } from './disk.js
 import { DamageError, DirectoryLockedError } from './errors.js';
 import { syncFile } from '../lib/files.js';
 import { Histogram } from '../lib/histogram.js';
-import { errorCode, nullIfMissing } from './files.js';
+import { errorCode } from './files.js';
 
 /** Keys and values are buffers. */
 export type BufferLevel = Level<Buffer, Buffer>;
@@ -25,7 +23,8 @@ const PAGE_BYTES = 1024 * 1024;
 /** All keys of all tables lie between these two. */
 const FIRST_KEY = Buffer.of(0x00);
 const LAST_KEY = Buffer.of(0xff);
-const NOTHING: readonly BatchOperation[] = [{ key: FIRST_KEY, value: null }];
+/** A write without effect: no record has this key. */
+const DELETE_UNUSED_KEY: readonly BatchOperation[] = [{ key: FIRST_KEY, value: null }];
 
 /** More operations are added to a batch in several turns of the event loop. */
 const OPERATIONS_PER_TURN = 10_000;
@@ -39,14 +38,13 @@ const PART_BYTES = 16 * 1024 * 1024;
  */
 const CLOCK_TICK_MS = 20;
 
-/** An open LevelDB. Writes one batch at a time, in the order of the calls. */
+/** An open LevelDB. Writes one batch at a time, in the order of the calls, and syncs each (docs/decisions/0001). */
 export class LevelDatabase implements Database {
   readonly #level: BufferLevel;
   readonly #location: string;
   /** Settles when all writes have ended. Null: none is under way. */
   #lastWrite: Promise<void> | null = null;
   #failure: Error | null = null;
-  #hasUnsyncedWrites = false;
   #isClosing = false;
   /** Modification time of the directory at the last sync of its file names. */
   #syncedChangeMs = 0;
@@ -72,8 +70,8 @@ export class LevelDatabase implements Database {
     }
   }
 
-  write(operations: Iterable<BatchOperation>, options: { readonly sync: boolean }): Promise<void> {
-    return this.#inTurn(() => operations, options.sync);
+  write(operations: Iterable<BatchOperation>): Promise<void> {
+    return this.#inTurn(() => operations);
   }
 
   snapshot(): DatabaseView {
@@ -93,11 +91,11 @@ export class LevelDatabase implements Database {
       const first = last;
       last = await this.#endOfPart(first);
       await this.#compactRange(FIRST_KEY, FIRST_KEY);
-      await this.#inTurn(() => [first, last].map((key) => ({ key, value: this.get(key) ?? null })), false);
+      await this.#inTurn(() => [first, last].map((key) => ({ key, value: this.get(key) ?? null })));
       await this.#compactRange(first, last);
     }
     // Syncs the names of the new files. If the compaction failed, the next write reports the error.
-    await this.write(NOTHING, { sync: true });
+    await this.write(DELETE_UNUSED_KEY);
   }
 
   async #endOfPart(first: Buffer): Promise<Buffer> {
@@ -129,8 +127,8 @@ export class LevelDatabase implements Database {
   }
 
   /** Writes the result of `make` after all earlier writes, or at once if there are none. */
-  #inTurn(make: () => Iterable<BatchOperation>, sync: boolean): Promise<void> {
-    const write = this.#lastWrite?.then(() => this.#perform(make, sync)) ?? this.#perform(make, sync);
+  #inTurn(make: () => Iterable<BatchOperation>): Promise<void> {
+    const write = this.#lastWrite?.then(() => this.#perform(make)) ?? this.#perform(make);
     const end = (): void => {
       if (this.#lastWrite === ended) this.#lastWrite = null;
     };
@@ -139,65 +137,37 @@ export class LevelDatabase implements Database {
     return write;
   }
 
-  async #perform(make: () => Iterable<BatchOperation>, sync: boolean): Promise<void> {
+  async #perform(make: () => Iterable<BatchOperation>): Promise<void> {
     if (this.#failure) throw this.#failure;
     const operations = make();
     const begunAt = performance.now();
     try {
-      if (!this.isSynced) {
-        await this.#writeBatch(operations, false);
-        return;
-      }
-      if (!sync) this.#hasUnsyncedWrites = true;
-      const isEmpty = !(await this.#writeBatch(operations, sync));
-      const changeMs = this.#directoryChange();
-      const leavesLogsUnsynced = changeMs !== null || (sync && isEmpty);
-      if (this.#hasUnsyncedWrites && leavesLogsUnsynced) await this.#syncLogs();
-      if (changeMs !== null) await this.#syncNames(changeMs);
-      if (sync) this.#hasUnsyncedWrites = false;
-      if (sync) this.syncSeconds.observe((performance.now() - begunAt) / 1000);
+      await this.#writeBatch(operations);
+      if (!this.isSynced) return;
+      // LevelDB does not sync the name of a new write-ahead log. The modification time of the directory shows that there is a new file.
+      const changeMs = statSync(this.#location).mtimeMs;
+      if (changeMs !== this.#syncedChangeMs) await this.#syncNames(changeMs);
+      this.syncSeconds.observe((performance.now() - begunAt) / 1000);
     } catch (thrown) {
       this.#failure = storageFailure(this.#location, 'written', thrown);
       throw this.#failure;
     }
   }
 
-  /** Does nothing and returns false if there are no operations. */
-  async #writeBatch(operations: Iterable<BatchOperation>, sync: boolean): Promise<boolean> {
+  async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
     const batch = this.#level.batch();
     for (const { key, value } of operations) {
       if (batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1) await new Promise(setImmediate);
       if (value === null) batch.del(key);
       else batch.put(key, value);
     }
-    if (batch.length === 0) {
-      await batch.close();
-      return false;
-    }
-    await batch.write({ sync });
-    return true;
-  }
-
-  /**
-   * When a write-ahead log is full, LevelDB starts a new one. It syncs neither the name of the new file nor unsynced
-   * writes in the old one. A power failure could lose writes in the middle and keep later ones.
-   * The modification time of the directory shows that there is a new file. Returns null if there is none.
-   */
-  #directoryChange(): number | null {
-    const changeMs = statSync(this.#location).mtimeMs;
-    return changeMs === this.#syncedChangeMs ? null : changeMs;
+    await batch.write({ sync: this.isSynced });
   }
 
   async #syncNames(changeMs: number): Promise<void> {
-    await syncFile(this.#location);
-    // The next write checks recent changes again.
+    // After a recent change the next write syncs again.
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
-  }
-
-  async #syncLogs(): Promise<void> {
-    const logs = (await readdir(this.#location)).filter((name) => name.endsWith('.log'));
-    // If a log disappears meanwhile, LevelDB has converted it to a synced table.
-    for (const log of logs) await syncFile(join(this.#location, log)).catch(nullIfMissing);
+    await syncFile(this.#location);
   }
 }
 
@@ -218,13 +188,15 @@ class LevelView implements DatabaseView {
     }
   }
 
-  async *pages(range: KeyRange, pageSize = PAGE_PAIRS): AsyncIterable<[Buffer, Buffer][]> {
+  async *pages(range: KeyRange): AsyncIterable<[Buffer, Buffer][]> {
     const iterator = this.#level.iterator({ ...range, snapshot: this.#snapshot, highWaterMarkBytes: PAGE_BYTES });
     try {
-      for (;;) {
-        const page = await iterator.nextv(pageSize);
-        if (page.length === 0) return;
+      for (let page = await iterator.nextv(PAGE_PAIRS); page.length > 0;) {
+        // Another thread reads the next page while the caller works on this one.
+        const next = iterator.nextv(PAGE_PAIRS);
+        next.catch(() => undefined); // the caller may stop before it
         yield page;
+        page = await next;
       }
     } catch (thrown) {
       throw storageFailure(this.#level.location, 'read', thrown);
@@ -249,10 +221,10 @@ export function storageFailure(
   // Level wraps LevelDB's errors during open.
   const cause = errorCode(error) === 'LEVEL_DATABASE_NOT_OPEN' ? asError(error.cause ?? error) : error;
   const code = errorCode(cause);
-  if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another open database');
-  // A bad sector; the second text is from LevelDB. A disk with write errors is failing, so repairing its data is not
-  // worth it.
-  const isUnreadable = doing !== 'written' && (code === 'EIO' || /Input\/output error/.test(cause.message));
+  if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another process');
+  // A bad sector, or a table that is cut off. A disk with write errors is failing, so replacing its data is not worth it.
+  const isUnreadable =
+    doing !== 'written' && (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));
   if (code === 'LEVEL_CORRUPTION' || isUnreadable)
     return new DamageError(location, cause.message, undefined, { cause });
   return new StorageError(`database ${location} cannot be ${doing}: ${cause.message}; check the disk, then restart`, {

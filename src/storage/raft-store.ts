@@ -1,30 +1,51 @@
 import assert from 'node:assert/strict';
+import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
-import { StorageError } from '../raft/errors.js';
-import type { Entry, HardState, LogIndex, SnapshotMarker, Term } from '../raft/messages.js';
+import { CorruptRecordError, StorageError } from '../raft/errors.js';
+import type { Entry, HardState, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
-import type { Database, Disk, BatchOperation } from './disk.js';
-import { DamageError } from './errors.js';
-import { INSTALLING_KEY, MARKER_KEY, RAFT_DATABASE, STATE_KEY } from './keyspace.js';
-import { encodeMarker, encodeState, RaftChunks, type StartRecord, type StoredState } from './raft-records.js';
-import { type StoredRaft, loadRaft } from './raft-load.js';
+import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
+import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
+import { type BatchOperation, type Database, type Disk, RAFT_DATABASE } from './disk.js';
+import { DamageError, LogElsewhereError } from './errors.js';
+import { RaftChunks } from './raft-chunks.js';
+
+/** The keys of LogState and KnownMembers. All other keys are those of chunks. */
+export const STATE_KEY = Buffer.from('s');
+const MEMBERS_KEY = Buffer.from('m');
+
+/**
+ * LevelDB takes damage near the end of its write-ahead log for an interrupted write, and silently goes back to an earlier state. So this file
+ * in the data directory records how many writes the log has at least. It is replaced before a change of term, vote, starts or generation is
+ * acknowledged, and when the store is closed. For entries that would cost too much: docs/decisions/0003.
+ */
+const CHECKPOINT_FILE = 'log.json';
+type Checkpoint = Pick<LogState, 'serial' | 'writes'>;
 
 /** Entries of one write. Limits how long the first of them waits for the last. */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
-export interface RaftStoreOptions {
-  /** Where the log of a new member begins. Null: the database must exist and must not be empty. */
-  readonly create: SnapshotMarker | null;
-  readonly name?: string;
+/** What a data directory records of the starts of its member. */
+export interface StartRecord {
+  /** The number of the last start that the cluster may know of. 0: none. */
+  readonly published: number;
+  /** The cluster knew a later start of the member than this data directory. */
+  readonly isRefused: boolean;
+}
+
+export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs' | 'isLearner'>;
+
+interface Write {
+  /** Adds its operations to the next batch. */
+  readonly stage?: (operations: BatchOperation[]) => void;
+  readonly sizeBytes?: number;
+  readonly needsCheckpoint?: boolean;
 }
 
 /** A change that is not on disk yet. */
 interface Pending {
-  /** Adds its operations to the next write. */
-  readonly stage: (operations: BatchOperation[]) => void;
-  readonly sizeBytes: number;
-
-  readonly state: StoredState;
+  readonly write: Write;
+  readonly state: LogState;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
 }
@@ -34,158 +55,172 @@ interface Pending {
  * chunk of entries and one state record (group commit).
  */
 export class RaftStoreOnDisk implements RaftStore {
-  readonly #database: Database;
   readonly #chunks: RaftChunks;
-  /** Includes changes that are not on disk yet, as do the next two fields. */
-  #state: StoredState;
-  #marker: SnapshotMarker;
-  #installing: SnapshotMarker | null;
-  /** Kept until load() returns it. */
-  #loaded: Loaded | null;
+  /** Includes changes that are not on disk yet. `writes` and `chunkSum` are set when it is written. */
+  #state: LogState;
+  #writes: number;
+  #checkpointWrites: number;
   /** Bounded by consensus, which appends nothing when too many bytes are not committed. */
   #queue: Pending[] = [];
   #writing: Promise<void> | null = null;
   #failure: Error | null = null;
 
-  private constructor(database: Database, chunks: RaftChunks, { state, marker, installing, entries }: StoredRaft) {
-    this.#database = database;
-    this.#chunks = chunks;
+  private constructor(
+    private readonly disk: Disk,
+    private readonly database: Database,
+    state: LogState,
+    /** The members of the cluster, as last saved. */
+    public knownMembers: readonly KnownMember[],
+  ) {
+    this.#chunks = new RaftChunks(database);
     this.#state = state;
-    this.#marker = marker;
-    this.#installing = installing;
-    this.#loaded = { hardState: state.hardState, snapshot: marker, entries, installing };
+    this.#writes = this.#checkpointWrites = state.writes;
   }
 
-  /** Reads and verifies the whole database. @throws DamageError */
-  static async open(disk: Disk, { create, name = RAFT_DATABASE }: RaftStoreOptions): Promise<RaftStoreOnDisk> {
-    const database = await disk.open(name, { create: create !== null });
+  /** Creates a log that begins after `marker`. */
+  static async create(disk: Disk, marker: SnapshotMarker, members: readonly KnownMember[]): Promise<void> {
+    const state = { ...fieldsOf(marker), currentTerm: marker.term, lastIndex: marker.index };
+    const checkpoint = { serial: randomInt(2 ** 47, 2 ** 48), writes: 0 };
+    const database = await disk.open(RAFT_DATABASE, { create: true });
+    const stateOperation = { key: STATE_KEY, value: seal(LogState.encode({ ...state, ...checkpoint })) };
+    await database.write([stateOperation, membersOperation(members)]).finally(() => database.close());
+    await writeJsonFile(disk, CHECKPOINT_FILE, checkpoint);
+  }
+
+  /** Whether there is a readable log that has changed since its creation. */
+  static async isUsed(disk: Disk): Promise<boolean> {
+    const database = await disk.open(RAFT_DATABASE, { create: false }).catch(() => null);
     try {
-      const chunks = new RaftChunks(database);
-      const path = `${disk.path}/${name}`;
-      const stored = (await loadRaft(path, database, chunks)) ?? (await initialize(path, database, create));
-      return new RaftStoreOnDisk(database, chunks, stored);
+      const record = database?.get(STATE_KEY);
+      return record !== undefined && decodeState(record)?.writes !== 0;
+    } finally {
+      await database?.close();
+    }
+  }
+
+  /** Call load() next. @throws DamageError, LogElsewhereError */
+  static async open(disk: Disk): Promise<RaftStoreOnDisk> {
+    const path = disk.locationOf(RAFT_DATABASE);
+    const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
+    if (checkpoint === null) throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+    if (!(await disk.exists(RAFT_DATABASE))) throw new LogElsewhereError(disk.path, `${path} does not exist`);
+    const database = await disk.open(RAFT_DATABASE, { create: false });
+    const read = (key: Buffer, what: string): Buffer => {
+      const record = unseal(database.get(key) ?? Buffer.alloc(0));
+      if (record === null) throw new DamageError(path, `the record of ${what} is missing or damaged`);
+      return record;
+    };
+    try {
+      const state = LogState.decode(read(STATE_KEY, 'term and vote'));
+      if (state.serial !== checkpoint.serial) throw new LogElsewhereError(disk.path, `${path} is that of another one`);
+      if (state.writes < checkpoint.writes) {
+        throw new DamageError(path, `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`);
+      }
+      return new RaftStoreOnDisk(disk, database, state, KnownMembers.decode(read(MEMBERS_KEY, 'the members')).members);
     } catch (thrown) {
       await database.close();
       throw thrown;
     }
   }
 
-  /** Start of the log. */
-  get marker(): SnapshotMarker {
-    return this.#marker;
+  /** Reads and verifies the entries. @throws DamageError */
+  async load(): Promise<Loaded> {
+    const path = this.disk.locationOf(RAFT_DATABASE);
+    const { currentTerm, candidateId, snapshotIndex: index, snapshotTerm: term, voters, learners } = this.#state;
+    const stored = await this.#chunks.load().catch((thrown: unknown) => {
+      throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
+    });
+    // Compaction deletes only whole chunks.
+    const entries = stored.filter((entry) => entry.index > index);
+    const { chunkSum, lastIndex } = this.#state;
+    if (this.#chunks.sum !== chunkSum || index + entries.length !== lastIndex) {
+      throw new DamageError(path, `some of the entries ${index + 1} to ${lastIndex} are missing or outdated`);
+    }
+    const hardState = { currentTerm, votedFor: candidateId === 0n ? null : candidateId };
+    return { hardState, snapshot: { index, term, configuration: { voters, learners } }, entries };
   }
 
-  get lastIndex(): LogIndex {
-    return this.#state.lastIndex;
-  }
-
-  /** The snapshot whose installation is not complete, or null. */
-  get installing(): SnapshotMarker | null {
-    return this.#installing;
-  }
-
-  /** Term of an entry, or of the marker. Null for other indexes. Call before load(). */
-  storedTermAt(index: LogIndex): Term | null {
-    if (index === this.#marker.index) return this.#marker.term;
-    return this.#loaded?.entries[index - this.#marker.index - 1]?.term ?? null;
+  /** See kvDatabase. */
+  get generation(): number {
+    return this.#state.generation;
   }
 
   get starts(): StartRecord {
-    return this.#state.starts;
+    return { published: this.#state.publishedStart, isRefused: this.#state.isRefused };
   }
 
   /** Resolves when the record is on disk. */
-  saveStarts(starts: StartRecord): Promise<void> {
-    this.#state = { ...this.#state, starts };
-    return this.#enqueue(0, () => undefined);
+  saveStarts({ published, isRefused }: StartRecord): Promise<void> {
+    this.#state = { ...this.#state, publishedStart: published, isRefused };
+    return this.#enqueue({ needsCheckpoint: true });
   }
 
-  async load(): Promise<Loaded> {
-    assert(this.#loaded, 'the log is loaded once, before anything is saved');
-    const loaded = this.#loaded;
-    this.#loaded = null;
-    return loaded;
+  saveKnownMembers(members: readonly KnownMember[]): Promise<void> {
+    this.knownMembers = members;
+    return this.#enqueue({ stage: (operations) => operations.push(membersOperation(members)) });
   }
 
   async save({ hardState, entries = [] }: Change): Promise<void> {
-    assert(this.#loaded === null, 'the log is loaded before anything is saved');
+    const needsCheckpoint = hardState !== undefined;
     if (hardState) this.#keepHardState(hardState);
-    if (entries.length > 0) this.#extendTo(entries);
+    if (entries.length === 0) return this.#enqueue({ needsCheckpoint });
+    this.#extendTo(entries);
     let sizeBytes = 0;
     for (const entry of entries) sizeBytes += entry.record.length;
-    return this.#enqueue(sizeBytes, () => {
-      if (entries.length > 0) this.#chunks.append(entries);
-    });
+    return this.#enqueue({ stage: () => this.#chunks.append(entries), sizeBytes, needsCheckpoint });
   }
 
   async compact(marker: SnapshotMarker): Promise<void> {
     this.#moveMarker(marker);
-    return this.#enqueue(0, (operations) => {
-      this.#chunks.dropThrough(marker.index);
-      operations.push({ key: MARKER_KEY, value: encodeMarker(marker) });
-    });
+    return this.#enqueue({ stage: () => this.#chunks.dropThrough(marker.index) });
   }
 
-  async beginInstall(marker: SnapshotMarker): Promise<void> {
-    this.#installing = marker;
-    return this.#enqueue(0, (operations) => operations.push({ key: INSTALLING_KEY, value: encodeMarker(marker) }));
-  }
-
-  async finishInstall(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
-    if (!keepFollowing) this.#state = { ...this.#state, lastIndex: marker.index, lastTerm: marker.term };
+  async install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
+    const lastIndex = keepFollowing ? this.#state.lastIndex : marker.index;
+    this.#state = { ...this.#state, lastIndex, generation: this.generation + 1 };
     this.#moveMarker(marker);
-    this.#installing = null;
-    return this.#enqueue(0, (operations) => {
-      if (keepFollowing) this.#chunks.dropThrough(marker.index);
-      else this.#chunks.dropAll();
-      operations.push({ key: MARKER_KEY, value: encodeMarker(marker) }, { key: INSTALLING_KEY, value: null });
-    });
-  }
-
-  /** Deletes the record of beginInstall after a crash, if the snapshot was not installed. Call before load(). */
-  async dropInstall(): Promise<void> {
-    this.#installing = null;
-    if (this.#loaded) this.#loaded = { ...this.#loaded, installing: null };
-    return this.#enqueue(0, (operations) => operations.push({ key: INSTALLING_KEY, value: null }));
+    const stage = () => (keepFollowing ? this.#chunks.dropThrough(marker.index) : this.#chunks.dropAll());
+    return this.#enqueue({ stage, needsCheckpoint: true });
   }
 
   /** Waits for all changes, then closes the database. */
   async close(): Promise<void> {
     await this.#writing;
-    await this.#database.close();
+    await this.database.close();
+    // If the disk is full or has failed, the earlier checkpoint is still true.
+    if (this.#writes > this.#checkpointWrites) await this.#saveCheckpoint().catch(() => undefined);
   }
 
-  #keepHardState(hardState: HardState): void {
-    const { currentTerm } = this.#state.hardState;
-    assert(hardState.currentTerm >= currentTerm, `term ${hardState.currentTerm} is saved after term ${currentTerm}`);
-    this.#state = { ...this.#state, hardState };
+  #keepHardState({ currentTerm, votedFor }: HardState): void {
+    assert(
+      currentTerm >= this.#state.currentTerm,
+      `term ${currentTerm} is saved after term ${this.#state.currentTerm}`,
+    );
+    this.#state = { ...this.#state, currentTerm, candidateId: votedFor ?? 0n };
   }
 
   #extendTo(entries: readonly Entry[]): void {
     const first = entries[0]!;
     const last = entries.at(-1)!;
-    const { lastIndex, hardState } = this.#state;
-    assert(first.index > this.#marker.index, `entry ${first.index} is in the snapshot through ${this.#marker.index}`);
+    const { snapshotIndex, lastIndex, currentTerm } = this.#state;
+    assert(first.index > snapshotIndex, `entry ${first.index} is in the snapshot through ${snapshotIndex}`);
     assert(first.index <= lastIndex + 1, `entry ${first.index} leaves a gap after ${lastIndex}`);
     assert.equal(last.index, first.index + entries.length - 1, 'the entries of a change are consecutive');
-    assert(last.term <= hardState.currentTerm, `entry ${last.index} has term ${last.term}, beyond the current term`);
-    this.#state = { ...this.#state, lastIndex: last.index, lastTerm: last.term };
+    assert(last.term <= currentTerm, `entry ${last.index} has term ${last.term}, beyond the current term`);
+    this.#state = { ...this.#state, lastIndex: last.index };
   }
 
   #moveMarker(marker: SnapshotMarker): void {
-    const { lastIndex } = this.#state;
-    assert(
-      marker.index >= this.#marker.index,
-      `the log begins at ${this.#marker.index}, the marker is ${marker.index}`,
-    );
+    const { snapshotIndex, lastIndex } = this.#state;
+    assert(marker.index >= snapshotIndex, `the log begins at ${snapshotIndex}, the marker is ${marker.index}`);
     assert(marker.index <= lastIndex, `the log ends with ${lastIndex}, before the marker ${marker.index}`);
-    this.#marker = marker;
+    this.#state = { ...this.#state, ...fieldsOf(marker) };
   }
 
-  #enqueue(sizeBytes: number, stage: (operations: BatchOperation[]) => void): Promise<void> {
+  #enqueue(write: Write): Promise<void> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
-      this.#queue.push({ stage, sizeBytes, state: this.#state, resolve, reject });
+      this.#queue.push({ write, state: this.#state, resolve, reject });
       this.#writing ??= this.#writeAll();
     });
   }
@@ -199,9 +234,9 @@ export class RaftStoreOnDisk implements RaftStore {
   #takeGroup(): Pending[] {
     let sizeBytes = 0;
     let count = 0;
-    for (const pending of this.#queue) {
-      if (count > 0 && sizeBytes + pending.sizeBytes > MAX_GROUP_BYTES) break;
-      sizeBytes += pending.sizeBytes;
+    for (const { write } of this.#queue) {
+      sizeBytes += write.sizeBytes ?? 0;
+      if (count > 0 && sizeBytes > MAX_GROUP_BYTES) break;
       count++;
     }
     return this.#queue.splice(0, count);
@@ -210,15 +245,23 @@ export class RaftStoreOnDisk implements RaftStore {
   async #writeGroup(group: readonly Pending[]): Promise<void> {
     try {
       const operations: BatchOperation[] = [];
-      for (const pending of group) pending.stage(operations);
+      for (const { write } of group) write.stage?.(operations);
       for (const operation of this.#chunks.takeOperations()) operations.push(operation);
-      operations.push({ key: STATE_KEY, value: encodeState(group.at(-1)!.state) });
-      await this.#database.write(operations, { sync: true });
+      const state = { ...group.at(-1)!.state, writes: this.#writes + 1, chunkSum: this.#chunks.sum };
+      operations.push({ key: STATE_KEY, value: seal(LogState.encode(state)) });
+      await this.database.write(operations);
+      this.#writes++;
+      if (group.some(({ write }) => write.needsCheckpoint)) await this.#saveCheckpoint();
     } catch (thrown) {
       this.#fail(group, asError(thrown));
       return;
     }
     for (const pending of group) pending.resolve();
+  }
+
+  #saveCheckpoint(): Promise<void> {
+    this.#checkpointWrites = this.#writes;
+    return writeJsonFile(this.disk, CHECKPOINT_FILE, { serial: this.#state.serial, writes: this.#writes });
   }
 
   /** It is unknown what the disk contains now, so all later changes fail too. */
@@ -230,20 +273,16 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 }
 
-async function initialize(path: string, database: Database, create: SnapshotMarker | null): Promise<StoredRaft> {
-  if (create === null) throw new DamageError(path, 'the database is empty');
-  const state = {
-    hardState: { currentTerm: create.term, votedFor: null },
-    lastIndex: create.index,
-    lastTerm: create.term,
-    starts: { published: 0, isRefused: false },
-  };
-  await database.write(
-    [
-      { key: STATE_KEY, value: encodeState(state) },
-      { key: MARKER_KEY, value: encodeMarker(create) },
-    ],
-    { sync: true },
-  );
-  return { state, marker: create, installing: null, entries: [] };
+/** Null when the record is damaged. */
+export function decodeState(record: Buffer): LogState | null {
+  const content = unseal(record);
+  return content && LogState.decode(content);
+}
+
+function fieldsOf({ index, term, configuration }: SnapshotMarker) {
+  return { snapshotIndex: index, snapshotTerm: term, ...configuration };
+}
+
+function membersOperation(members: readonly KnownMember[]): BatchOperation {
+  return { key: MEMBERS_KEY, value: seal(KnownMembers.encode({ members })) };
 }

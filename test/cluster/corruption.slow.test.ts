@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { decodeRecord, decodeRevision, encodeRecord } from '../../src/kv/revision-store.js';
+import { decodeKeyValue, encodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -32,16 +32,15 @@ after(() => cluster.destroy());
 /** Changes the value of `key` in the data of a member, with correct checksums. */
 async function alter(member: MemberProcess, key: string): Promise<void> {
   const directory = await openDataDirectory(member.dataDir);
-  const store = await KvStoreOnDisk.open(directory.disk, { create: false });
+  const store = await KvStoreOnDisk.open(directory.disk, 'kv-0', { create: false });
   let altered = 0;
   for await (const page of store.scan('revision')) {
     for (const [name, record] of page) {
-      const { main, sub } = decodeRevision(name);
-      const kv = decodeRecord(Buffer.from(record), main, sub);
+      const kv = decodeKeyValue(record);
       if (Buffer.from(kv.key, 'latin1').toString() !== key) continue;
       const wrong = Buffer.from('not what was put');
-      const value = encodeRecord(kv.key, kv.createRevision, main, sub, kv.version, wrong, kv.lease);
-      await store.write([{ table: 'revision', key: name, value }], { sync: true });
+      const value = encodeKeyValue(kv.key, kv.createRevision, kv.modRevision, kv.version, wrong, kv.lease);
+      await store.write([null, value].map((next) => ({ table: 'revision', key: name, value: next })));
       altered++;
     }
   }

@@ -31,7 +31,7 @@ test('a follower whose disk lost acknowledged log entries recovers them, and cou
   const put = (key: string) => callOnce(leader.clientPort, methods.put, { key, value: 'v'.repeat(100) });
   await put('first');
   // A member refuses to start if its state machine has flushed an entry that the log has lost. Keep the state from before these entries.
-  const flushed = join(member.dataDir, 'kv');
+  const flushed = join(member.dataDir, 'kv-0');
   const older = join(member.dataDir, '..', 'older-kv');
   await member.kill();
   cpSync(flushed, older, { recursive: true });
@@ -69,8 +69,8 @@ test(
     await Promise.all([losing.kill(), late.kill()]);
     // No member had flushed the key, and one disk has not kept its log entry.
     for (const [member, part] of [
-      [late, 'kv'],
-      [losing, 'kv'],
+      [late, 'kv-0'],
+      [losing, 'kv-0'],
       [losing, 'raft'],
     ] as const) {
       rmSync(join(member.dataDir, part), { recursive: true });

@@ -156,7 +156,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--auto-compaction-retention=soon', /^--auto-compaction-retention: expected a duration such as 30m or 24h/],
     ['--auto-compaction-mode=revision --auto-compaction-retention=1h', /expected a number of revisions, found "1h"/],
     ['--backup-dir=default.raftkv/backups', /is inside --data-dir default.raftkv/],
-    ['--wal-dir=default.raftkv/kv', /is reserved by the data in --data-dir/],
+    ['--wal-dir=default.raftkv/kv-0', /is reserved by the data in --data-dir/],
     ['--election-timeout=400', /400 ms is too short for --heartbeat-interval 100 ms; .*500 ms/],
     ['--election-timeout=51s', /--election-timeout: expected a duration such as .*50s, found "51s"/],
     ['--shutdown-grace=1', /expected a duration .*, found "1"/],

@@ -102,21 +102,12 @@ test('a member disarms only alarms that it has activated itself; a client can di
   assert.equal(setAlarm(driver, AlarmAction.deactivate, noSpace).length, 6);
 });
 
-test('alarms survive a restart, and damaged or missing records are detected', async () => {
+test('alarms survive a restart', async () => {
   const driver = await Driver.start();
   setAlarm(driver, AlarmAction.activate, noSpace, 2n ** 64n - 1n, true);
-  await driver.machine.flush({ sync: true });
+  await driver.machine.flush();
   const content = driver.machine.contentHash();
   const reopened = await KvStateMachine.open(driver.store.copy());
   assert.deepEqual(reopened.alarms.list(), [{ type: noSpace, memberId: 2n ** 64n - 1n, isAutomatic: true }]);
   assert.equal(reopened.contentHash(), content);
-  for (const change of ['gone', 'changed'] as const) {
-    const store = driver.store.copy();
-    const [key] = store.keys('alarm');
-    assert.ok(key);
-    const value = Buffer.from(store.get('alarm', key) as Buffer);
-    value[4] = 0;
-    store.damage('alarm', key, change === 'gone' ? null : value);
-    await assert.rejects(KvStateMachine.open(store), { code: 'KV_DAMAGED_STORE' });
-  }
 });

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Change } from '../../src/kv/change-log.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { encodeRevision } from '../../src/kv/revision-store.js';
-import { readState, stateWrite } from '../../src/kv/load.js';
+import { loadState, stateWrite } from '../../src/kv/load.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { Driver } from './support.js';
 import { CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -49,8 +49,8 @@ function read(driver: Driver, from: number): string[] {
 
 test('a backup restored with bumped revisions has no changes at its first revision', async () => {
   const driver = await sample();
-  await driver.machine.flush({ sync: false });
-  const state = readState(driver.store) ?? assert.fail();
+  await driver.machine.flush();
+  const state = await loadState(driver.store);
   await driver.store.write([stateWrite({ ...state, revision: 1006, compactRevision: 1006 })]);
   const bumped = await driver.restart();
   bumped.put('c', '2');
@@ -60,7 +60,7 @@ test('a backup restored with bumped revisions has no changes at its first revisi
 test('returns the changes of each revision in order, from memory and from the store', async () => {
   const driver = await sample();
   assert.deepEqual(read(driver, 1), all);
-  await driver.machine.flush({ sync: false });
+  await driver.machine.flush();
   assert.deepEqual(read(driver, 1), all);
   assert.deepEqual(read(await driver.restart(), 1), all);
 });
@@ -70,7 +70,7 @@ for (const compacted of [2, 3, 4, 5, 6]) {
     const driver = await sample();
     compact(driver, compacted);
     driver.finishCompaction();
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     const rest = all.filter((change) => Number.parseInt(change, 10) >= compacted);
     assert.deepEqual(read(driver, compacted), rest);
     assert.deepEqual(read(await driver.restart(), compacted), rest);
@@ -118,7 +118,7 @@ test('returns the previous value of a key, unless it is compacted', async () => 
 
 test('reports a revision that is missing in the store as damage', async () => {
   const driver = await sample();
-  await driver.machine.flush({ sync: false });
+  await driver.machine.flush();
   driver.store.damage('revision', encodeRevision(3, 0), null);
   assert.throws(() => driver.machine.changes.at(3), { code: 'KV_DAMAGED_STORE' });
 });

@@ -69,9 +69,9 @@ suite('leases in the state machine', () => {
     const { revision } = driver.done(REVOKE, LeaseRevokeRequest.encode({ ID: 7n }));
     assert.equal(revision, 7);
     assert.equal(liveKeys(driver), 1);
-    await driver.machine.flush({ sync: true });
+    await driver.machine.flush();
     const deleted = driver.store.keys('revision').filter((key) => key.readUInt32BE(4) === revision);
-    const keys = deleted.map((key) => decodeKeyValue((driver.store.get('revision', key) as Buffer).subarray(5)).key);
+    const keys = deleted.map((key) => decodeKeyValue(driver.store.get('revision', key) as Buffer).key);
     assert.deepEqual(keys, ['a', 'aa', 'b', '\xff']);
     assert.equal(driver.refused(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })), 'KV_LEASE_NOT_FOUND');
     assert.equal(driver.refused(PUT, PutRequest.encode({ key: 'late', lease: 7n })), 'KV_LEASE_NOT_FOUND');
@@ -152,13 +152,13 @@ suite('leases in the state machine', () => {
     put(driver, 'b', 5n);
     put(driver, 'c', -3n);
     put(driver, 'c', 0n);
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     grant(driver, 6n);
     driver.done(REVOKE, LeaseRevokeRequest.encode({ ID: 6n }));
     grant(driver, 8n);
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     driver.done(REVOKE, LeaseRevokeRequest.encode({ ID: 8n }));
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     assert.equal(driver.machine.pendingBytes, 0);
     const restarted = await driver.restart();
     assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
@@ -173,26 +173,14 @@ suite('leases in the state machine', () => {
     assert.notEqual(driver.machine.pendingBytes, 0);
   });
 
-  test('detects damaged and missing leases when the store is opened', async () => {
+  test('detects a key whose lease is missing when the store is opened', async () => {
     const driver = await Driver.start();
     grant(driver, 7n);
     put(driver, 'a', 7n);
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     const [key] = driver.store.keys('lease') as [Buffer];
-    const record = driver.store.get('lease', key) as Buffer;
-    for (let at = 0; at < record.length; at++) {
-      const store = driver.store.copy();
-      const damaged = Buffer.from(record);
-      damaged[at]! ^= 0x10;
-      store.damage('lease', key, damaged);
-      await assert.rejects(KvStateMachine.open(store), { code: 'KV_DAMAGED_STORE' });
-    }
-    const moved = driver.store.copy();
-    moved.damage('lease', key, null);
-    moved.damage('lease', Buffer.from('0000000000000008', 'hex'), record);
-    await assert.rejects(KvStateMachine.open(moved), { code: 'KV_DAMAGED_STORE' });
     const without = driver.store.copy();
     without.damage('lease', key, null);
-    await assert.rejects(KvStateMachine.open(without), /table lease, key all: found 0 records, expected 1/);
+    await assert.rejects(KvStateMachine.open(without), { code: 'KV_DAMAGED_STORE' });
   });
 });

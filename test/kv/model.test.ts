@@ -88,7 +88,7 @@ class Run {
     machine.compactionStep(Infinity); // completes a scan for an earlier revision
     assert.equal(machine.compactionStep(Infinity), false, 'a read has not released its revision');
     assert.equal(machine.contentHash(), hash);
-    await machine.flush({ sync: true });
+    await machine.flush();
     const keys = store.keys('revision');
     const stored = keys.map((key) => decodeRevision(key)).map(({ main, sub }) => `${main}.${sub}`);
     assert.deepEqual(stored.sort(), this.model.kept());
@@ -155,7 +155,7 @@ const actions = any.weighted(
     run.read('Txn', () => run.driver.machine.openTxn(txn), run.model.txn(txn)),
   ),
   action(4, 'compaction step', fc.nat(9), (run, keys) => run.driver.machine.compactionStep(keys + 1)),
-  action(4, 'flush', fc.boolean(), (run, sync) => run.driver.machine.flush({ sync })),
+  action(4, 'flush', fc.constant(null), (run) => run.driver.machine.flush()),
   action(2, 'crash', fc.constant(null), (run) => run.crash()),
 );
 

@@ -56,7 +56,7 @@ test('a flush writes all applied changes together with the applied index', async
   assert.ok(driver.machine.pendingBytes > 0);
   const lost = await driver.restart();
   assert.deepEqual([lost.machine.appliedIndex, lost.machine.revision], [0, 1]);
-  await driver.machine.flush({ sync: false });
+  await driver.machine.flush();
   assert.equal(driver.machine.pendingBytes, 0);
   const kept = await driver.restart();
   assert.deepEqual([kept.machine.appliedIndex, kept.machine.appliedTerm, kept.machine.revision], [1, 1, 2]);
@@ -68,14 +68,14 @@ test('changes that are applied during a flush are readable, and written by the n
   const { machine, store } = driver;
   driver.put('a', '1');
   store.hold();
-  const first = machine.flush({ sync: false });
+  const first = machine.flush();
   driver.put('a', '2');
   driver.put('b', '3');
-  const second = machine.flush({ sync: false });
+  const second = machine.flush();
   driver.put('c', '4');
   assert.equal(store.writes, 0);
   const before = driver.range(everything);
-  assert.equal(store.gets, 1, 'only the state, at the start');
+  assert.equal(store.gets, 0);
   store.release();
   await first;
   await second;
@@ -86,24 +86,13 @@ test('changes that are applied during a flush are readable, and written by the n
   assert.deepEqual([restarted.machine.appliedIndex, restarted.machine.revision], [3, 4]);
 });
 
-test('a flush without changes writes only if it must sync', async () => {
-  const { machine, store } = await Driver.start();
-  await machine.flush({ sync: false });
-  assert.equal(store.writes, 0);
-  await machine.flush({ sync: true });
-  assert.equal(store.writes, 1);
-  machine.applyNoop(1, 1);
-  await machine.flush({ sync: false });
-  assert.equal(store.writes, 2, 'the applied index has risen');
-});
-
 test('rejects all calls after a failed flush', async () => {
   const driver = await Driver.start();
   driver.put('a', '1');
   driver.store.failure = new Error('no space left on device');
-  await assert.rejects(driver.machine.flush({ sync: true }), /no space left/);
+  await assert.rejects(driver.machine.flush(), /no space left/);
   driver.store.failure = null;
-  await assert.rejects(driver.machine.flush({ sync: true }), /no space left/);
+  await assert.rejects(driver.machine.flush(), /no space left/);
   assert.throws(() => driver.put('a', '2'), /no space left/);
 });
 
@@ -111,7 +100,7 @@ test('rejects all calls after close', async () => {
   const driver = await Driver.start();
   driver.machine.close();
   assert.throws(() => driver.put('a', '1'), /closed/);
-  await assert.rejects(driver.machine.flush({ sync: true }), /closed/);
+  await assert.rejects(driver.machine.flush(), /closed/);
 });
 
 test('compaction of a long history runs in steps, and continues after a crash between any two steps', async () => {
@@ -120,17 +109,17 @@ test('compaction of a long history runs in steps, and continues after a crash be
   remove(driver, 'a'); // 22
   driver.put('b', '1'); // 23
   compact(driver, 23);
-  await driver.machine.flush({ sync: true });
+  await driver.machine.flush();
   const hash = driver.machine.contentHash();
   let steps = 0;
   for (let hasWork = true; hasWork; steps++) {
     hasWork = driver.machine.compactionStep(4);
-    await driver.machine.flush({ sync: false });
+    await driver.machine.flush();
     const crashed = await driver.restart();
     assert.equal(crashed.machine.contentHash(), hash);
     assert.equal(crashed.machine.revision, 23);
     crashed.finishCompaction();
-    await crashed.machine.flush({ sync: false });
+    await crashed.machine.flush();
     assert.deepEqual(revisions(crashed.store), ['23.0']);
   }
   assert.ok(steps >= 5, `${steps} steps`);
@@ -177,10 +166,10 @@ test('whenFlushed calls back when the removals are in the store', async () => {
   compact(driver, 3);
   machine.compaction.whenFlushed(3, () => heard.push('3'));
   machine.compactionStep(1);
-  await machine.flush({ sync: false });
+  await machine.flush();
   driver.finishCompaction();
   assert.equal(heard.length, 0);
-  await machine.flush({ sync: false });
+  await machine.flush();
   assert.equal(heard.join(), '2,3');
   machine.compaction.whenFlushed(3, () => heard.push('at once'));
   assert.equal(heard.join(), '2,3,at once');
@@ -265,7 +254,7 @@ test('members from the bootstrap publish their attributes, and are still there a
   assert.deepEqual(driver.machine.members(), expected);
   assert.equal(driver.machine.revision, 1);
   assert.throws(() => driver.machine.bootstrapMembers([]), /before the first command/);
-  await driver.machine.flush({ sync: true });
+  await driver.machine.flush();
   const restarted = await driver.restart();
   assert.deepEqual(restarted.machine.members(), expected);
   assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
@@ -276,7 +265,7 @@ test('large values are not cached', async () => {
   const driver = new Driver(store, await KvStateMachine.open(store, { cacheBytes: 8000 }));
   driver.done(CommandKind.put, PutRequest.encode({ key: 'small', value: Buffer.alloc(10) }));
   driver.done(CommandKind.put, PutRequest.encode({ key: 'large', value: Buffer.alloc(5000) }));
-  await driver.machine.flush({ sync: false });
+  await driver.machine.flush();
   const getsFor = (key: string): number => {
     const before = store.gets;
     const request = RangeRequest.decode(RangeRequest.encode({ key }));
@@ -323,7 +312,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
     },
   ];
   assert.deepEqual(driver.machine.members(), expected);
-  await driver.machine.flush({ sync: true });
+  await driver.machine.flush();
   const { machine } = await driver.restart();
   assert.deepEqual(machine.members(), expected);
   assert.deepEqual([...machine.removedMembers], [one]);
@@ -352,7 +341,7 @@ test('the command version is the lowest that a member has published, and never d
   assert.equal(after(2n, 1), 2);
   change({ kind: 'add', id: 3n, peerURLs: ['http://m3:1'], isLearner: true });
   assert.equal(after(2n, 4), 2, 'the learner has not published its version');
-  await driver.machine.flush({ sync: true });
+  await driver.machine.flush();
   const { machine } = await driver.restart();
   assert.equal(machine.commandVersion, 2);
   assert.equal(machine.contentHash(), driver.machine.contentHash());

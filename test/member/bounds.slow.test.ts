@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { MAX_TURN_MS } from '../../src/member/replicated-state.js';
+import { MAX_TURN_MS } from '../../src/member/applier.js';
 import { MemberError } from '../../src/member/errors.js';
 import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';

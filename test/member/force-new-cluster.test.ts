@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { decodeMemberChange } from '../../src/kv/members.js';
@@ -9,8 +10,8 @@ import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Disk } from '../../src/storage/disk.js';
-import { readMemberMarker, writeMemberMarker } from '../../src/storage/member-records.js';
-import { RecordingDisk, levelDiskFixture } from '../storage/fixtures.js';
+import { readMemberMarker, writeMemberMarker } from '../../src/storage/member-store.js';
+import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
 
 const OLD = 0xccn;
 const NEW = 0xddn;
@@ -28,7 +29,7 @@ const ask = (newClusterId = NEW) => ({ newClusterId, bootId: 7 });
 
 /** The disk of member 1 of 1, 2 and 3, with three entries of term 5; the last may be another configuration. */
 async function withMember(body: (disk: Disk) => Promise<void>, configuration?: Configuration): Promise<void> {
-  const { disk, dispose } = await levelDiskFixture();
+  const disk = new RecordingDisk(await temporaryDirectory());
   try {
     const member = await openMemberDisk(options(OLD), disk);
     const entries = [1, 2, 3].map((index) =>
@@ -38,7 +39,7 @@ async function withMember(body: (disk: Disk) => Promise<void>, configuration?: C
     await member.close();
     await body(disk);
   } finally {
-    await dispose();
+    await rm(disk.path, { recursive: true });
   }
 }
 
@@ -126,7 +127,7 @@ test('continues with data that the old cluster has refused', async () => {
 
 test('an interruption never leaves a single-member cluster with the old cluster id', async () => {
   await withMember(async (disk) => {
-    const failing = new RecordingDisk(disk);
+    const failing = new RecordingDisk(disk.path);
     failing.refuseAfter = 0;
     await assert.rejects(forceNewCluster(failing, ask()), { code: 'RAFT_STORAGE' });
     const marker = await readMemberMarker(disk);
@@ -144,7 +145,7 @@ test('rejects a removed member, and a data directory without a member', async ()
     },
     { voters: [2n, 3n], learners: [] },
   );
-  const { disk, dispose } = await levelDiskFixture();
+  const disk = new RecordingDisk(await temporaryDirectory());
   await assert.rejects(forceNewCluster(disk, ask()), /no member has its data here/);
-  await dispose();
+  await rm(disk.path, { recursive: true });
 });

@@ -2,12 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { StorageError } from '../../src/raft/errors.js';
 import type { InstallSnapshotArgs } from '../../src/raft/messages.js';
-import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { levelDiskFixture } from '../storage/fixtures.js';
+import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
+import { seal } from '../../src/storage/checksums.js';
 import { memberHome } from './support.js';
 
 const TIMEOUT = { timeout: 30_000 };
 const CLUSTER = [1n, 2n, 3n];
+const RECORDS = seal(SnapshotChunk.encode({ table: 'lease', keys: [Buffer.of(1)], values: [Buffer.of(2)] }));
 
 function chunk(data: Buffer, done: boolean): InstallSnapshotArgs {
   const snapshot = { index: 9, term: 1, configuration: { voters: CLUSTER, learners: [] } };
@@ -16,29 +17,20 @@ function chunk(data: Buffer, done: boolean): InstallSnapshotArgs {
 
 test('a member that stops during a snapshot transfer restarts, and accepts a new transfer', TIMEOUT, async (t) => {
   const home = await memberHome(t, CLUSTER);
-  const firstPiece = chunk(Buffer.from('RAFTKVSN'), false);
+  const firstPiece = chunk(RECORDS, false);
   for (let life = 0; life < 2; life++) {
     const { member, failures } = await home.start();
     const reply = await member.peerHandler.installSnapshot(firstPiece);
     assert.deepEqual([reply?.nextOffset, failures], [firstPiece.data.length, []]);
     // The member stops while it writes the next chunk.
-    void member.peerHandler.installSnapshot({ ...firstPiece, offset: 8, data: Buffer.from([0, 0, 0, 1]) });
+    void member.peerHandler.installSnapshot({ ...firstPiece, offset: RECORDS.length });
     await member.stop();
   }
 });
 
 test('a member stops if its disk fails during a snapshot transfer, but not if the disk is full', TIMEOUT, async (t) => {
-  const leader = await levelDiskFixture();
-  const store = await KvStoreOnDisk.open(leader.disk, { create: true });
-  t.after(() => store.close().then(leader.dispose));
-  const { snapshot } = chunk(Buffer.alloc(0), true);
-  const stream = store.view().stream({ clusterId: 7n, memberId: 2n, marker: snapshot, revision: 1 });
-  const pieces: Buffer[] = [];
-  for (let piece = await stream.nextChunk(); piece !== null; piece = await stream.nextChunk()) pieces.push(piece);
-  await stream.close();
-
   const { member, disk, failures } = await (await memberHome(t, CLUSTER)).start();
-  const whole = chunk(Buffer.concat(pieces), true);
+  const whole = chunk(RECORDS, true);
   const heartbeat = {
     term: 1,
     leaderId: 2n,

@@ -5,7 +5,8 @@ import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { PendingProposals } from '../../src/member/proposals.js';
-import { AppliedWaiters, ReplicatedState, SlowApplies, type StateStore } from '../../src/member/replicated-state.js';
+import type { KeySpace } from '../../src/member/member-disk.js';
+import { Applier } from '../../src/member/applier.js';
 import { WatchHub } from '../../src/member/watches/hub.js';
 import type { Entry } from '../../src/raft/messages.js';
 import { DeleteRangeRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -31,11 +32,11 @@ async function start() {
   const clock = new SystemClock();
   const database = new FailingStore();
   const kv = await KvStateMachine.open(database, { cacheBytes: 1 });
-  const store = { kv, damagedAt: null } as unknown as StateStore;
-  const waiters = new AppliedWaiters();
-  const slowApplies = new SlowApplies(clock, silentLogger);
-  const pending = new PendingProposals(1);
-  const state = new ReplicatedState(store, pending, waiters, new WatchHub(kv), slowApplies, clock, undefined, 1);
+  const options = { tuning: { applyStepKeys: 1 } };
+  const ports = { clock, logger: silentLogger };
+  const events = { onMembers() {}, onCommandVersion() {} };
+  const state = new Applier({ kv } as KeySpace, new PendingProposals(1), new WatchHub(kv), options, ports, events);
+  const { waiters } = state;
   let index = 0;
   const entry = (kind: CommandKind, request: Buffer): Entry => ({
     index: ++index,

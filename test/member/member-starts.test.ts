@@ -8,7 +8,7 @@ import { MemberStarts } from '../../src/member/membership/member-starts.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
-import type { StartRecord } from '../../src/storage/raft-records.js';
+import type { StartRecord } from '../../src/storage/raft-store.js';
 import { memberHome, startLeader } from './support.js';
 import { until } from '../until.js';
 
@@ -29,7 +29,7 @@ class Directory {
  * arrive late and repeatedly.
  */
 class Model {
-  readonly #cluster = new MemberTable({ members: new Map(), removed: new Set(), commandVersion: 0 });
+  readonly #cluster = new MemberTable([], 0);
   readonly #sent: Start[] = [];
   #ids = 0;
   directory = new Directory();

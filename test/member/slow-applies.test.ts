@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
-import { SlowApplies } from '../../src/member/replicated-state.js';
+import { SlowApplies } from '../../src/member/slow-applies.js';
 import { ManualClock } from '../manual-clock.js';
 import { recordingLogger, type LogLine } from '../lib/recording-logger.js';
 

@@ -9,7 +9,7 @@ import { ConnectionBudget } from '../../src/lib/listener.js';
 import { type MemberMeters, MaintenanceMeters } from '../../src/member/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
-import { DiskMeters } from '../../src/storage/disk-meters.js';
+import { DiskMeters } from '../../src/storage/level-disk.js';
 import { PeerMeters } from '../../src/transport/peer-meters.js';
 import { FakeMember } from '../api/fake-member.js';
 
@@ -48,7 +48,7 @@ const nothing: MemberMeters = {
   leaderChanges: 0,
   lateHeartbeats: 0,
   sentSnapshots: { succeeded: 0, failed: 0 },
-  repairs: { begun: 0, completed: 0 },
+  isDamaged: false,
   slowApplies: 0,
   pendingProposals: 0,
   failedProposals: 0,

@@ -157,18 +157,15 @@ function written(durable: Buffer, writes: readonly Write[]): Buffer {
 function placeOf({ path, by }: Extract<Step, { type: 'sync' }>, names: readonly string[]): SyncPlace {
   if (names.length === 0) return `${by}: content of ${kindOf(basename(path))}`;
   const isDatabase = names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name));
-  if (isDatabase) return `${by}: names in ${path.endsWith('.creating') ? 'a database that is created' : 'a database'}`;
+  if (isDatabase) return `${by}: names in a database`;
   if (names[0]!.endsWith('.json.part')) return `${by}: name of *.json`;
-  if (names[0]!.endsWith('.creating')) return `${by}: name of a database that was created`;
   return `${by}: name of ${names.map(kindOf).reverse().join(', was ')}`;
 }
 
 function kindOf(name: string): string {
   if (/^m\d(-log)?$/.test(name)) return 'a data directory';
-  return name
-    .replace(/^\w+\.json/, '*.json')
-    .replace(/\d{6}/, '*')
-    .replace(/^.*(?=\.creating$)/, '*');
+  if (name.startsWith('kv-')) return 'a key space';
+  return name.replace(/^\w+\.json/, '*.json').replace(/\d{6}/, '*');
 }
 
 function writeDirectory(target: string, { durable, pending }: Directory, cut: PowerCut): void {

@@ -2,7 +2,7 @@ import { deserialize, serialize } from 'node:v8';
 import type { MemberOptions } from '../../src/member/options.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { LogIndex, MemberId, Term } from '../../src/raft/messages.js';
-import type { StartRecord } from '../../src/storage/raft-records.js';
+import type { StartRecord } from '../../src/storage/raft-store.js';
 
 /** The index and term of a log entry. */
 export type EntryId = readonly [LogIndex, Term];

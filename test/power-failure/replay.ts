@@ -97,7 +97,7 @@ async function start(
       const disk = await openMemberDisk(options, directory.disk);
       try {
         // Peers could replace the data, but a power cut must not make that necessary.
-        if (disk.damage !== null) return `the data are damaged: ${asError(disk.damage).message}`;
+        if (disk.keySpace.damage) return `the data are damaged: ${disk.keySpace.damage.error.message}`;
         return promises.brokenBy(disk.loaded, disk.raftStore.starts);
       } finally {
         await disk.close();
@@ -133,12 +133,9 @@ export async function cutAnywhere(recording: Recording, count: number, random: R
   return broken;
 }
 
-const BEFORE_IT_COUNTS = 'until its member or its snapshot is complete, a start removes such a database unopened';
-
 /** Places where a missing sync has no effect, with the reason. */
 export const NEEDLESS: Readonly<Record<SyncPlace, string>> = {
-  'LevelDB: names in a database that is created': BEFORE_IT_COUNTS,
-  'raftkv: names in a database that is created': BEFORE_IT_COUNTS,
+  'LevelDB: content of *.dbtmp': 'it becomes CURRENT, which raftkv writes again before it opens a database',
 };
 
 /** The places of all syncs that made something durable. */

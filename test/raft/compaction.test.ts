@@ -80,3 +80,29 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
     assert.ok(cluster.raft('n1').log.sizeBytes < 6 * options.maxLogBytes);
   });
 });
+
+test('a compaction that has begun earlier leaves the log alone while a snapshot is installed', async (t) => {
+  const cluster = await clusterWith({ n1: [], n2: [], n3: [] });
+  const [leader, follower] = [cluster.member('n1'), cluster.member('n3')];
+  await cluster.elect(leader);
+  await cluster.settle();
+  let finishFlush = (): void => assert.fail('no compaction has begun');
+  const machine = follower.machine!;
+  t.mock.method(machine, 'persist', () => new Promise((resolve) => (finishFlush = () => resolve(machine.state))));
+  await cluster.compact(follower);
+  cluster.isolate(follower);
+  leader.up.propose(Buffer.from('c'), Infinity, () => {});
+  await cluster.run(100);
+  await cluster.compact(leader);
+  follower.volume.applying.isHeld = true;
+  cluster.heal();
+  await cluster.run(2 * T);
+  assert.ok(follower.up.raft.pendingInstall);
+
+  Object.assign(follower.up.raft.options, { snapshotCatchupEntries: 0 });
+  finishFlush();
+  await cluster.drain();
+  follower.volume.applying.release();
+  await cluster.settle();
+  assert.deepEqual([follower.up.raft.failure, follower.applied], [null, ['c']]);
+});

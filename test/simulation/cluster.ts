@@ -1,10 +1,13 @@
-import { decodeMemberRecord, encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
+import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { type MemberOptions, defaultMemberOptions } from '../../src/member/options.js';
 import { InvariantError } from '../../src/raft/errors.js';
 import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
-import { KV_DATABASE, tableKey, unsealValue } from '../../src/storage/keyspace.js';
+import { crc32 } from '../../src/lib/crc32.js';
+import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';
+import { unseal } from '../../src/storage/checksums.js';
+import { tableKey } from '../../src/storage/kv-store.js';
 import { SimClock } from '../../src/testing/simulation/clock.js';
 import { SimDisk, isDiskFailure } from '../../src/testing/simulation/disk.js';
 import { Links } from '../../src/testing/simulation/links.js';
@@ -145,10 +148,10 @@ export class Cluster {
     const key = tableKey('member', encodeMemberKey(host.id));
     return this.hosts.every((other) => {
       if (other === host || other.isRetired) return true;
-      const sealed = other.volume.databases.get(KV_DATABASE)?.synced.get(key.toString('latin1'));
-      const value = sealed && unsealValue(key, sealed);
-      const record = value && decodeMemberRecord(encodeMemberKey(host.id), value);
-      return typeof record === 'object' && (record?.start?.number ?? 0) > number;
+      const sealed = other.volume.databases.get(other.disk.kvDatabase)?.synced.get(key.toString('latin1'));
+      const value = sealed && unseal(sealed, crc32(key));
+      const record = value && StoredMember.decode(value);
+      return (record?.start?.number ?? 0) > number;
     });
   }
 
@@ -270,7 +273,7 @@ export class Cluster {
     };
   }
 
-  /** A member may stop by itself when its disk fails: then a supervisor restarts it. It stops for good if it was removed or its data are damaged. */
+  /** A member may stop by itself when its disk fails: then a supervisor restarts it. It stops for good if it was removed or its log is damaged. */
   #onFailure(host: Host, error: Error): void {
     const { scheduler } = this.sim;
     scheduler.note(`${host.name} fails: ${String(error)}`);
@@ -278,7 +281,7 @@ export class Cluster {
     if (!isDiskFailure(error) && code !== 'MEMBER_DISK_FULL') {
       const isExpected = code === 'MEMBER_REMOVED' ? !this.isConfigured(host) : code !== null && host.isDamaged;
       if (!isExpected) scheduler.fail(new InvariantViolation('unexpected stop', `${host.name}: ${error.stack}`));
-      host.isRetired = true;
+      host.isRetired ||= code !== 'MEMBER_DATA_DAMAGED'; // the next start replaces the key space
     }
     this.sim.count(`stop: ${code ?? 'failed write'}`);
     const random = this.sim.random.fork(`end ${host.boot} of ${host.name}`);

@@ -1,7 +1,7 @@
 import { decodeRecords } from '../../src/raft/entry-codec.js';
 import type { HardState, LogIndex, Term } from '../../src/raft/messages.js';
-import { RAFT_DATABASE } from '../../src/storage/keyspace.js';
-import { decodeMarker, decodeState } from '../../src/storage/raft-records.js';
+import { kvDatabase, RAFT_DATABASE } from '../../src/storage/disk.js';
+import { decodeState } from '../../src/storage/raft-store.js';
 import type { SyncedLog } from './invariants.js';
 import type { Batch, Pairs, VolumeObserver } from '../../src/testing/simulation/volume.js';
 
@@ -16,6 +16,7 @@ export class DurableLog implements VolumeObserver, SyncedLog {
   /** The log begins after this index. Earlier entries are in the state machine's store. */
   markerIndex: LogIndex = 0;
   markerTerm: Term = 0;
+  kvDatabase = kvDatabase(0);
   #terms: Term[] = [];
 
   onSynced(database: string, batches: readonly Batch[]): void {
@@ -52,14 +53,12 @@ export class DurableLog implements VolumeObserver, SyncedLog {
     if (key === 's') {
       const state = decodeState(value);
       if (state === null) throw new Error('the record of term and vote cannot be read back');
-      this.hardState = state.hardState;
-      this.publishedStart = state.starts.published;
+      this.hardState = { currentTerm: state.currentTerm, votedFor: state.candidateId || null };
+      this.publishedStart = state.publishedStart;
       this.lastIndex = state.lastIndex;
-    } else if (key === 'm') {
-      const marker = decodeMarker(value);
-      if (marker === null) throw new Error('the snapshot marker cannot be read back');
-      this.markerIndex = marker.index;
-      this.markerTerm = marker.term;
+      this.markerIndex = state.snapshotIndex;
+      this.markerTerm = state.snapshotTerm;
+      this.kvDatabase = kvDatabase(state.generation);
     } else if (key.startsWith(CHUNK_PREFIX)) {
       for (const { index, term } of decodeRecords(value)) this.#terms[index] = term;
     }

@@ -1,5 +1,5 @@
 import { sendSnapshotTo } from '../../src/raft/rpc/install-snapshot.js';
-import { KV_DATABASE, RAFT_DATABASE } from '../../src/storage/keyspace.js';
+import { RAFT_DATABASE } from '../../src/storage/disk.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { Cluster, Host } from './cluster.js';
@@ -89,7 +89,7 @@ export const DISK_FAULTS = {
   },
   'older copy put back': (strike) => void strike.sim.spawn(putCopyBack(strike)),
   'flipped bit in the log': (strike) => flipBit(strike, RAFT_DATABASE),
-  'flipped bit in the state': (strike) => flipBit(strike, KV_DATABASE),
+  'flipped bit in the state': (strike) => flipBit(strike, strike.target.disk.kvDatabase),
   'full disk'(strike) {
     const { volume } = strike.target;
     volume.freeBytes = strike.random.logUniform(10, 50_000);

@@ -2,9 +2,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { Database, Disk, BatchOperation } from '../../src/storage/disk.js';
-import { type DataDirectory, openDataDirectory } from '../../src/storage/level-disk.js';
-import type { DiskFixture } from '../contracts/disk.contract.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
+import type { Entry, LogIndex, SnapshotMarker, Term } from '../../src/raft/messages.js';
+import type { Loaded } from '../../src/raft/ports.js';
+import type { BatchOperation, Database, Disk } from '../../src/storage/disk.js';
+import { LevelDisk } from '../../src/storage/level-disk.js';
 
 /** A fresh directory that goes with the test. */
 export async function temporaryDirectory(t?: TestContext): Promise<string> {
@@ -13,81 +15,62 @@ export async function temporaryDirectory(t?: TestContext): Promise<string> {
   return path;
 }
 
-/** A disk of LevelDBs in a temporary directory. */
-export async function levelDiskFixture(): Promise<DiskFixture & { readonly path: string }> {
-  const path = join(await temporaryDirectory(), 'member');
-  let directory: DataDirectory = await openDataDirectory(path);
-  return {
-    path,
-    disk: directory.disk,
-    restart: async () => {
-      await directory.close();
-      directory = await openDataDirectory(path);
-      return directory.disk;
-    },
-    run: (work) => work(),
-    dispose: async () => {
-      await directory.close();
-      await rm(join(path, '..'), { recursive: true, force: true });
-    },
-  };
+/** Keeps the batches that are written to its databases. After `refuseAfter` of them writes fail. */
+export class RecordingDisk extends LevelDisk {
+  readonly batches: (readonly BatchOperation[])[] = [];
+  refuseAfter = Infinity;
+
+  override async open(name: string, options: { readonly create: boolean }): Promise<Database> {
+    const database = await super.open(name, options);
+    const write = database.write.bind(database);
+    database.write = async (operations) => {
+      if (this.batches.length >= this.refuseAfter) throw new Error('EIO: i/o error');
+      this.batches.push([...operations]);
+      return write(this.batches.at(-1)!);
+    };
+    return database;
+  }
 }
 
-/** Passes everything on, and keeps the batches that were written. After `refuseAfter` of them writes fail. */
-export class RecordingDisk implements Disk {
-  readonly batches: { readonly operations: readonly BatchOperation[]; readonly sync: boolean }[] = [];
-  refuseAfter = Infinity;
-  readonly #disk: Disk;
+export async function temporaryDisk(t: TestContext): Promise<RecordingDisk> {
+  return new RecordingDisk(await temporaryDirectory(t));
+}
 
-  constructor(disk: Disk) {
-    this.#disk = disk;
-  }
+/** Replaces a closed database with one that has received only these batches. */
+export async function rewrite(disk: Disk, name: string, batches: RecordingDisk['batches']): Promise<void> {
+  await disk.remove(name);
+  const database = await disk.open(name, { create: true });
+  await database.write(batches.flat());
+  await database.close();
+}
 
-  get path(): string {
-    return this.#disk.path;
-  }
+export function flipped(bytes: Buffer, position: number): Buffer {
+  const copy = Buffer.from(bytes);
+  copy[position]! ^= 1 << (position % 8);
+  return copy;
+}
 
-  async open(name: string, options: { readonly create: boolean }): Promise<Database> {
-    const database = await this.#disk.open(name, options);
-    return {
-      get: (key) => database.get(key),
-      snapshot: () => database.snapshot(),
-      compact: () => database.compact(),
-      close: () => database.close(),
-      write: (operations, { sync }) => {
-        if (this.batches.length >= this.refuseAfter) return Promise.reject(new Error('EIO: i/o error'));
-        const batch = { operations: [...operations], sync };
-        this.batches.push(batch);
-        return database.write(batch.operations, { sync });
-      },
-    };
-  }
+export function put(key: string, value: string): BatchOperation {
+  return { key: Buffer.from(key), value: Buffer.from(value) };
+}
 
-  exists(name: string): Promise<boolean> {
-    return this.#disk.exists(name);
-  }
+export const MARKER_0: SnapshotMarker = {
+  index: 0,
+  term: 0,
+  configuration: { voters: [1n, 2n, 0xffff_ffff_ffff_ffffn], learners: [] },
+};
 
-  replace(name: string, by: string): Promise<void> {
-    return this.#disk.replace(name, by);
-  }
+export function log(first: LogIndex, term: Term, count: number, payloadBytes = 20): Entry[] {
+  return Array.from({ length: count }, (_, position) =>
+    makeEntry(first + position, term, Buffer.alloc(payloadBytes, first + position)),
+  );
+}
 
-  remove(name: string): Promise<void> {
-    return this.#disk.remove(name);
-  }
+export function marker(index: LogIndex, term: Term): SnapshotMarker {
+  return { index, term, configuration: { voters: [7n, BigInt(index) + 100n], learners: [] } };
+}
 
-  readFile(name: string): Promise<Buffer | null> {
-    return this.#disk.readFile(name);
-  }
-
-  writeFile(name: string, content: Buffer): Promise<void> {
-    return this.#disk.writeFile(name, content);
-  }
-
-  sizeOf(name: string): Promise<number> {
-    return this.#disk.sizeOf(name);
-  }
-
-  freeBytes(): Promise<number> {
-    return this.#disk.freeBytes();
-  }
+/** index@term of every entry. */
+export function terms(loaded: Loaded): string {
+  return loaded.entries.map(({ index, term }) => `${index}@${term}`).join(' ');
 }

@@ -1,14 +1,12 @@
 import assert from 'node:assert/strict';
-import { readlinkSync } from 'node:fs';
-import { type FileHandle, open, readdir } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Level } from 'level';
 import { StorageError } from '../../src/raft/errors.js';
 import { LevelDatabase, storageFailure } from '../../src/storage/level-database.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
-import { put } from '../contracts/disk.contract.js';
-import { temporaryDirectory } from './fixtures.js';
+import { put, temporaryDirectory } from './fixtures.js';
 import { DamageError } from '../../src/storage/errors.js';
 
 const MIB = 1024 * 1024;
@@ -29,67 +27,31 @@ test('once a write has failed all later ones do, with the first error', async (t
   makeBatch.mockImplementationOnce(() => {
     throw new Error('IO error: no space left on device');
   });
-  const writes = [1, 2].map((number) => database.write([put('a', String(number))], { sync: true }));
+  const writes = [1, 2].map((number) => database.write([put('a', String(number))]));
   await Promise.all(writes.map((write) => assert.rejects(write, StorageError)));
-  await assert.rejects(
-    database.write([put('a', '3')], { sync: false }),
-    /cannot be written: IO error: no space left on device/,
-  );
+  await assert.rejects(database.write([put('a', '3')]), /cannot be written: IO error: no space left on device/);
   assert.equal(database.get(Buffer.from('a')), undefined);
   assert.equal(makeBatch.callCount(), 1, 'nothing was tried again');
 });
 
-/** Notes which files are synced by Node; LevelDB's own syncs do not pass here. */
-async function watchSyncs(t: TestContext, path: string): Promise<Set<string>> {
-  const synced = new Set<string>();
+test('syncs the name of a new file, also if the directory has the same time as at its last sync', async (t) => {
+  const { path, level } = await newLevel(t);
+  const database = new LevelDatabase(level);
   const handle = await open(path);
-  const prototype = Object.getPrototypeOf(handle) as FileHandle;
   await handle.close();
-  const sync: () => Promise<void> = Reflect.get(prototype, 'sync');
-  t.mock.method(prototype, 'sync', function (this: FileHandle) {
-    synced.add(basename(readlinkSync(`/proc/self/fd/${this.fd}`)));
-    return Reflect.apply(sync, this, []);
-  });
-  return synced;
-}
-
-/** Writes until a write needs no sync of ours: the directory has not changed for a while. */
-async function untilQuiet(database: LevelDatabase, synced: Set<string>, sync: boolean): Promise<void> {
-  do {
-    synced.clear();
-    await new Promise((resolve) => setTimeout(resolve, 30));
-    await database.write([put('quiet', 'x')], { sync });
-  } while (synced.size > 0);
-}
-
-for (const sync of [true, false]) {
-  test(`a fresh log of LevelDB is made durable by name${sync ? '' : ', and so is the old one with its unsynced writes'}`, async (t) => {
-    const { path, level } = await newLevel(t);
-    const database = new LevelDatabase(level);
-    const synced = await watchSyncs(t, path);
-    await untilQuiet(database, synced, sync);
-    const logs = async () => (await readdir(path)).filter((name) => name.endsWith('.log')).join();
-    const before = await logs();
-    for (let number = 0; (await logs()) === before; number++) {
-      assert.deepEqual([...synced], [], 'no need before the log changes');
-      await database.write([{ key: Buffer.of(number), value: Buffer.alloc(MIB / 3, number) }], { sync });
-    }
-    assert.ok(synced.has(basename(path)), 'the directory');
-    assert.equal(
-      [...synced].some((name) => name.endsWith('.log')),
-      !sync,
-    );
-    synced.clear();
-    await database.write([], { sync: true });
-    assert.equal(
-      [...synced].some((name) => name.endsWith('.log')),
-      !sync,
-      'an empty write with sync makes the earlier ones durable',
-    );
-    await database.close();
-    assert.ok((await readdir(join(path))).includes('CURRENT'));
-  });
-}
+  // The syncs of LevelDB itself do not pass here.
+  const syncs = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, 'sync').mock;
+  t.mock.timers.enable({ apis: ['Date'], now: 1_000_000 });
+  const syncsOfWrite = async (newFile?: string) => {
+    if (newFile) await writeFile(join(path, newFile), '').then(() => utimes(path, new Date(), new Date()));
+    syncs.resetCalls();
+    await database.write([put('a', '1')]);
+    return syncs.callCount();
+  };
+  assert.deepEqual([await syncsOfWrite('first'), await syncsOfWrite('in the same tick')], [1, 1]);
+  t.mock.timers.tick(1_000);
+  assert.deepEqual([await syncsOfWrite(), await syncsOfWrite(), await syncsOfWrite('later')], [1, 0, 1]);
+});
 
 test('space is given back with little room to spare, and nothing but what was removed is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
@@ -98,11 +60,13 @@ test('space is given back with little room to spare, and nothing but what was re
   const keyOf = (number: number) => `key ${String(number).padStart(4, '0')}`;
   const isKept = (number: number) => number % 3 !== 0;
   const numbers = Array.from({ length: 4_000 }, (_, number) => number);
-  for (const number of numbers) await database.write([put(keyOf(number), 'x'.repeat(MIB / 10))], { sync: false });
+  const value = 'x'.repeat(MIB / 10);
+  for (let at = 0; at < numbers.length; at += 20)
+    await database.write(numbers.slice(at, at + 20).map((number) => put(keyOf(number), value)));
   const removals = numbers
     .filter((number) => !isKept(number))
     .map((number) => ({ ...put(keyOf(number), ''), value: null }));
-  await database.write(removals, { sync: true });
+  await database.write(removals);
 
   const before = await directory.disk.sizeOf('some');
   let most = before;
@@ -111,7 +75,7 @@ test('space is given back with little room to spare, and nothing but what was re
   // Whoever writes meanwhile is not undone.
   const last = keyOf(3_998);
   for (let count = 0; !isDone; count++) {
-    await database.write([put(last, `later ${count}`)], { sync: false });
+    await database.write([put(last, `later ${count}`)]);
     assert.equal(database.get(Buffer.from(last))?.toString(), `later ${count}`);
     most = Math.max(most, await directory.disk.sizeOf('some'));
   }

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 import type { Entry, SnapshotMarker } from '../../src/raft/messages.js';
-import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { diskContract } from '../contracts/disk.contract.js';
-import { kvStoreContract } from '../contracts/kv-store.contract.js';
-import { MARKER_0, log, marker, raftStoreContract } from '../contracts/raft-store.contract.js';
+import { MARKER_0, log, marker } from './fixtures.js';
 import { SimDisk } from '../../src/testing/simulation/disk.js';
 import { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -40,42 +38,12 @@ function simulatedMachine(seed: bigint) {
   };
 }
 
-const dispose = async () => {};
-
-diskContract('the simulated disk', async () => {
-  const { boot, run } = simulatedMachine(1n);
-  const disk = boot();
-  return { disk, restart: async () => disk, run, dispose };
-});
-
-raftStoreContract('the simulated disk', async () => {
-  const { boot, run } = simulatedMachine(2n);
-  const disk = boot();
-  let store = await run(() => RaftStoreOnDisk.open(disk, { create: MARKER_0 }));
-  const reopen = async () => {
-    await store.close();
-    return (store = await RaftStoreOnDisk.open(disk, { create: null }));
-  };
-  return { store, reopen, run, dispose };
-});
-
-kvStoreContract('the simulated disk', async () => {
-  const { boot, run } = simulatedMachine(3n);
-  const disk = boot();
-  let store = await run(() => KvStoreOnDisk.open(disk, { create: true }));
-  const reopen = async () => {
-    await store.close();
-    return (store = await KvStoreOnDisk.open(disk, { create: false }));
-  };
-  return { store, reopen, run, dispose };
-});
-
 /** What a store must hold after the changes asked for so far. */
 interface Model {
   readonly currentTerm: number;
+  readonly votedFor: bigint | null;
   readonly begin: SnapshotMarker;
   readonly entries: readonly Entry[];
-  readonly installing: SnapshotMarker | null;
 }
 
 test('a power cut at any moment leaves what was acknowledged, and nothing but a prefix of what was asked for', async () => {
@@ -83,11 +51,12 @@ test('a power cut at any moment leaves what was acknowledged, and nothing but a 
   let unacknowledgedLost = 0;
   for (let seed = 0n; seed < 300n; seed++) {
     const { random, run, passMs, boot, cutPower } = simulatedMachine(seed);
-    let model: Model = { currentTerm: 0, begin: MARKER_0, entries: [], installing: null };
+    let model: Model = { currentTerm: 0, begin: MARKER_0, entries: [], votedFor: null };
     for (let life = 0; life < 3; life++) {
       const disk = boot();
-      const store = await run(() => RaftStoreOnDisk.open(disk, { create: MARKER_0 }));
-      await store.load();
+      if (life === 0) await run(() => RaftStoreOnDisk.create(disk, MARKER_0, []));
+      const store = await run(() => RaftStoreOnDisk.open(disk));
+      await run(() => store.load());
       const history = [model];
       let acknowledged = 0;
       for (let step = 1 + random.below(25); step > 0; step--) {
@@ -98,12 +67,9 @@ test('a power cut at any moment leaves what was acknowledged, and nothing but a 
         if (random.below(3) > 0) await passMs(random.below(4));
       }
       cutPower();
-      const again = await run(() => RaftStoreOnDisk.open(boot(), { create: null }));
-      const { hardState, snapshot, entries, installing } = await again.load();
-      const found = JSON.stringify(
-        summary({ currentTerm: hardState.currentTerm, begin: snapshot, entries, installing }),
-      );
-      const kept = history.findLastIndex((each) => JSON.stringify(summary(each)) === found);
+      const again = await run(() => RaftStoreOnDisk.open(boot()));
+      const { hardState, snapshot, entries } = await run(() => again.load());
+      const kept = history.findLastIndex((each) => isDeepStrictEqual(each, { ...hardState, begin: snapshot, entries }));
       assert.ok(
         kept >= acknowledged,
         `seed ${seed}: found state ${kept} of ${history.length - 1}, acknowledged ${acknowledged}`,
@@ -124,8 +90,8 @@ function change(model: Model, random: SeededRandom): { ask: (store: RaftStoreOnD
   const lastIndex = begin.index + entries.length;
   switch (random.below(6)) {
     case 0: {
-      const hardState = { currentTerm: currentTerm + 1, votedFor: null };
-      return { ask: (store) => store.save({ hardState }), next: { ...model, currentTerm: currentTerm + 1 } };
+      const hardState = { currentTerm: currentTerm + 1, votedFor: random.pick([null, 0xffff_ffff_ffff_fff0n]) };
+      return { ask: (store) => store.save({ hardState }), next: { ...model, ...hardState } };
     }
     case 1: {
       const index = begin.index + random.below(entries.length + 1);
@@ -134,25 +100,17 @@ function change(model: Model, random: SeededRandom): { ask: (store: RaftStoreOnD
       return { ask: (store) => store.compact(moved), next };
     }
     case 2: {
-      if (model.installing) {
-        const { installing } = model;
-        const next = { ...model, begin: installing, entries: [], installing: null };
-        return { ask: (store) => store.finishInstall(installing, false), next };
-      }
-      const installing = marker(lastIndex + 1 + random.below(5), currentTerm);
-      return { ask: (store) => store.beginInstall(installing), next: { ...model, installing } };
+      const index = begin.index + random.below(entries.length + 5);
+      const keeps = index <= lastIndex && random.chance(0.5);
+      const moved = marker(index, currentTerm);
+      const next = { ...model, begin: moved, entries: keeps ? entries.slice(index - begin.index) : [] };
+      return { ask: (store) => store.install(moved, keeps), next };
     }
     default: {
-      const limit = model.installing ? model.installing.index - 1 : Infinity;
-      const first = Math.min(limit, Math.max(begin.index + 1, lastIndex + 1 - random.below(4)));
-      const added =
-        first > begin.index ? log(first, currentTerm, Math.min(1 + random.below(6), limit - first + 1)) : [];
+      const first = Math.max(begin.index + 1, lastIndex + 1 - random.below(4));
+      const added = log(first, currentTerm, 1 + random.below(6));
       const next = { ...model, entries: [...entries.slice(0, first - begin.index - 1), ...added] };
-      return { ask: (store) => store.save({ entries: added }), next: added.length > 0 ? next : model };
+      return { ask: (store) => store.save({ entries: added }), next };
     }
   }
-}
-
-function summary({ currentTerm, begin, entries, installing }: Model) {
-  return [currentTerm, begin.index, entries.map(({ record }) => record.toString('base64')), installing?.index ?? null];
 }

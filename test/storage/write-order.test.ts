@@ -5,14 +5,12 @@ import { silentLogger } from '../../src/lib/logger.js';
 import { RaftNode } from '../../src/raft/node.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Transport } from '../../src/raft/ports.js';
-import type { Disk } from '../../src/storage/disk.js';
-import { LevelDatabase } from '../../src/storage/level-database.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
 import { Cluster } from '../raft/support/cluster.js';
 import { append } from '../raft/support/paper.js';
 import { ToyMachine, ToyVolume } from '../raft/support/toy-machine.js';
 import { VirtualClock } from '../raft/support/virtual-clock.js';
-import { temporaryDirectory } from './fixtures.js';
+import { temporaryDisk } from './fixtures.js';
 
 /*
  * A write is committed when it is on the disks of a majority. So a leader first sends it to its peers, and a peer first writes it to its
@@ -38,15 +36,10 @@ test('a leader sends entries to its peers before it writes them to its own disk'
 });
 
 test('a follower begins to write new entries before it applies committed ones', async (t) => {
-  const level = new Level<Buffer, Buffer>(await temporaryDirectory(t), {
-    keyEncoding: 'buffer',
-    valueEncoding: 'buffer',
-  });
-  await level.open();
-  const database = new LevelDatabase(level);
-  const disk = { path: level.location, open: async () => database } as unknown as Disk;
+  const disk = await temporaryDisk(t);
   const configuration = { voters: [1n, 2n, 3n], learners: [] };
-  const store = await RaftStoreOnDisk.open(disk, { create: { index: 0, term: 0, configuration } });
+  await RaftStoreOnDisk.create(disk, { index: 0, term: 0, configuration }, []);
+  const store = await RaftStoreOnDisk.open(disk);
   const stateMachine = new ToyMachine(new ToyVolume());
   const follower = new RaftNode(1n, await store.load(), defaultRaftOptions, {
     clock: new VirtualClock(),
@@ -63,10 +56,10 @@ test('a follower begins to write new entries before it applies committed ones', 
 
   const steps: string[] = [];
   stateMachine.onApply = ({ index }) => steps.push(`apply ${index}`);
-  const makeBatch = level.batch.bind(level) as () => ReturnType<typeof level.batch>;
-  t.mock.method(level, 'batch', () => {
+  const makeBatch = Reflect.get(Level.prototype, 'batch') as (this: Level) => unknown;
+  t.mock.method(Level.prototype, 'batch', function (this: Level) {
     steps.push('write');
-    return makeBatch();
+    return makeBatch.call(this);
   });
   await follower.peerHandler.appendEntries(
     append({ prevLogIndex: 1, prevLogTerm: 1, entries: [[2, 1]], leaderCommit: 1 }),

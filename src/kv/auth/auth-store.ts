@@ -1,7 +1,4 @@
 import { AuthSettings, type Permission, Role, User as StoredUser } from '../../rpc/generated/raftkv.store.js';
-import { MalformedMessageError } from '../../rpc/wire.js';
-import { contentOf, withChecksum } from '../checksum.js';
-import { DamagedStoreError } from '../errors.js';
 import type { KvWrite } from '../ports.js';
 import type { KeyRange } from '../key.js';
 import { KeySet } from '../key-set.js';
@@ -35,8 +32,6 @@ export class AuthStore {
   readonly #users = new Map<string, User>();
   readonly #roles = new Map<string, Role>();
   #settings: AuthSettings = { isEnabled: false, revision: FIRST_AUTH_REVISION };
-  /** Whether the table contains a record with the settings. It has none before the first change. */
-  #hasSettings = false;
   /** The permitted ranges of each user, computed on first use. */
   readonly #ranges = new Map<string, UserRanges>();
   readonly #changed = new Map<string, KvWrite>();
@@ -62,11 +57,6 @@ export class AuthStore {
   /** The size of the changes since takeWrites(). */
   get pendingBytes(): number {
     return this.#changed.size * WRITE_BYTES;
-  }
-
-  /** The number of records in the table once all changes are written. */
-  get records(): number {
-    return this.#users.size + this.#roles.size + (this.#hasSettings ? 1 : 0);
   }
 
   user(name: string): User | undefined {
@@ -163,7 +153,6 @@ export class AuthStore {
 
   #setSettings(settings: AuthSettings): void {
     this.#settings = settings;
-    this.#hasSettings = true;
   }
 
   #writeSettings(): void {
@@ -171,7 +160,7 @@ export class AuthStore {
   }
 
   #write(key: Buffer, content: Buffer | null): void {
-    this.#changed.set(key.toString('latin1'), { table: 'auth', key, value: content && withChecksum(content, key) });
+    this.#changed.set(key.toString('latin1'), { table: 'auth', key, value: content });
   }
 }
 
@@ -196,7 +185,7 @@ export interface User {
 }
 
 /*
- * In the table `auth`, after a checksum:
+ * In the table `auth`:
  *
  *   key            content
  *   `s`            AuthSettings
@@ -224,23 +213,10 @@ export type AuthRecord =
   | { readonly kind: 'user'; readonly user: User }
   | { readonly kind: 'role'; readonly role: Role };
 
-/** @throws DamagedStoreError */
 export function decodeAuthRecord(key: Buffer, record: Buffer): AuthRecord {
-  const content = contentOf(record, key);
-  if (content === null) throw damagedAuth(key, 'the checksum does not match');
-  try {
-    if (key.equals(SETTINGS_KEY)) return { kind: 'settings', settings: AuthSettings.decode(content) };
-    const prefix = key.toString('latin1', 0, 1);
-    if (prefix === USER_PREFIX) return { kind: 'user', user: decodeUser(content) };
-    if (prefix === ROLE_PREFIX) return { kind: 'role', role: Role.decode(content) };
-  } catch (error) {
-    if (!(error instanceof MalformedMessageError)) throw error;
-  }
-  throw damagedAuth(key, 'the record is inconsistent');
-}
-
-export function damagedAuth(key: Buffer, problem: string): DamagedStoreError {
-  return new DamagedStoreError('auth', key.toString('hex'), problem);
+  if (key.equals(SETTINGS_KEY)) return { kind: 'settings', settings: AuthSettings.decode(record) };
+  const isUser = key.toString('latin1', 0, 1) === USER_PREFIX;
+  return isUser ? { kind: 'user', user: decodeUser(record) } : { kind: 'role', role: Role.decode(record) };
 }
 
 function decodeUser(content: Buffer): User {

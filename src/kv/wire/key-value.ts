@@ -22,6 +22,8 @@ const VERSION = tagOf(4, VARINT);
 const VALUE = tagOf(5, DELIMITED);
 const LEASE = tagOf(6, VARINT);
 
+const NO_VALUE: Buffer = Buffer.alloc(0);
+
 /** mvccpb.KeyValue, with the key as a string. */
 export interface StoredKeyValue {
   readonly key: Key;
@@ -33,9 +35,8 @@ export interface StoredKeyValue {
   readonly lease: bigint;
 }
 
-/** Leaves `headroom` bytes at the start for the caller. A `version` of 0 means a deletion: only key and modRevision are encoded. */
+/** A `version` of 0 means a deletion: only key and modRevision are encoded. */
 export function encodeKeyValue(
-  headroom: number,
   key: Key,
   createRevision: number,
   modRevision: number,
@@ -43,14 +44,14 @@ export function encodeKeyValue(
   value: Uint8Array,
   lease: bigint,
 ): Buffer {
-  let size = headroom + 2 + varintSize(key.length) + key.length + varintSize(modRevision);
+  let size = 2 + varintSize(key.length) + key.length + varintSize(modRevision);
   if (version > 0) {
     size += 2 + varintSize(createRevision) + varintSize(version);
     if (value.length > 0) size += 1 + varintSize(value.length) + value.length;
     if (lease !== 0n) size += 1 + bigVarintSize(lease);
   }
   const target = Buffer.allocUnsafe(size);
-  let position = headroom;
+  let position = 0;
   target[position++] = KEY;
   position = writeVarint(target, position, key.length);
   position += target.write(key, position, 'latin1');
@@ -84,7 +85,7 @@ export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   let createRevision = 0;
   let modRevision = 0;
   let version = 0;
-  let value: Buffer = Buffer.alloc(0);
+  let value = NO_VALUE;
   let lease = 0n;
   while (!reader.atEnd()) {
     const tag = reader.tag('KeyValue');

@@ -2,7 +2,7 @@ import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
 import { HEARTBEATS_BEFORE_ELECTION } from '../../raft/raft.js';
-import type { StartRecord } from '../../storage/raft-records.js';
+import type { StartRecord } from '../../storage/raft-store.js';
 import { MemberError } from '../errors.js';
 import type { Member } from '../member.js';
 

@@ -163,14 +163,6 @@ export class WatchHub {
 
   /** Sends events from history to unsynced watches, one after the other, until the budget of this turn is spent. */
   catchUp(): void {
-    try {
-      this.#catchUp();
-    } catch (error) {
-      if (this.#kv !== null) throw error; // else the read has found damage, and a repair has closed the store
-    }
-  }
-
-  #catchUp(): void {
     const budget = new TurnBudget(this.#turnChanges);
     while (!budget.isSpent && this.#kv !== null) {
       const watch = this.#nextUnsynced();

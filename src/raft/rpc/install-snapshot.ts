@@ -10,15 +10,6 @@ const MAX_UNANSWERED_CHUNKS = 20;
 
 /** Sender: sends `peer` a copy of the state machine (Figure 13). One task per transfer. */
 export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progress): Promise<void> {
-  try {
-    await transferTo(raft, peer, progress);
-  } catch (error) {
-    // Reading has found this member's data damaged. Another member becomes leader and sends its copy.
-    if (raft.neededSnapshot === null) throw error;
-  }
-}
-
-async function transferTo(raft: Raft, peer: MemberId, progress: Progress): Promise<void> {
   const term = raft.currentTerm;
   const snapshot = await raft.ports.stateMachine.openSnapshot((index) => raft.log.configurationAt(index));
   raft.outgoingSnapshots.add(snapshot.marker);

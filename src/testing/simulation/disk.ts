@@ -60,14 +60,8 @@ export class SimDisk implements Disk {
     return this.#volume.databases.has(name) || this.#volume.files.has(name);
   }
 
-  replace(name: string, by: string): Promise<void> {
-    return this.#change('disk replace', () => {
-      const source = this.#closed(by);
-      if (source === undefined) throw new SimDiskError(`database ${this.path}/${by} does not exist`);
-      this.#closed(name);
-      this.#volume.databases.delete(by);
-      this.#volume.databases.set(name, source);
-    });
+  locationOf(name: string): string {
+    return `${this.path}/${name}`;
   }
 
   async remove(name: string): Promise<void> {
@@ -129,15 +123,15 @@ export class SimDisk implements Disk {
     return latencyMs;
   }
 
-  writeLatencyMs(sync: boolean): number {
-    return this.latencyMs(this.#speed.writeMs + (sync ? this.#speed.syncMs : 0));
+  writeLatencyMs(): number {
+    return this.latencyMs(this.#speed.writeMs + this.#speed.syncMs);
   }
 
   get nowMs(): number {
     return this.#scheduler.nowMs;
   }
 
-  /** A synced rename or file write. After a crash before its end, it may have happened or not. */
+  /** A removal or file write. After a crash before its end, it may have happened or not. */
   async #change(label: string, apply: () => void): Promise<void> {
     const change = { apply };
     this.#volume.pendingChanges.add(change);
@@ -156,7 +150,6 @@ export class SimDisk implements Disk {
 /** An unfinished write. */
 interface PendingWrite {
   readonly batch: Batch;
-  readonly sync: boolean;
   readonly resolve: () => void;
   readonly reject: (failure: Error) => void;
 }
@@ -184,16 +177,15 @@ class SimDatabase implements Database {
     return valueIn(this.#stored.visible, key);
   }
 
-  write(operations: Iterable<BatchOperation>, options: { readonly sync: boolean }): Promise<void> {
+  write(operations: Iterable<BatchOperation>): Promise<void> {
     this.#checkOpen();
     const batch = toBatch(operations);
     this.#stored.unsynced.push(batch);
     const nowMs = this.#disk.nowMs;
-    this.#lastEndMs = Math.max(this.#lastEndMs, nowMs + this.#disk.writeLatencyMs(options.sync));
+    this.#lastEndMs = Math.max(this.#lastEndMs, nowMs + this.#disk.writeLatencyMs());
     return new Promise((resolve, reject) => {
-      this.#pending.push({ batch, sync: options.sync, resolve, reject });
-      const label = options.sync ? 'disk sync' : 'disk write';
-      this.#disk.later(this.#lastEndMs - nowMs, label, () => this.#finishNext());
+      this.#pending.push({ batch, resolve, reject });
+      this.#disk.later(this.#lastEndMs - nowMs, 'disk sync', () => this.#finishNext());
     });
   }
 
@@ -219,17 +211,15 @@ class SimDatabase implements Database {
   #finishNext(): void {
     const next = this.#pending.shift();
     if (next === undefined) throw new Error('a write ended that had not begun');
-    const { batch, sync, resolve, reject } = next;
+    const { batch, resolve, reject } = next;
     const failure = this.#failureOf(batch);
     if (failure) {
       reject(failure);
     } else {
       batch.written = true;
       applyBatch(this.#stored.visible, batch);
-      if (sync) {
-        const batches = this.#stored.sync(batch);
-        this.#volume.observer?.onSynced(this.#name, batches);
-      }
+      const batches = this.#stored.sync(batch);
+      this.#volume.observer?.onSynced(this.#name, batches);
       resolve();
     }
     if (this.#pending.length === 0) for (const wake of this.#idle.splice(0)) wake();

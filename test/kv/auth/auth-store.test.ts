@@ -2,8 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AuthOperation } from '../../../src/kv/commands.js';
 import type { AuthListener } from '../../../src/kv/auth/auth-store.js';
-import { DamagedStoreError } from '../../../src/kv/errors.js';
-import { KvStateMachine } from '../../../src/kv/state-machine.js';
 import { AuthDriver } from './support.js';
 import { Authenticate } from '../../../src/rpc/generated/raftkv.commands.js';
 
@@ -78,29 +76,15 @@ test('names and permissions are sorted by their bytes', async () => {
 
 test('users, roles and settings survive a restart, and the hash is the same', async () => {
   const driver = (await AuthDriver.start()).enabled();
-  await driver.driver.machine.flush({ sync: true });
+  await driver.driver.machine.flush();
   const again = await driver.restart();
   assert.equal(again.driver.machine.contentHash(), driver.driver.machine.contentHash());
   assert.ok(again.auth.isEnabled);
   assert.equal(again.auth.revision, driver.auth.revision);
   assert.equal(again.as('root').do('user delete alice'), 'ok');
   assert.notEqual(again.driver.machine.contentHash(), driver.driver.machine.contentHash());
-  await again.driver.machine.flush({ sync: true });
+  await again.driver.machine.flush();
   assert.deepEqual((await again.restart()).auth.userNames(), ['root']);
-});
-
-test('detects missing and damaged records', async () => {
-  const driver = (await AuthDriver.start()).enabled();
-  await driver.driver.machine.flush({ sync: true });
-  for (const key of driver.driver.store.keys('auth')) {
-    for (const change of ['gone', 'other'] as const) {
-      const store = driver.driver.store.copy();
-      const value = Buffer.from(store.get('auth', key) as Buffer);
-      value[value.length - 1] = (value[value.length - 1] as number) ^ 1;
-      store.damage('auth', key, change === 'gone' ? null : value);
-      await assert.rejects(KvStateMachine.open(store), DamagedStoreError);
-    }
-  }
 });
 
 class Heard implements AuthListener {

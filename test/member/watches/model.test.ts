@@ -249,9 +249,9 @@ test('every watch receives exactly the matching changes, with random writes, com
           } else if (one.kind === 'turn') simulation.hub.catchUp();
           else if (one.kind === 'flush') {
             if (one.compacts) machine.compactionStep(2);
-            await machine.flush({ sync: false });
+            await machine.flush();
           } else if (one.kind === 'snapshot') {
-            await machine.flush({ sync: false });
+            await machine.flush();
             simulation.hub.onInstalling();
             const next = await simulation.driver.restart();
             machine.close();

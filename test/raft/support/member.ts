@@ -1,5 +1,5 @@
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { Configuration, Entry, LogIndex, MemberId } from '../../../src/raft/messages.js';
+import type { Configuration, Entry, MemberId } from '../../../src/raft/messages.js';
 import { RaftNode } from '../../../src/raft/node.js';
 import type { RaftOptions } from '../../../src/raft/options.js';
 import type { PeerHandler, Random, RaftPorts, Transport } from '../../../src/raft/ports.js';
@@ -63,10 +63,9 @@ export class Member implements Endpoint {
   async start(transportFor: (endpoint: Endpoint) => Transport): Promise<void> {
     if (this.node) throw new Error(`${this.name} runs already`);
     this.boot++;
-    const store = (this.#store = new MemoryStore(this.disk));
+    const store = (this.#store = new MemoryStore(this.disk, () => this.volume.switchToReceived()));
     const machine = (this.machine = new ToyMachine(this.volume));
     machine.onApply = (entry) => this.onApply(entry);
-    await finishInterruptedInstall(this.disk, store, machine.lastApplied);
     this.node = new RaftNode(this.id, await store.load(), this.options, {
       clock: this.clock,
       random: this.#random(),
@@ -118,16 +117,5 @@ export class Member implements Endpoint {
         return this.draws.shift() ?? this.drawAnother(bound);
       },
     };
-  }
-}
-
-/** Completes a snapshot installation that a crash interrupted between the state machine and the log. */
-async function finishInterruptedInstall(disk: MemoryDisk, store: MemoryStore, lastApplied: LogIndex): Promise<void> {
-  const { installing } = disk;
-  if (!installing) return;
-  if (lastApplied >= installing.index) {
-    await store.finishInstall(installing, disk.termAt(installing.index) === installing.term);
-  } else {
-    disk.installing = null; // the state machine is the old one: nothing has happened
   }
 }

@@ -15,7 +15,6 @@ interface Write {
  */
 export class MemoryDisk {
   hardState: HardState = { currentTerm: 0, votedFor: null };
-  installing: SnapshotMarker | null = null;
   /** Entries after `snapshot`, as copies. */
   entries: Entry[] = [];
   /** While true, writes wait for `complete`. */
@@ -75,11 +74,14 @@ export class MemoryDisk {
 export class MemoryStore implements RaftStore {
   isAlive = true;
 
-  constructor(private readonly disk: MemoryDisk) {}
+  constructor(
+    private readonly disk: MemoryDisk,
+    private readonly onInstalled: () => void,
+  ) {}
 
   async load(): Promise<Loaded> {
-    const { hardState, snapshot, installing } = this.disk;
-    return { hardState, snapshot, installing, entries: this.disk.entries.flatMap(copyOf) };
+    const { hardState, snapshot } = this.disk;
+    return { hardState, snapshot, entries: this.disk.entries.flatMap(copyOf) };
   }
 
   save(change: Change): Promise<void> {
@@ -102,16 +104,10 @@ export class MemoryStore implements RaftStore {
     });
   }
 
-  beginInstall(marker: SnapshotMarker): Promise<void> {
-    return this.#write(`begin-install ${marker.index}`, () => {
-      this.disk.installing = marker;
-    });
-  }
-
-  finishInstall(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
-    return this.#write(`finish-install ${marker.index}`, () => {
+  install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
+    return this.#write(`install ${marker.index}`, () => {
       this.#beginAt(marker, keepFollowing);
-      this.disk.installing = null;
+      this.onInstalled();
     });
   }
 

@@ -21,6 +21,12 @@ export class ToyVolume {
   /** Reading a snapshot fails. */
   isUnreadable = false;
   chunkBytes = 1024;
+  /** The snapshot of the last transfer. */
+  received: ToyIncoming | null = null;
+
+  switchToReceived(): void {
+    this.durable = this.received!.read();
+  }
 
   crash(): void {
     this.applying.forget();
@@ -79,7 +85,7 @@ export class ToyMachine implements StateMachine {
   }
 
   async persist(): Promise<{ index: LogIndex; term: Term }> {
-    if (this.isAlive) this.volume.durable = this.state;
+    if (this.isAlive && this.state.index >= this.volume.durable.index) this.volume.durable = this.state;
     return this.state;
   }
 
@@ -102,7 +108,7 @@ export class ToyMachine implements StateMachine {
   }
 
   async receiveSnapshot(): Promise<ToyIncoming> {
-    return new ToyIncoming(this.volume.receiving);
+    return (this.volume.received = new ToyIncoming(this.volume.receiving));
   }
 
   async installSnapshot(marker: SnapshotMarker, incoming: ToyIncoming): Promise<void> {
@@ -111,7 +117,7 @@ export class ToyMachine implements StateMachine {
     if (state.index !== marker.index)
       throw new InvariantError(`snapshot of ${state.index} under marker ${marker.index}`);
     if (!this.isAlive) return;
-    this.state = this.volume.durable = state;
+    this.state = state;
     this.volume.isUnreadable = false;
   }
 

@@ -1,0 +1,266 @@
+import { admitForwardedCommand, type Command, CommandKind, decodeCommand } from '../kv/commands.js';
+import { KvError } from '../kv/errors.js';
+import type { ApplyOutcome } from '../kv/results.js';
+import type { KvStateMachine } from '../kv/state-machine.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
+import type { Configuration, Entry, LogIndex, MemberId, SnapshotMarker } from '../raft/messages.js';
+import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../raft/ports.js';
+import type { Backup } from './api.js';
+import { AppliedWaiters } from './applied-waiters.js';
+import type { KeySpace } from './member-disk.js';
+import type { MemberOptions } from './options.js';
+import type { PendingProposals } from './proposals.js';
+import { SlowApplies } from './slow-applies.js';
+import type { WatchHub } from './watches/hub.js';
+
+/** The most bytes of applied changes that are not flushed yet. Beyond it the applier waits for the disk. */
+export const MAX_UNFLUSHED_BYTES = 64 * 1024 * 1024;
+
+/** The most bytes of results in one turn of the event loop. Small commands can have large results. */
+const MAX_TURN_BYTES = 16 * 1024 * 1024;
+
+/** How long commands are applied in one turn of the event loop, in ms. */
+export const MAX_TURN_MS = 20;
+
+/** Keys that a command visits or changes in one turn of the event loop. A larger one continues in the next turns. */
+export const APPLY_STEP_KEYS = 5000;
+
+/** The applier calls these only after consensus has started. If one throws, the member stops. */
+export interface ApplierEvents {
+  /** Called after each command that has changed the list of members. The argument is null after a snapshot was installed. */
+  onMembers(command: Command | null): void;
+  /** Called when the command version of the cluster has increased. */
+  onCommandVersion(version: number): void;
+}
+
+/** Connects consensus with the state machine: applies committed entries, and returns their results to the pending proposals. */
+export class Applier implements StateMachine {
+  readonly waiters = new AppliedWaiters();
+  readonly slowApplies: SlowApplies;
+  private readonly clock: Clock;
+  private readonly maxUnflushedBytes: number;
+  private readonly applyStepKeys: number;
+  readonly #ignoredCommands: LimitedLog;
+  /** The last one that was reported. */
+  #commandVersion: number;
+  /** Reads that wait until a snapshot is installed; null while none is being installed. */
+  #waitingReads: ((kv: KvStateMachine) => void)[] | null = null;
+  /** Flushes and installations, one at a time. */
+  #lastStep: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly keySpace: KeySpace,
+    private readonly pending: PendingProposals,
+    private readonly watches: WatchHub,
+    { tuning, slowApplyMs }: Pick<MemberOptions, 'tuning' | 'slowApplyMs'>,
+    { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
+    private readonly events: ApplierEvents,
+  ) {
+    this.clock = clock;
+    this.maxUnflushedBytes = tuning?.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
+    this.applyStepKeys = tuning?.applyStepKeys ?? APPLY_STEP_KEYS;
+    this.slowApplies = new SlowApplies(clock, logger, slowApplyMs);
+    this.#ignoredCommands = new LimitedLog(logger, () => clock.now());
+    this.#commandVersion = keySpace.kv.commandVersion;
+  }
+
+  get kv(): KvStateMachine {
+    return this.keySpace.kv;
+  }
+
+  /** A snapshot is being installed, or is needed because the store is damaged. Until then nothing can be read, flushed or compacted. */
+  get isInstalling(): boolean {
+    return this.#waitingReads !== null || this.isDamaged;
+  }
+
+  get isDamaged(): boolean {
+    return this.keySpace.damage !== null;
+  }
+
+  /** Calls `run` now, or after the installation of a snapshot that is under way. */
+  read(run: (kv: KvStateMachine) => void): void {
+    if (this.#waitingReads) this.#waitingReads.push(run);
+    else run(this.kv);
+  }
+
+  get lastApplied(): LogIndex {
+    return this.keySpace.damage?.index ?? this.kv.appliedIndex;
+  }
+
+  admitProposal(payload: Buffer, origin: MemberId): Buffer {
+    return admitForwardedCommand(payload, origin);
+  }
+
+  apply(entries: readonly Entry[]): void | Promise<void> {
+    this.slowApplies.begin();
+    const end = this.clock.now() + MAX_TURN_MS;
+    let resultBytes = 0;
+    for (const [place, entry] of entries.entries()) {
+      const bytes = this.#beginOne(entry);
+      if (bytes === null) {
+        this.waiters.onApplied(this.kv.appliedIndex); // reads of the entries before it need not wait
+        return this.#continueOne(entry, entries.slice(place + 1));
+      }
+      resultBytes += bytes;
+      if (place === entries.length - 1) break;
+      const isTooMuch = resultBytes >= MAX_TURN_BYTES || this.kv.pendingBytes >= this.maxUnflushedBytes;
+      if (isTooMuch) return this.#applyAfter(this.flush(), entries.slice(place + 1));
+      if (this.clock.now() >= end) return this.#applyAfter(this.#nextTurn(), entries.slice(place + 1));
+    }
+    this.waiters.onApplied(this.kv.appliedIndex);
+    if (this.kv.pendingBytes >= this.maxUnflushedBytes) return this.flush();
+  }
+
+  async #applyAfter(pause: Promise<void>, rest: readonly Entry[]): Promise<void> {
+    this.waiters.onApplied(this.kv.appliedIndex);
+    await pause;
+    await this.apply(rest);
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resume) => this.clock.defer(resume));
+  }
+
+  /** @returns bytes of the result; null: the command is large, and not applied completely yet */
+  #beginOne(entry: Entry): number | null {
+    if (entry.payload.length === 0) {
+      this.kv.applyNoop(entry.index, entry.term);
+      this.pending.onApplied(entry, null, null);
+      return 0;
+    }
+    const command = decodeOrRefuse(entry.payload);
+    if (command instanceof KvError) {
+      // Every member ignores it. If they stopped instead, they would stop at each start again.
+      this.kv.applyNoop(entry.index, entry.term);
+      this.pending.onApplied(entry, null, null);
+      this.#logIgnored(entry.index, command);
+      return 0;
+    }
+    const outcome = this.kv.beginApply(entry.index, entry.term, command, this.applyStepKeys);
+    return outcome === null ? null : this.#onApplied(entry, command, outcome);
+  }
+
+  /** Applies the rest of a large command. Heartbeats, health checks and reads are answered between its steps. */
+  async #continueOne(entry: Entry, rest: readonly Entry[]): Promise<void> {
+    let outcome: ApplyOutcome | null = null;
+    while (outcome === null) {
+      await this.#nextTurn();
+      outcome = this.kv.continueApply(this.applyStepKeys);
+    }
+    this.#onApplied(entry, decodeCommand(entry.payload), outcome);
+    this.waiters.onApplied(this.kv.appliedIndex);
+    if (this.kv.pendingBytes >= this.maxUnflushedBytes) await this.flush();
+    // A flush that waits for the end of the command runs now. Otherwise large commands in a row would delay it, and with it snapshots.
+    await this.#nextTurn();
+    if (rest.length > 0) await this.apply(rest);
+  }
+
+  /** @returns bytes of the result */
+  #onApplied(entry: Entry, command: Command, outcome: ApplyOutcome): number {
+    this.pending.onApplied(entry, command, outcome);
+    this.watches.onApplied();
+    this.slowApplies.onApplied(entry.index, command, outcome);
+    if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember)
+      this.events.onMembers(command);
+    this.#checkCommandVersion();
+    if (!(outcome instanceof KvError)) return outcome.body.length;
+    if (outcome.code === 'KV_NOT_CAPABLE') this.#logIgnored(entry.index, outcome);
+    return 0;
+  }
+
+  #logIgnored(index: LogIndex, { message: reason }: KvError): void {
+    this.#ignoredCommands.error(reason, { index, reason }, 'ignored a command, as all members do');
+  }
+
+  #checkCommandVersion(): void {
+    const { commandVersion } = this.kv;
+    if (commandVersion <= this.#commandVersion) return;
+    this.#commandVersion = commandVersion;
+    this.events.onCommandVersion(commandVersion);
+  }
+
+  /** Makes everything applied so far durable, in one batch with the applied index. */
+  flush(): Promise<void> {
+    return this.#inOrder(() => this.#flush());
+  }
+
+  /** Waits for the end of a large command, because a part of its changes must not be written. */
+  async #flush(): Promise<void> {
+    while (this.kv.isApplying) await this.#nextTurn();
+    await this.kv.flush();
+  }
+
+  async persist(): Promise<{ readonly index: LogIndex; readonly term: number }> {
+    const { appliedIndex: index, appliedTerm: term } = this.kv;
+    await this.flush();
+    return { index, term };
+  }
+
+  openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot> {
+    return this.#inOrder(async () => {
+      await this.#flush();
+      return this.keySpace.openSnapshot(configurationAt);
+    });
+  }
+
+  openBackup(): Promise<Backup> {
+    return this.#inOrder(async () => {
+      while (this.kv.isApplying) await this.#nextTurn();
+      // The flush takes the changes in this turn, so the store has exactly this size afterwards.
+      const { bytes } = this.kv;
+      await this.kv.flush();
+      return this.keySpace.openBackup(bytes);
+    });
+  }
+
+  receiveSnapshot(): Promise<IncomingSnapshot> {
+    return this.keySpace.receiveSnapshot();
+  }
+
+  installSnapshot(marker: SnapshotMarker): Promise<void> {
+    return this.#inOrder(async () => {
+      this.#waitingReads = [];
+      this.watches.onInstalling();
+      this.kv.close();
+      try {
+        const installed = await this.keySpace.loadSnapshot();
+        if (installed.appliedIndex !== marker.index) {
+          throw new Error(
+            `the snapshot holds entries through ${installed.appliedIndex}, its marker says ${marker.index}`,
+          );
+        }
+        installed.leases.onGranted = this.kv.leases.onGranted;
+        installed.auth.listener = this.kv.auth.listener;
+        this.keySpace.kv = installed;
+        this.keySpace.damage = null;
+        this.pending.onSnapshot();
+        this.watches.onInstalled(installed);
+        // A skipped entry may have revoked any of them.
+        installed.auth.listener?.onTokensRevoked(null);
+        installed.auth.listener?.onChanged();
+      } finally {
+        const waiting = this.#waitingReads;
+        this.#waitingReads = null;
+        for (const run of waiting) run(this.kv); // after a failure the closed store rejects them
+      }
+      this.waiters.onApplied(this.kv.appliedIndex);
+      this.events.onMembers(null);
+      this.#checkCommandVersion();
+    });
+  }
+
+  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastStep.then(step);
+    this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
+    return result;
+  }
+}
+
+function decodeOrRefuse(payload: Buffer): Command | KvError {
+  try {
+    return decodeCommand(payload);
+  } catch (thrown) {
+    if (thrown instanceof KvError) return thrown;
+    throw thrown;
+  }
+}

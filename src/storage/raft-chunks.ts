@@ -1,0 +1,146 @@
+import { decodeRecords, encodeRecords, recordChecksum } from '../raft/entry-codec.js';
+import { CorruptRecordError } from '../raft/errors.js';
+import type { Entry, LogIndex } from '../raft/messages.js';
+import type { BatchOperation, Database } from './disk.js';
+
+/** A chunk is the records of consecutive entries. Its key is `e` and the last index (8 bytes, big-endian). */
+const CHUNK_RANGE = { gte: Buffer.from('e'), lt: Buffer.from('f') };
+
+export function chunkKey(lastIndex: LogIndex): Buffer {
+  const key = Buffer.allocUnsafe(9);
+  key[0] = CHUNK_RANGE.gte[0]!;
+  key.writeBigUInt64BE(BigInt(lastIndex), 1);
+  return key;
+}
+
+/** Maximum size of a chunk, unless it consists of a single larger entry. */
+const MAX_CHUNK_BYTES = 1024 * 1024;
+
+interface Chunk {
+  readonly first: LogIndex;
+  readonly last: LogIndex;
+  /** Of its last entry. Index and term of an entry determine all before it (§5.3). */
+  readonly checksum: number;
+}
+
+/** The chunks of the log on disk. Collects changes, and converts them to the operations of one batch. */
+export class RaftChunks {
+  /** Of the checksums of all chunks, 32 bits. It reveals chunks that are missing, and replaced ones that are back. */
+  sum = 0;
+  readonly #database: Database;
+  /** In order and without a gap, as on disk after the next write. */
+  readonly #chunks: Chunk[] = [];
+  /** The next write replaces the log from this index on. Infinity: it replaces nothing. */
+  #replaceFrom: LogIndex = Infinity;
+  /** Consecutive, from `#replaceFrom` on. */
+  #staged: Entry[] = [];
+  #operations: BatchOperation[] = [];
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  /** Reads all chunks. Called before all changes. @throws CorruptRecordError */
+  async load(): Promise<Entry[]> {
+    const all: Entry[] = [];
+    const view = this.#database.snapshot();
+    try {
+      for await (const page of view.pages(CHUNK_RANGE)) {
+        for (const [key, records] of page) {
+          const entries = decodeChunk(key, records);
+          this.#add(entries);
+          for (const entry of entries) all.push(entry);
+        }
+      }
+      return all;
+    } finally {
+      await view.close();
+    }
+  }
+
+  /** Replaces the log from the first of these entries on. */
+  append(entries: readonly Entry[]): void {
+    const first = entries[0]!.index;
+    this.#replaceFrom = Math.min(this.#replaceFrom, first);
+    const begin = this.#staged[0]?.index ?? first;
+    this.#staged.length = Math.max(0, Math.min(this.#staged.length, first - begin));
+    for (const entry of entries) this.#staged.push(entry);
+  }
+
+  /** Deletes the chunks that end at or before `index`. */
+  dropThrough(index: LogIndex): void {
+    let covered = 0;
+    for (const chunk of this.#chunks) {
+      if (chunk.last > index) break;
+      this.#delete(chunk);
+      covered++;
+    }
+    this.#chunks.splice(0, covered);
+  }
+
+  dropAll(): void {
+    this.dropThrough(Infinity);
+    this.#staged = [];
+    this.#replaceFrom = Infinity;
+  }
+
+  /** The operations for the collected changes. */
+  takeOperations(): BatchOperation[] {
+    this.#cutFrom(this.#replaceFrom);
+    this.#replaceFrom = Infinity;
+    this.#putStaged();
+    const operations = this.#operations;
+    this.#operations = [];
+    return operations;
+  }
+
+  #cutFrom(index: LogIndex): void {
+    for (let chunk = this.#chunks.at(-1); chunk && chunk.last >= index; chunk = this.#chunks.at(-1)) {
+      this.#chunks.pop();
+      this.#delete(chunk);
+      if (chunk.first >= index) continue;
+      const key = chunkKey(chunk.last);
+      this.#put(decodeChunk(key, this.#database.get(key)).slice(0, index - chunk.first));
+    }
+  }
+
+  #putStaged(): void {
+    const entries = this.#staged;
+    this.#staged = [];
+    let begin = 0;
+    let sizeBytes = 0;
+    for (let end = 0; end <= entries.length; end++) {
+      const record = entries[end]?.record;
+      if (end > begin && (record === undefined || sizeBytes + record.length > MAX_CHUNK_BYTES)) {
+        this.#put(entries.slice(begin, end));
+        begin = end;
+        sizeBytes = 0;
+      }
+      sizeBytes += record?.length ?? 0;
+    }
+  }
+
+  #put(entries: readonly Entry[]): void {
+    this.#add(entries);
+    this.#operations.push({ key: chunkKey(entries.at(-1)!.index), value: encodeRecords(entries) });
+  }
+
+  #add(entries: readonly Entry[]): void {
+    const last = entries.at(-1)!;
+    const checksum = recordChecksum(last);
+    this.#chunks.push({ first: entries[0]!.index, last: last.index, checksum });
+    this.sum = (this.sum + checksum) >>> 0;
+  }
+
+  #delete({ last, checksum }: Chunk): void {
+    this.#operations.push({ key: chunkKey(last), value: null });
+    this.sum = (this.sum - checksum) >>> 0;
+  }
+}
+
+function decodeChunk(key: Buffer, records: Buffer | undefined): Entry[] {
+  const entries = records ? decodeRecords(records) : [];
+  const last = entries.at(-1);
+  if (last && chunkKey(last.index).equals(key)) return entries;
+  throw new CorruptRecordError(`chunk ${key.toString('hex')} ends with entry ${last?.index ?? 'none'}`);
+}

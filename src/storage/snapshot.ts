@@ -1,0 +1,53 @@
+import type { IncomingSnapshot } from '../raft/ports.js';
+import { SnapshotChunk } from '../rpc/generated/raftkv.store.js';
+import { seal, unseal } from './checksums.js';
+import type { Disk } from './disk.js';
+import { SnapshotStreamError } from './errors.js';
+import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
+
+/** A key space as a leader sends it: messages SnapshotChunk, each with a checksum. @throws DamageError before the last one */
+export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {
+  for (const table of TABLES) {
+    for await (const page of view.scan(table)) {
+      const chunk = { table, keys: page.map(([key]) => key), values: page.map(([, value]) => value) };
+      yield seal(SnapshotChunk.encode(chunk));
+    }
+  }
+  yield seal(SnapshotChunk.encode({ sums: view.sums() }));
+}
+
+/** Writes the chunks of a snapshot to a new database. Rejects with SnapshotStreamError when they are damaged or incomplete. */
+export class SnapshotWriter implements IncomingSnapshot {
+  #isComplete = false;
+  #closing: Promise<void> | null = null;
+
+  private constructor(
+    private readonly store: KvStoreOnDisk,
+    private readonly remove: () => Promise<void>,
+  ) {}
+
+  /** Removes the rest of an earlier transfer. */
+  static async open(disk: Disk, name: string): Promise<SnapshotWriter> {
+    await disk.remove(name);
+    return new SnapshotWriter(await KvStoreOnDisk.open(disk, name, { create: true }), () => disk.remove(name));
+  }
+
+  async write(data: Buffer): Promise<void> {
+    const content = unseal(data);
+    if (content === null) throw new SnapshotStreamError('the checksum of a chunk of the snapshot is wrong');
+    const { table: name, keys, values, sums } = SnapshotChunk.decode(content);
+    const table = TABLES.find((known) => known === name);
+    if (table) await this.store.write(keys.map((key, position) => ({ table, key, value: values[position]! })));
+    this.#isComplete = sums.equals(this.store.sums());
+  }
+
+  async finish(): Promise<void> {
+    if (!this.#isComplete) throw new SnapshotStreamError('the snapshot is incomplete');
+    await (this.#closing ??= this.store.close());
+  }
+
+  async abandon(): Promise<void> {
+    await (this.#closing ??= this.store.close());
+    await this.remove();
+  }
+}

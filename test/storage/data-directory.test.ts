@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { mkdir, stat, symlink, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { openDataDirectory } from '../../src/storage/level-disk.js';
+import { temporaryDirectory } from './fixtures.js';
+
+test('creates a data directory and its parents for the owner only', async (t) => {
+  const path = join(await temporaryDirectory(t), 'a', 'b');
+  const directory = await openDataDirectory(path);
+  assert.equal((await stat(path)).mode & 0o777, 0o700);
+  await (await directory.disk.open('kv', { create: true })).close();
+  assert.equal((await stat(join(path, 'kv'))).mode & 0o777, 0o700);
+  await directory.disk.writeFile('note.json', Buffer.from('x'));
+  assert.equal((await stat(join(path, 'note.json'))).mode & 0o777, 0o600);
+  await directory.close();
+});
+
+test('only one member of a process gets a directory, by any path', async (t) => {
+  const path = await temporaryDirectory(t);
+  await symlink(path, join(path, 'link'));
+  const starts = await Promise.allSettled([path, path, join(path, 'link')].map((name) => openDataDirectory(name)));
+  const granted = starts.filter((start) => start.status === 'fulfilled');
+  assert.equal(granted.length, 1);
+  await assert.rejects(openDataDirectory(path), /is in use by another member in this process/);
+  await granted[0]!.value.close();
+  await (await openDataDirectory(path)).close();
+});
+
+test('replaces an incomplete lock after a power failure', async (t) => {
+  const path = await temporaryDirectory(t);
+  await mkdir(join(path, 'lock'));
+  await writeFile(join(path, 'lock', 'CURRENT'), 'nonsense');
+  await (await openDataDirectory(path)).close();
+});
