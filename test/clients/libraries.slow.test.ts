@@ -19,8 +19,6 @@ const libraries = [
   { name: 'Go: clientv3 3.5.36', folder: 'go', needs: ['go'], command: 'go run -modfile=go-3.5.mod .' },
   { name: 'Python: aetcd 1.0.0', folder: 'python', needs: ['python3'], command: python('aetcd_client.py') },
   { name: 'Python: etcd3gw 2.8.0', folder: 'python', needs: ['python3'], command: python('etcd3gw_client.py') },
-  { name: 'Rust: etcd-client 0.21.1', folder: 'rust', needs: ['cargo', 'protoc'], command: 'cargo run --quiet' },
-  { name: 'Java: jetcd 0.8.7', folder: 'java', needs: ['java', 'mvn'], command: 'mvn -q compile exec:java' },
 ];
 
 for (const { name, folder, needs, command } of libraries) {

@@ -5,7 +5,6 @@ import { GrpcConnection, messagesOf, type Reply } from '../wire/grpc-connection.
 import { decode, encode, type Decoded } from '../wire/protobuf.js';
 import { until } from '../until.js';
 import { type Cluster, type MemberProcess, CallError, callOnce } from './harness.js';
-import { renderReply } from '../compare/replies.js';
 
 /**
  * Without a response, a client continues at the next member after this long. The outcome of the write is unknown then.
@@ -108,8 +107,6 @@ export async function connected(
 const UNIMPLEMENTED = 12;
 const EVERYTHING = { key: Buffer.from([0]), range_end: Buffer.from([0]) };
 
-const asText = (kv: Decoded) => renderReply(messages.KeyValue, kv);
-
 /** All keys of a member with their metadata, after it has applied all earlier writes. */
 export async function contentOf(member: MemberProcess): Promise<Decoded[]> {
   await callOnce(member.clientPort, methods.range, { key: 'barrier' });
@@ -131,10 +128,10 @@ async function hashOf(member: MemberProcess): Promise<string | null> {
 /** Asserts that all members have the same keys and hashes. No client may write meanwhile. */
 export async function assertMembersEqual(cluster: Cluster): Promise<void> {
   const [first, ...others] = cluster.members as [MemberProcess, ...MemberProcess[]];
-  const expected = (await contentOf(first)).map(asText);
+  const expected = await contentOf(first);
   const hash = await hashOf(first);
   for (const member of others) {
-    assert.deepEqual((await contentOf(member)).map(asText), expected, `${member.name} differs from ${first.name}`);
+    assert.deepEqual(await contentOf(member), expected, `${member.name} differs from ${first.name}`);
     assert.equal(await hashOf(member), hash, `${member.name} and ${first.name} differ in their checksums`);
   }
 }

@@ -1,59 +1,50 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { delimiter, join, resolve } from 'node:path';
+import { delimiter } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { cannotCompare, etcdRelease, isInstalled, type Program } from '../cluster/harness.js';
-import { methods } from '../wire/etcd-messages.js';
-import { methodsOfOneSide, runCampaign } from './kv.js';
-import { count, DifferenceFound, type Sides } from './comparison.js';
-import { kinds } from './kinds.js';
-import { emptyTally } from './kv-sequence.js';
-import { startSides, type Pair } from './sides.js';
+import { asError } from '../../src/lib/errors.js';
+import { cannotCompare, etcdRelease, isInstalled } from '../cluster/harness.js';
+import { auth } from './auth.js';
+import { maintenance, membership, strictMembership } from './cluster.js';
+import { compare, type Subject } from './engine.js';
+import { expiry, kv } from './keys.js';
+import { locks } from './locks.js';
+import { watches } from './watches.js';
 
-const HELP = `Sends the same seeded random requests to two servers, and compares every reply.
+const SUBJECTS: Record<string, Subject> = {
+  kv,
+  watches,
+  expiry,
+  locks,
+  auth,
+  maintenance,
+  membership,
+  strictMembership,
+};
 
-  npm run compare -- [options]
+const HELP = `Sends the same random requests to etcd (left) and raftkv (right), by gRPC and JSON, and compares the responses.
 
-Kinds of requests. They run one after the other until one shows a difference. --NAME N runs N sequences of a kind:
-  kv             keys, transactions, leases and invalid requests; shortens sequences with a difference (${'--sequences'}, 200)
-${kinds.map(({ name, about, sequences }) => `  ${name.padEnd(15)}${about} (${sequences})`).join('\n')}
+  npm run compare -- [options] [${Object.keys(SUBJECTS).join(' ')}]
 
-  --only NAMES          only these kinds, separated by commas
-  --seed N              seed of the first sequence; later ones have the next seeds (1)
-  --sequences N         sequences of kv (200)
-  --length N            requests in a sequence (500 for kv)
-  --members N           members of each cluster, unless the kind decides (1)
-  --jobs N              sequences of kv that run at the same time (2)
-  --keep POSITIONS      run one sequence of kv with only the requests at these positions
-  --differences N       differences of kv after which no new sequence starts (5)
-  --left, --right NAME  etcd or raftkv (etcd, raftkv)
-  --etcd DIR            directory of the etcd program (npm run etcd, which needs Go)
+  --seed N        seed of the first sequence; later ones have the next seeds (1)
+  --sequences N   sequences of each subject (depends on the subject)
+  --members N     members of each cluster, unless the subject decides (1)
+  --shrink N      seconds to search for a shorter sequence after a difference (120)
+  --etcd DIR      directory of the etcd program (npm run etcd, which needs Go)
+  --self          compares etcd with etcd, to test the comparison
 
-Examples:
-  npm run compare -- --members 3 --length 1500 --sequences 4
-  npm run compare -- --only auth,gateway --seed 100 --auth 200 --gateway 200
-  npm run compare -- --seed 12 --length 500 --keep 100,103,112
-  npm run compare -- --left etcd --right etcd       # tests the comparison itself
-  npm run compare -- --etcd ~/etcd-v3.7.2/bin       # another release of etcd
+The exit code is 0 if all responses were equal, else 1.`;
 
-The exit code is 0 if all replies were equal, else 1. Needs a built raftkv.`;
-
-const { values } = parseArgs({
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
   options: {
-    help: { type: 'boolean', short: 'h', default: false },
+    help: { type: 'boolean', short: 'h' },
     seed: { type: 'string', default: '1' },
-    only: { type: 'string', default: '' },
     sequences: { type: 'string' },
-    length: { type: 'string' },
     members: { type: 'string', default: '1' },
-    jobs: { type: 'string', default: '2' },
-    keep: { type: 'string', default: '' },
-    differences: { type: 'string', default: '5' },
-    left: { type: 'string', default: 'etcd' },
-    right: { type: 'string', default: 'raftkv' },
+    shrink: { type: 'string', default: '120' },
     etcd: { type: 'string' },
-    ...Object.fromEntries(kinds.map(({ name }) => [name, { type: 'string' as const }])),
+    self: { type: 'boolean' },
   },
 });
 
@@ -62,97 +53,40 @@ if (values.help) {
   process.exit(0);
 }
 
-/** The test harness starts `etcd` from the PATH. */
-function useEtcd(folder: string): void {
-  if (!existsSync(join(folder, 'etcd'))) throw new Error(`${folder} contains no program etcd`);
-  process.env['PATH'] = `${resolve(folder)}${delimiter}${process.env['PATH'] ?? ''}`;
-}
-
-/** Builds etcd unless it is built already. @returns the folder of its programs */
+/** @returns the folder of etcd's programs */
 function buildEtcd(): string {
   const script = fileURLToPath(new URL('../etcd.js', import.meta.url));
   return execFileSync(process.execPath, [script], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim();
 }
 
-if (values.etcd !== undefined) useEtcd(values.etcd);
-else if (cannotCompare()) useEtcd(buildEtcd());
+if (!isInstalled('raftkv')) throw new Error('raftkv is not built: run npm run build first');
+const etcdFolder = values.etcd ?? (cannotCompare() && buildEtcd());
+if (etcdFolder) process.env['PATH'] = `${etcdFolder}${delimiter}${process.env['PATH']}`;
 
-function program(name: string): Program {
-  if (name !== 'etcd' && name !== 'raftkv') throw new Error(`unknown server ${name}: expected etcd or raftkv`);
-  if (isInstalled(name)) return name;
-  throw new Error(`${name} is not installed: run npm run build first`);
-}
-
-const [left, right] = [program(values.left), program(values.right)];
-const members = Number(values.members);
-const firstSeed = Number(values.seed);
-const only = values.only === '' ? null : values.only.split(',');
-const known = ['kv', ...kinds.map(({ name }) => name)];
-for (const name of only ?? []) {
-  if (!known.includes(name)) throw new Error(`unknown kind ${name}: expected ${known.join(', ')}`);
-}
-const keep = values.keep === '' ? [] : values.keep.split(',').map(Number);
-const tally = emptyTally();
-const started = performance.now();
-
-const fresh = (size: number, extraArgs?: readonly string[]): Promise<Sides> =>
-  startSides([left, right], size, extraArgs);
-
-async function startPair(): Promise<Pair> {
-  const [leftSide, rightSide] = await fresh(members);
-  return { left: leftSide, right: rightSide };
-}
-
-/** Returns how often each difference occurred, by signature. */
-async function compareKv(): Promise<Map<string, number>> {
-  const excluded = await methodsOfOneSide(startPair);
-  if (excluded.size > 0)
-    console.log(`not compared, because only one server has them:\n  ${[...excluded].join('\n  ')}`);
-  // The leader is random, so the result of MoveLeader is too.
-  if (members > 1) excluded.add(methods.moveLeader.path);
-  return runCampaign(
-    {
-      firstSeed,
-      sequences: keep.length > 0 ? 1 : Number(values.sequences ?? 200),
-      length: Number(values.length ?? 500),
-      members,
-      jobs: keep.length > 0 ? 1 : Number(values.jobs),
-      keep,
-      maxDifferences: Number(values.differences),
-      startPair,
-      excluded,
-      report: (text) => console.log(`\n${text}`),
-    },
-    tally,
-  );
-}
-
-const signatures = only === null || only.includes('kv') ? await compareKv() : new Map<string, number>();
-for (const { name, sequences, length, run } of kinds) {
-  if (keep.length > 0 || signatures.size > 0 || (only !== null && !only.includes(name))) continue;
-  const given = (values as Readonly<Record<string, string | boolean | undefined>>)[name];
-  const calls = { firstSeed, sequences: Number(given ?? sequences), length: Number(values.length ?? length) };
+const programs = ['etcd', values.self ? 'etcd' : 'raftkv'] as const;
+const options = { programs, members: Number(values.members), shrinkMs: 1000 * Number(values.shrink) };
+let total = 0;
+let differences = 0;
+for (const name of positionals.length > 0 ? positionals : Object.keys(SUBJECTS)) {
+  const subject = SUBJECTS[name];
+  if (subject === undefined) throw new Error(`unknown subject ${name}: expected ${Object.keys(SUBJECTS).join(', ')}`);
+  const outcomes: string[] = [];
+  let seed = Number(values.seed);
   try {
-    count(tally.outcomes, await run(fresh, calls, members));
-  } catch (thrown) {
-    if (!(thrown instanceof DifferenceFound)) throw thrown;
-    console.log(`\n${name}, ${thrown.message}`);
-    signatures.set(name, 1);
+    const end = seed + Number(values.sequences ?? subject.sequences);
+    for (; seed < end; seed++) outcomes.push(...(await compare(subject, { ...options, seed })));
+  } catch (error) {
+    differences++;
+    console.log(asError(error).message);
+    console.log(`DIFFERENT: npm run compare -- ${name} --seed ${seed} --sequences 1 --members ${values.members}`);
   }
+  const counts = new Map<string, number>();
+  for (const outcome of outcomes.sort()) counts.set(outcome, (counts.get(outcome) ?? 0) + 1);
+  console.log(`${name}: ${outcomes.length} equal calls, by method and status`);
+  console.log(`  ${Array.from(counts, ([outcome, times]) => `${outcome}: ${times}`).join(', ')}\n`);
+  total += outcomes.length;
 }
-
-const nameOf = (side: Program) => (side === 'etcd' ? `etcd ${etcdRelease()}` : side);
-const statuses = new Map<string, string[]>();
-for (const [outcome, times] of [...tally.outcomes].sort()) {
-  const [, name = '', status = ''] = /^(.*) (-?\d+)$/.exec(outcome) ?? [];
-  statuses.set(name, [...(statuses.get(name) ?? []), `${status}: ${times}`]);
-}
-console.log('\nEqual replies, by method and gRPC status');
-for (const [name, counts] of statuses) console.log(`  ${name.padEnd(26)} ${counts.join('   ')}`);
-for (const [about, times] of tally.known) console.log(`Known difference, ${times} times: ${about}`);
-const total = [...tally.outcomes.values()].reduce((sum, times) => sum + times, 0);
-const seconds = ((performance.now() - started) / 1000).toFixed(0);
-console.log(`\n${total} requests to ${nameOf(left)} and ${nameOf(right)}, ${members} member(s), ${seconds} s`);
-for (const [signature, times] of signatures) console.log(`DIFFERENT ${times} times: ${signature}`);
-console.log(signatures.size === 0 ? 'no difference' : `${signatures.size} kinds of difference`);
-process.exitCode = signatures.size === 0 ? 0 : 1;
+console.log(
+  `etcd ${etcdRelease()} and ${programs[1]}: ${total} equal calls, ${differences} subjects with a difference`,
+);
+process.exit(differences === 0 ? 0 : 1);

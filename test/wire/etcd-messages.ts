@@ -35,8 +35,6 @@ const maintenance = service<keyof typeof api.MaintenanceService>('etcdserverpb.M
 
 export const methods = {
   ...kv,
-  /** The response is what its parts add up to. */
-  rangeStream: { ...kv.rangeStream, response: kv.range.response },
   ...service<keyof typeof api.LeaseService>('etcdserverpb.Lease'),
   ...service<keyof typeof api.ClusterService>('etcdserverpb.Cluster'),
   ...maintenance,

@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net';
-import { HpackDecoder, HpackEncoder } from './hpack.js';
+import { HeaderDecoder, HeaderEncoder } from './hpack.js';
 
 /** How a call ended. */
 export interface Reply {
@@ -69,12 +69,13 @@ export function messagesOf(body: Buffer): Buffer[] {
 
 /**
  * One HTTP/2 connection that makes gRPC calls: plain text, requests of one message, replies as a whole. Made for load
- * generators and comparisons: bytes in, bytes out, no object per frame, one socket write per turn of the event loop.
+ * generators: bytes in, bytes out, no object per frame, one socket write per turn of the event loop. With @grpc/grpc-js, a benchmark
+ * would measure its client.
  */
 export class GrpcConnection {
   readonly #socket: Socket;
-  readonly #encoder: HpackEncoder;
-  readonly #decoder = new HpackDecoder();
+  readonly #encoder: HeaderEncoder;
+  readonly #decoder = new HeaderDecoder();
   readonly #calls = new Map<number, Call>();
   #nextStreamId = 1;
   #failure: string | null = null;
@@ -95,7 +96,7 @@ export class GrpcConnection {
 
   private constructor(socket: Socket, authority: string) {
     this.#socket = socket;
-    this.#encoder = new HpackEncoder(authority);
+    this.#encoder = new HeaderEncoder(authority);
     socket.setNoDelay(true);
     socket.on('data', (chunk) => this.#onData(chunk));
     socket.on('error', (error) => this.#fail(error.message));
