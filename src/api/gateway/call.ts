@@ -82,7 +82,7 @@ export class GatewayCall implements UnaryContext {
     if (!this.setOver(status.code)) return;
     // The client may still be sending the body.
     if (!this.request.complete && !this.response.headersSent) this.response.setHeader('connection', 'close');
-    sendFailure(this.response, status);
+    sendFailure(this.response, status, this.meter.kind !== 'unary');
     this.#onCancel?.();
   }
 
@@ -113,10 +113,11 @@ const HTTP_STATUSES: Readonly<Record<Status, number>> = {
   [Status.UNAUTHENTICATED]: 401,
 };
 
-/** Ends the response with the error, which is the last line if a stream has sent others. */
-export function sendFailure(response: ServerResponse, { code, message }: CallStatus): void {
+/** Ends the response with the error, which for a stream is its last line. */
+export function sendFailure(response: ServerResponse, { code, message }: CallStatus, isStream = false): void {
   const httpCode = HTTP_STATUSES[code];
-  if (response.headersSent) {
+  if (isStream || response.headersSent) {
+    if (!response.headersSent) response.writeHead(httpCode, { 'content-type': 'application/json' });
     // Clients made for etcd before 3.6 read `grpc_code` and `http_code`.
     const older = { grpc_code: code, http_code: httpCode, http_status: STATUS_CODES[httpCode] ?? '' };
     response.end(`${JSON.stringify({ error: { code, message, ...older } })}\n`);

@@ -89,7 +89,9 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
   const text = await response.text();
   let failure: Failure;
   try {
-    failure = JSON.parse(text) as Failure;
+    // A stream has its failure in the field `error`.
+    const body = JSON.parse(text) as Failure & { readonly error?: Failure | string };
+    failure = typeof body.error === 'object' ? body.error : body;
   } catch {
     failure = { message: text.trim() };
   }

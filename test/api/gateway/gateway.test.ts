@@ -166,6 +166,16 @@ test('a stream receives messages and sends lines while the request body is incom
   assert.equal(lines, `{"result":{"created":true}}\n{"error":${error}}\n`);
 });
 
+test('a stream that fails before its first message has the same form of error as later, as in etcd', async () => {
+  const { events, streams, stream } = recording();
+  const responded = post(await open({ streams }), '/v3/watch', '{}');
+  await until('the request ends', () => events.includes('end'));
+  stream().end({ code: Status.UNAVAILABLE, message: 'gone' });
+  const { status, text } = await responded;
+  assert.equal(status, 503);
+  assert.match(text, /^\{"error":\{"code":14,"message":"gone","grpc_code":14,/);
+});
+
 test('an invalid message ends a stream with an error', async () => {
   for (const body of ['{"create_request":5}', 'x', '[]', '{"create_request":{', ' '.repeat(20_000)]) {
     const { events, streams } = recording();
