@@ -142,6 +142,6 @@ export const auth: Subject = {
   ),
   prepare: enable,
   flags: ['--bcrypt-cost', '4'],
-  sequences: 10,
-  length: 1500,
+  sequences: 15,
+  length: 800,
 };
