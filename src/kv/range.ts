@@ -104,19 +104,21 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
   return encodeRangeBody([keyValueOf(mvcc, request, request.key, history, position)], false, 1);
 }
 
-/** A key that can become a part of the response. It has no position, because a compaction shifts the positions of a history. */
+/** A key that waits to be sorted. It has no position, because a compaction shifts the positions of a history. */
 interface SelectedKey {
   readonly key: Key;
   readonly history: KeyHistory;
   readonly sortBy: number | Buffer;
 }
 
-/** Scans the index, sorts if requested, then reads the values. */
+/** Scans the index and reads the values: in key order during the scan, otherwise after the sort. */
 class RangeRead {
   /** The number of keys in the range. The index knows it only for the newest revision; null: the scan must visit them all. */
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
+  readonly #kvs: Buffer[] = [];
+  #more = false;
 
   constructor(
     private readonly mvcc: Mvcc,
@@ -138,26 +140,30 @@ class RangeRead {
       return body;
     }
     if (!request.countOnly || this.#indexCount === null) yield* this.#scan();
-    if (needsSort(request)) yield* this.#sort();
-    const more = request.limit > 0 && this.#selected.length > request.limit;
-    if (more) this.#selected.pop();
-    const kvs: Buffer[] = [];
-    while (!this.#readValues(kvs)) yield;
-    return encodeRangeBody(kvs, more, this.#indexCount ?? this.#scanCount);
+    if (this.#selected.length > 1) yield* this.#sort();
+    for (const { key, history, sortBy } of this.#selected) {
+      if (budget.isOver) yield;
+      if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0); // the record is read again, also for keys_only
+      this.#add(key, history, history.positionAt(at));
+    }
+    return encodeRangeBody(this.#kvs, this.#more, this.#indexCount ?? this.#scanCount);
   }
 
   *#scan(): Steps<void> {
     const { mvcc, request, at, budget } = this;
-    const maxSelected = keysToCollect(request);
+    const isSorted = needsSort(request);
+    let missing = keysToCollect(request);
     const visit = (key: Key, history: KeyHistory): boolean => {
       budget.spend(0);
       const position = history.livePositionAt(at);
       if (position < 0) return false;
       this.#scanCount++;
-      if (this.#selected.length < maxSelected && passesFilters(request, history, position)) {
-        this.#selected.push({ key, history, sortBy: this.#sortField(history, position) });
+      if (missing > 0 && passesFilters(request, history, position)) {
+        missing--;
+        if (isSorted) this.#selected.push({ key, history, sortBy: this.#sortField(history, position) });
+        else this.#add(key, history, position);
       }
-      return this.#indexCount !== null && this.#selected.length >= maxSelected;
+      return this.#indexCount !== null && missing === 0;
     };
     const scan = visitInSteps(mvcc.index, request.key, endOf(request.key, request.rangeEnd), visit, budget);
     while (scan.next().done !== true) {
@@ -193,17 +199,14 @@ class RangeRead {
     this.#selected = limit > 0 ? sorted.slice(0, limit + 1) : sorted;
   }
 
-  /** Returns whether `kvs` is complete. */
-  #readValues(kvs: Buffer[]): boolean {
-    while (kvs.length < this.#selected.length) {
-      if (this.budget.isOver) return false;
-      const { key, history, sortBy } = this.#selected[kvs.length] as SelectedKey;
-      const kv = keyValueOf(this.mvcc, this.request, key, history, history.positionAt(this.at));
-      this.limit.spend(kv.length + FIELD_BYTES);
-      this.budget.spend(typeof sortBy === 'number' ? kv.length : key.length + sortBy.length);
-      kvs.push(kv);
-    }
-    return true;
+  /** Adds a key to the response, unless that has reached the limit of the request. */
+  #add(key: Key, history: KeyHistory, position: number): void {
+    this.#more = this.request.limit > 0 && this.#kvs.length === this.request.limit;
+    if (this.#more) return;
+    const kv = keyValueOf(this.mvcc, this.request, key, history, position);
+    this.limit.spend(kv.length + FIELD_BYTES);
+    this.budget.spend(kv.length);
+    this.#kvs.push(kv);
   }
 }
 

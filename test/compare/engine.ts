@@ -24,7 +24,7 @@ export function call<Request, Response>(
   method: Method<Request, Response>,
   fields: { [Name in keyof Request]?: NoInfer<fc.Arbitrary<Input<Request[Name]>>> } = {},
 ): fc.Arbitrary<Step> {
-  return step(method.name, fc.record(fields), (side, request) => side.call(method, request as Input<Request>));
+  return step(method.name, fc.record<object>(fields), (side, request) => side.call(method, request as Input<Request>));
 }
 
 function oneLine(value: unknown): string {
