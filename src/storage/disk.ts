@@ -13,7 +13,7 @@ export interface BatchOperation {
 }
 
 /** Keys from `gte` up to but not including `lt`, in byte order. */
-export interface KeyRange {
+export interface ScanRange {
   readonly gte: Buffer;
   readonly lt: Buffer;
 }
@@ -44,7 +44,7 @@ export interface DatabaseView {
   /** Synchronous, as Database.get, but of the moment the view was taken. */
   get(key: Buffer): Buffer | undefined;
   /** Pages of pairs in key order. */
-  pages(range: KeyRange): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
+  pages(range: ScanRange): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
   close(): Promise<void>;
 }
 

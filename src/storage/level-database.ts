@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import type { Level } from 'level';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { StorageError } from '../raft/errors.js';
-import type { Database, DatabaseView, KeyRange, BatchOperation } from './disk.js';
+import type { Database, DatabaseView, ScanRange, BatchOperation } from './disk.js';
 import { DamageError, DirectoryLockedError } from './errors.js';
 import { syncFile } from '../lib/files.js';
 import { Histogram } from '../lib/histogram.js';
@@ -188,7 +188,7 @@ class LevelView implements DatabaseView {
     }
   }
 
-  async *pages(range: KeyRange): AsyncIterable<[Buffer, Buffer][]> {
+  async *pages(range: ScanRange): AsyncIterable<[Buffer, Buffer][]> {
     const iterator = this.#level.iterator({ ...range, snapshot: this.#snapshot, highWaterMarkBytes: PAGE_BYTES });
     try {
       for (let page = await iterator.nextv(PAGE_PAIRS); page.length > 0;) {

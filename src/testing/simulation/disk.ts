@@ -1,5 +1,5 @@
 import { StorageError } from '../../raft/errors.js';
-import type { Database, DatabaseView, Disk, KeyRange, BatchOperation } from '../../storage/disk.js';
+import type { Database, DatabaseView, Disk, ScanRange, BatchOperation } from '../../storage/disk.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
   type Batch,
@@ -263,7 +263,7 @@ class SimView implements DatabaseView {
     return valueIn(this.#pairs, key);
   }
 
-  async *pages(range: KeyRange, pageSize = 1_000): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
+  async *pages(range: ScanRange, pageSize = 1_000): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
     const pairs = this.#pairs.getRange(range.gte.toString('latin1'), range.lt.toString('latin1'), false);
     for (let start = 0; start < pairs.length; start += pageSize) {
       await this.#disk.delay(0.1, 'disk scan');
