@@ -107,7 +107,7 @@ export class BboltFile {
     for (const [name, root] of this.#buckets()) {
       crc = crc32c(name, 0, name.length, crc);
       for (const pairs of this.#pairsBelow(root)) {
-        for (const part of pairs.flat()) crc = crc32c(part, 0, part.length, crc);
+        for (const pair of pairs) for (const part of pair) crc = crc32c(part, 0, part.length, crc);
       }
     }
     return crc;

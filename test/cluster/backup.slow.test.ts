@@ -105,11 +105,10 @@ for (const [release, folder] of new Map([['', ''], ...etcdReleases()])) {
     const saved = program === 'etcd' ? await run(join(folder, 'etcdctl'), save) : await raftkv(save);
     assert.equal(saved.code, 0, saved.stderr);
 
-    const restored = await restore(t, 'raftkv', backup, program === 'raftkv' ? 3 : 1);
+    const restored = await restore(t, 'raftkv', backup, 1);
     assert.deepEqual(await readAll(first(restored)), expected);
     const { header } = await callOnce(first(restored).clientPort, methods.put, { key: 'new' });
     assert.equal((header as Decoded)['revision'], LAST + 1n);
-    await assertMembersEqual(restored);
   });
 }
 
@@ -137,6 +136,7 @@ test('a cluster of etcd runs from a backup of raftkv, and raftkv from its backup
     await assert.rejects(etcdctl(cluster, 'get', 'key 1', `--rev=${COMPACTED - 1n}`), /has been compacted/);
     for (const one of [cluster, theirs]) await etcdctl(one, 'put', 'written by', program);
   }
+  await assertMembersEqual(cluster);
 });
 
 test('a restore with --bump-revision compacts all earlier revisions', options, async (t) => {

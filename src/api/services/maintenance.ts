@@ -158,8 +158,8 @@ async function checkDowngrade(member: MemberApi, { action, version }: DowngradeR
   throw new StatusError(INVALID_TARGET);
 }
 
-/** The size of one SnapshotResponse, as in etcd. */
-const CHUNK_BYTES = 32 * 1024;
+/** The most bytes in one SnapshotResponse. With the 32 KiB of etcd, both ends need more CPU time. */
+const CHUNK_BYTES = 256 * 1024;
 /** Snapshots that one member sends at a time. Each keeps data on disk that is deleted meanwhile. */
 const MAX_SNAPSHOTS = 8;
 

@@ -17,14 +17,14 @@ function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger)
   return { stream, listener };
 }
 
-test('sends chunks of up to 32 KiB', async () => {
+test('sends chunks of up to 256 KiB', async () => {
   const member = new FakeMember();
-  member.backupChunks = [Buffer.alloc(70_000, 1), Buffer.from('end')];
+  member.backupChunks = [Buffer.alloc(700_000, 1), Buffer.from('end')];
   const { stream } = ask(member);
   await until('the stream has ended', () => stream.ended !== undefined);
   assert.equal(stream.ended, null);
   const blobs = stream.sent.map(blobOf);
-  assert.ok(blobs.every((blob) => blob.length <= 32 * 1024));
+  assert.ok(blobs.every((blob) => blob.length <= 256 * 1024));
   assert.deepEqual(Buffer.concat(blobs), Buffer.concat(member.backupChunks));
   assert.equal(member.closedBackups, 1);
 });
