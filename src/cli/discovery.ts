@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { hostAndPort, srvName, systemResolver, type Resolver } from '../lib/srv.js';
+import { targetAddress, srvName, systemResolver, type Resolver } from '../lib/srv.js';
 import { ExitCode, Failure } from './failure.js';
 import { note } from './stdio.js';
 
@@ -27,7 +27,7 @@ export async function discoverEndpoints(
   for (const [service, scheme] of SERVICES) {
     try {
       const targets = await resolver.services(srvName(service, serviceName, domain));
-      endpoints.push(...targets.map((target) => `${scheme}://${hostAndPort(target)}`));
+      endpoints.push(...targets.map((target) => `${scheme}://${targetAddress(target)}`));
     } catch (thrown) {
       failures.push(asError(thrown).message);
     }

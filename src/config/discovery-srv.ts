@@ -1,5 +1,5 @@
 import { asError, RaftkvError } from '../lib/errors.js';
-import { hostAndPort, srvName, systemResolver, type Resolver } from '../lib/srv.js';
+import { targetAddress, srvName, systemResolver, type Resolver } from '../lib/srv.js';
 import { ConfigError } from './errors.js';
 import type { GatheredOptions } from './flags.js';
 import type { Given } from './option.js';
@@ -58,7 +58,7 @@ async function membersOf(
       return [];
     });
     for (const target of targets) {
-      const url = `${scheme}://${hostAndPort(target)}`;
+      const url = `${scheme}://${targetAddress(target)}`;
       const addresses = await addressesOf(target, resolver);
       const ownUrl = ownAddresses.find((candidate) => candidate.addresses.some((one) => addresses.includes(one)))?.url;
       if (ownUrl !== undefined && ownUrl.isSecure !== (scheme === 'https')) {

@@ -70,11 +70,12 @@ export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean
   return remoteAddress === undefined && localAddress !== undefined;
 }
 
-/** @throws ListenError when `listen` would. */
-export async function assertCanListen(url: string): Promise<void> {
+/** Listens for a moment. Resolves to the URL with the bound port. @throws ListenError */
+export async function assertCanListen(url: string): Promise<string> {
   const listener = await listen(url, (socket) => socket.destroy());
   listener.stop();
   await listener.destroy();
+  return listener.url;
 }
 
 interface HostPlace {

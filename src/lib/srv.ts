@@ -36,6 +36,6 @@ export function srvName(service: string, name: string, domain: string): string {
 }
 
 /** In the notation of URLs. */
-export function hostAndPort({ host, port }: SrvTarget): string {
+export function targetAddress({ host, port }: SrvTarget): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }

@@ -2,20 +2,10 @@ export { VERSION } from './generated/constants.js';
 
 /** The lowest of several versions such as `1.10.0`. An invalid version counts as the lowest. */
 export function lowestVersion(versions: readonly [string, ...string[]]): string {
+  const numbers = (version: string) => /^\d+\.\d+\.\d+/.exec(version)?.[0] ?? '';
+  const isBelow = (one: string, other: string) =>
+    numbers(one).localeCompare(numbers(other), 'en', { numeric: true }) < 0;
   return versions.reduce((lowest, version) => (isBelow(version, lowest) ? version : lowest));
-}
-
-function isBelow(one: string, other: string): boolean {
-  const [ours, theirs] = [numbersOf(one), numbersOf(other)];
-  for (const [place, number] of ours.entries()) {
-    if (number !== theirs[place]) return number < (theirs[place] ?? 0);
-  }
-  return false;
-}
-
-function numbersOf(version: string): number[] {
-  const [, ...numbers] = /^(\d+)\.(\d+)\.(\d+)/.exec(version) ?? ['', '-1', '-1', '-1'];
-  return numbers.map(Number);
 }
 
 /** `3.7` for `3.7.0`. */

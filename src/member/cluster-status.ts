@@ -62,20 +62,14 @@ export class StatusReporter {
   #status(): MemberStatus {
     const { member } = this;
     const { maintenance, node, state } = member;
-    const { role, term, leaderId, commitIndex, lastApplied, revision, dbSizeBytes, dbSizeInUseBytes } =
-      memberStatus(member);
+    const status = memberStatus(member);
     const now = member.clock.now();
     const { freeBytes } = maintenance.disk;
     return {
+      ...status,
       version: VERSION,
-      role,
-      term,
-      leaderId: leaderId ?? 0n,
-      commitIndex,
-      appliedIndex: lastApplied,
-      revision,
-      dbSizeBytes,
-      dbSizeInUseBytes,
+      leaderId: status.leaderId ?? 0n,
+      appliedIndex: status.lastApplied,
       quotaBytes: maintenance.quotaBytes ?? 0,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),

@@ -5,7 +5,7 @@ import type { ServiceTable } from '../http2/handlers.js';
 import type { HttpAccess } from '../api/http/access.js';
 import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { assertCanListen, ConnectionBudget, type ConnectionLimits, listen } from '../lib/listener.js';
+import { assertCanListen, ConnectionBudget, type ConnectionLimits } from '../lib/listener.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
@@ -164,8 +164,5 @@ async function withFreePorts(urls: readonly HostPort[]): Promise<readonly HostPo
 }
 
 async function freePort(url: string): Promise<number> {
-  const listener = await listen(url, (socket) => socket.destroy());
-  listener.stop();
-  await listener.destroy();
-  return Number(new URL(listener.url).port);
+  return Number(new URL(await assertCanListen(url)).port);
 }

@@ -80,7 +80,7 @@ test('right after a member died, only its removal is accepted, and the cluster g
   for (const refused of ['voter', 'learner', 'removal']) {
     const cluster = await testCluster();
     await cluster.advance(1_000);
-    const client = cluster.client(cluster.leader() as string);
+    const client = cluster.client(cluster.leader());
     const add = (isLearner: boolean) =>
       client.call(ClusterService.MemberAdd, { peerURLs: ['http://n4:2380'], isLearner });
     const remove = ({ ID }: ClusterMember) => client.call(ClusterService.MemberRemove, { ID });

@@ -5,7 +5,7 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { alarmName } from '../services/maintenance.js';
+import { ALARM_NAMES } from '../services/maintenance.js';
 import { statusOf } from '../errors.js';
 
 export interface ProbeReply {
@@ -68,8 +68,8 @@ export function probes(member: MemberApi, logger: Logger, counts: HealthCounts):
   const unwell = async (query: URLSearchParams): Promise<string> => {
     const isSerializable = query.get('serializable') === 'true';
     const excluded = query.getAll('exclude');
-    const alarm = member.maintenance.alarms().find(({ type }) => !excluded.includes(alarmName(type)));
-    if (alarm !== undefined) return `ALARM ${alarmName(alarm.type)}`;
+    const alarm = member.maintenance.alarms().find(({ type }) => !excluded.includes(ALARM_NAMES[type]));
+    if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
     try {
       await (isSerializable ? livenessRead() : linearizableRead());

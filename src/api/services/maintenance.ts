@@ -109,20 +109,15 @@ function encodeStatus(member: MemberApi): Buffer {
 /** Limit for raised alarms. As in etcd, the member id of an alarm need not exist. */
 const MAX_ALARMS = 1000;
 
-const NAMES: Readonly<Record<AlarmType, string>> = {
+export const ALARM_NAMES: Readonly<Record<AlarmType, string>> = {
   [AlarmType.none]: 'NONE',
   [AlarmType.noSpace]: 'NOSPACE',
   [AlarmType.corrupt]: 'CORRUPT',
 };
 
-/** For example `NOSPACE`. */
-export function alarmName(type: AlarmType): string {
-  return NAMES[type];
-}
-
 /** An alarm in the text format of protobuf, as Status and etcdctl show it. */
 export function alarmText({ memberId, type }: Alarm): string {
-  return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${alarmName(type)}`;
+  return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${ALARM_NAMES[type]}`;
 }
 
 /** Returns AlarmResponse without its header. */

@@ -136,7 +136,7 @@ export const putFlags: Flags = {
 };
 
 /** @param read reads the value when it is not an argument. @throws Failure */
-export async function putRequest(call: Invocation, read: () => Promise<Buffer>): Promise<Input<PutRequest>> {
+export async function putFields(call: Invocation, read: () => Promise<Buffer>): Promise<Input<PutRequest>> {
   const [key = '', text] = call.args;
   const ignoreValue = call.isSet('ignore-value');
   const given = text === undefined && !ignoreValue ? await read() : Buffer.from(text ?? '');
@@ -171,7 +171,7 @@ const put = request({
   ],
   method: KVService.Put,
   async request(call, client) {
-    const message = await putRequest(call, readStdin);
+    const message = await putFields(call, readStdin);
     if (call.text('ttl') === '') return message;
     if (message.lease !== 0n || message.ignoreLease === true)
       throw new Failure(ExitCode.badArguments, '--ttl, --lease and --ignore-lease exclude each other');

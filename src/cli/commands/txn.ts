@@ -24,7 +24,7 @@ import {
   printDel,
   printPut,
   putFlags,
-  putRequest,
+  putFields,
 } from './keys.js';
 import { keyOf } from '../../client/messages.js';
 
@@ -90,7 +90,7 @@ async function readOperation(line: string, { globals }: Invocation): Promise<Inp
     if (name === 'get') return { request: { case: 'requestRange', value: getRequest(read(getFlags)) } };
     if (name === 'del') return { request: { case: 'requestDeleteRange', value: delRequest(read(delFlags)) } };
     const none = () => Promise.resolve(Buffer.alloc(0));
-    if (name === 'put') return { request: { case: 'requestPut', value: await putRequest(read(putFlags), none) } };
+    if (name === 'put') return { request: { case: 'requestPut', value: await putFields(read(putFlags), none) } };
   }
   throw new Failure(ExitCode.invalidInput, `invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`);
 }

@@ -26,30 +26,23 @@ export function CreateKey({ prefix, onClose }: CreateKeyProps) {
         Value
         <textarea name="value" rows={6} spellcheck={false} />
       </label>
-      <LeaseFields />
+      <details>
+        <summary>Expires</summary>
+        <label>
+          After this many seconds
+          <input name="ttl" type="number" min={1} placeholder="never" />
+        </label>
+        <label>
+          Or with this lease (hexadecimal ID)
+          <input name="lease" pattern="[0-9a-fA-F]{1,16}" placeholder="none" spellcheck={false} />
+        </label>
+      </details>
     </FormDialog>
   );
 }
 
-/** Lets the user choose how long a key exists. */
-export function LeaseFields() {
-  return (
-    <details>
-      <summary>Expires</summary>
-      <label>
-        After this many seconds
-        <input name="ttl" type="number" min={1} placeholder="never" />
-      </label>
-      <label>
-        Or with this lease (hexadecimal ID)
-        <input name="lease" pattern="[0-9a-fA-F]{1,16}" placeholder="none" spellcheck={false} />
-      </label>
-    </details>
-  );
-}
-
 /** The chosen lease; a new one for a time to live. `0`: none. */
-export async function leaseIn(fields: FormData): Promise<string> {
+async function leaseIn(fields: FormData): Promise<string> {
   const ttl = Number(textIn(fields, 'ttl'));
   const lease = textIn(fields, 'lease');
   if (ttl > 0) return grantLease(ttl);
