@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { accessSync, constants, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { requireBootstrap, type Bootstrap, type ServerConfig } from '../config/server-config.js';
 import { RaftkvError } from '../lib/errors.js';
 import { RAFT_DATABASE } from '../storage/disk.js';
@@ -35,7 +35,16 @@ export async function hasData(path: string): Promise<boolean> {
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(config: ServerConfig): Promise<MemberMarker | Bootstrap> {
-  return (await storedIdentity(config.dataDir)) ?? requireBootstrap(config);
+  const stored = await storedIdentity(config.dataDir);
+  if (stored) return stored;
+  // A new cluster in this directory would look to clients as if all keys had been deleted.
+  if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
+    throw new ConfigError(
+      `data directory ${config.dataDir} contains data of etcd; restore a backup to an empty directory with ` +
+        '`raftkv snapshot restore`, see docs/migrating-from-etcd.md',
+    );
+  }
+  return requireBootstrap(config);
 }
 
 /** Checks that a data directory with data finds a log in `walDir`. @throws LogElsewhereError, DamageError */

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -11,7 +11,7 @@ import { memberIdOf } from '../../src/config/initial-cluster.js';
 import { options, optionKeys } from '../../src/config/options.js';
 import { requireBootstrap, type LoadedConfig } from '../../src/config/server-config.js';
 import type { HostPort } from '../../src/config/urls.js';
-import { isExposed, prepareDataDir } from '../../src/server/data-directory.js';
+import { identityAtStart, isExposed, prepareDataDir } from '../../src/server/data-directory.js';
 import { chooseFreePorts } from '../../src/server/listeners.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-config-'));
@@ -261,4 +261,12 @@ test('creates the data directory for its owner only, and rejects a path that is 
   const taken = file('not a folder');
   assert.throws(() => prepareDataDir(taken), /is a file; use a directory/);
   assert.throws(() => prepareDataDir(join(taken, 'below')), /a parent is a file/);
+});
+
+test('rejects a data directory of etcd, instead of starting without its keys', async () => {
+  const path = join(folder, 'n1.etcd');
+  mkdirSync(join(path, 'member', 'snap'), { recursive: true });
+  writeFileSync(join(path, 'member', 'snap', 'db'), '');
+  const { config } = await load(['--data-dir', path]);
+  await assert.rejects(identityAtStart(config), /contains data of etcd.*raftkv snapshot restore/);
 });
