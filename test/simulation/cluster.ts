@@ -2,7 +2,6 @@ import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { type MemberOptions, defaultMemberOptions } from '../../src/member/options.js';
-import { InvariantError } from '../../src/raft/errors.js';
 import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
 import { crc32 } from '../../src/lib/crc32.js';
 import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';
@@ -32,6 +31,8 @@ const MAX_EXIT_MS = 20;
 export const MAX_SUPERVISOR_MS = 3_000;
 /** The states of the members are compared at multiples of this index. */
 const COMPARE_EVERY = 32;
+/** The reasons with which a member on a damaged disk may stop. */
+const DAMAGE_CODES = new Set(['STORAGE_DAMAGE', 'MEMBER_DATA_DAMAGED', 'MEMBER_DATA_LOST', 'MEMBER_DATA_COPIED']);
 
 /** The machine of one member. */
 export class Host extends Machine {
@@ -277,13 +278,14 @@ export class Cluster {
   #onFailure(host: Host, error: Error): void {
     const { scheduler } = this.sim;
     scheduler.note(`${host.name} fails: ${String(error)}`);
-    const code = error instanceof RaftkvError && !(error instanceof InvariantError) ? error.code : null;
+    const code = error instanceof RaftkvError ? error.code : 'failed write';
     if (!isDiskFailure(error) && code !== 'MEMBER_DISK_FULL') {
-      const isExpected = code === 'MEMBER_REMOVED' ? !this.isConfigured(host) : code !== null && host.isDamaged;
+      const isExpected =
+        code === 'MEMBER_REMOVED' ? !this.isConfigured(host) : host.isDamaged && DAMAGE_CODES.has(code);
       if (!isExpected) scheduler.fail(new InvariantViolation('unexpected stop', `${host.name}: ${error.stack}`));
       host.isRetired ||= code !== 'MEMBER_DATA_DAMAGED'; // the next start replaces the key space
     }
-    this.sim.count(`stop: ${code ?? 'failed write'}`);
+    this.sim.count(`stop: ${code}`);
     const random = this.sim.random.fork(`end ${host.boot} of ${host.name}`);
     scheduler.afterOn(host, host.boot, random.real(0, MAX_EXIT_MS), 'exit', () => {
       this.crash(host, 'kill');

@@ -77,7 +77,7 @@ const mutations: readonly Mutation[] = [
   },
   {
     name: 'takes part although it has lost its disk',
-    violates: 'durability',
+    violates: 'one vote per term',
     profile: { membership: { ...membership, thinkMs: 500, lostDisks: 1 } },
     mutate({ starts }) {
       starts.onIntroduction = () => true;

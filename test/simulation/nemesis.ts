@@ -72,7 +72,7 @@ export const FAULTS = {
   'needless snapshot'({ sim, leader, target }) {
     void sim.ask(leader, 0, async ({ node: { raft } }) => {
       const progress = raft.progress.get(target.id);
-      if (raft.stopped || !progress || progress.isSendingSnapshot) return;
+      if (raft.stopped || raft.neededSnapshot !== null || !progress || progress.isSendingSnapshot) return;
       progress.mode = 'snapshot';
       progress.isSendingSnapshot = true;
       raft.start(() => sendSnapshotTo(raft, target.id, progress));
