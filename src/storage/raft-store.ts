@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
-import type { Entry, HardState, SnapshotMarker } from '../raft/messages.js';
+import type { Entry, HardState, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
@@ -35,6 +35,8 @@ export interface StartRecord {
 
 export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs' | 'isLearner'>;
 
+type RareState = Omit<LogState, 'lastIndex' | 'writes' | 'chunkSum'>;
+
 interface Write {
   /** Adds its operations to the next batch. */
   readonly stage?: (operations: BatchOperation[]) => void;
@@ -45,7 +47,8 @@ interface Write {
 /** A change that is not on disk yet. */
 interface Pending {
   readonly write: Write;
-  readonly state: LogState;
+  readonly state: RareState;
+  readonly lastIndex: LogIndex;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
 }
@@ -56,8 +59,9 @@ interface Pending {
  */
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
-  /** Includes changes that are not on disk yet. `writes` and `chunkSum` are set when it is written. */
-  #state: LogState;
+  /** Includes changes that are not on disk yet. Copied for each change, so it lacks the fields that every entry changes. */
+  #state: RareState;
+  #lastIndex: LogIndex;
   #writes: number;
   #checkpointWrites: number;
   /** Bounded by consensus, which appends nothing when too many bytes are not committed. */
@@ -68,13 +72,14 @@ export class RaftStoreOnDisk implements RaftStore {
   private constructor(
     private readonly disk: Disk,
     private readonly database: Database,
-    state: LogState,
+    private readonly opened: LogState,
     /** The members of the cluster, as last saved. */
     public knownMembers: readonly KnownMember[],
   ) {
     this.#chunks = new RaftChunks(database);
-    this.#state = state;
-    this.#writes = this.#checkpointWrites = state.writes;
+    this.#state = { ...opened };
+    this.#lastIndex = opened.lastIndex;
+    this.#writes = this.#checkpointWrites = opened.writes;
   }
 
   /** Creates a log that begins after `marker`. */
@@ -132,7 +137,7 @@ export class RaftStoreOnDisk implements RaftStore {
     });
     // Compaction deletes only whole chunks.
     const entries = stored.filter((entry) => entry.index > index);
-    const { chunkSum, lastIndex } = this.#state;
+    const { chunkSum, lastIndex } = this.opened;
     if (this.#chunks.sum !== chunkSum || index + entries.length !== lastIndex) {
       throw new DamageError(path, `some of the entries ${index + 1} to ${lastIndex} are missing or outdated`);
     }
@@ -176,8 +181,8 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   async install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
-    const lastIndex = keepFollowing ? this.#state.lastIndex : marker.index;
-    this.#state = { ...this.#state, lastIndex, generation: this.generation + 1 };
+    if (!keepFollowing) this.#lastIndex = marker.index;
+    this.#state = { ...this.#state, generation: this.generation + 1 };
     this.#moveMarker(marker);
     const stage = () => (keepFollowing ? this.#chunks.dropThrough(marker.index) : this.#chunks.dropAll());
     return this.#enqueue({ stage, needsCheckpoint: true });
@@ -202,25 +207,25 @@ export class RaftStoreOnDisk implements RaftStore {
   #extendTo(entries: readonly Entry[]): void {
     const first = entries[0]!;
     const last = entries.at(-1)!;
-    const { snapshotIndex, lastIndex, currentTerm } = this.#state;
+    const { snapshotIndex, currentTerm } = this.#state;
     assert(first.index > snapshotIndex, `entry ${first.index} is in the snapshot through ${snapshotIndex}`);
-    assert(first.index <= lastIndex + 1, `entry ${first.index} leaves a gap after ${lastIndex}`);
+    assert(first.index <= this.#lastIndex + 1, `entry ${first.index} leaves a gap after ${this.#lastIndex}`);
     assert.equal(last.index, first.index + entries.length - 1, 'the entries of a change are consecutive');
     assert(last.term <= currentTerm, `entry ${last.index} has term ${last.term}, beyond the current term`);
-    this.#state = { ...this.#state, lastIndex: last.index };
+    this.#lastIndex = last.index;
   }
 
   #moveMarker(marker: SnapshotMarker): void {
-    const { snapshotIndex, lastIndex } = this.#state;
+    const { snapshotIndex } = this.#state;
     assert(marker.index >= snapshotIndex, `the log begins at ${snapshotIndex}, the marker is ${marker.index}`);
-    assert(marker.index <= lastIndex, `the log ends with ${lastIndex}, before the marker ${marker.index}`);
+    assert(marker.index <= this.#lastIndex, `the log ends with ${this.#lastIndex}, before the marker ${marker.index}`);
     this.#state = { ...this.#state, ...fieldsOf(marker) };
   }
 
   #enqueue(write: Write): Promise<void> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
-      this.#queue.push({ write, state: this.#state, resolve, reject });
+      this.#queue.push({ write, state: this.#state, lastIndex: this.#lastIndex, resolve, reject });
       this.#writing ??= this.#writeAll();
     });
   }
@@ -247,8 +252,9 @@ export class RaftStoreOnDisk implements RaftStore {
       const operations: BatchOperation[] = [];
       for (const { write } of group) write.stage?.(operations);
       for (const operation of this.#chunks.takeOperations()) operations.push(operation);
-      const state = { ...group.at(-1)!.state, writes: this.#writes + 1, chunkSum: this.#chunks.sum };
-      operations.push({ key: STATE_KEY, value: seal(LogState.encode(state)) });
+      const { state, lastIndex } = group.at(-1)!;
+      const complete = Object.assign(state, { lastIndex, writes: this.#writes + 1, chunkSum: this.#chunks.sum });
+      operations.push({ key: STATE_KEY, value: seal(LogState.encode(complete)) });
       await this.database.write(operations);
       this.#writes++;
       if (group.some(({ write }) => write.needsCheckpoint)) await this.#saveCheckpoint();
