@@ -93,7 +93,9 @@ export class Cluster {
     this.hosts = Array.from({ length: profile.members }, () => this.createHost() as Host);
     this.#founders = { voters: this.hosts.map(({ id }) => id), learners: [] };
     scheduler.afterEvent = (host) => {
-      if (host instanceof Host && host.member) this.invariants.check(host, host.member.node.raft);
+      if (!(host instanceof Host) || host.member === null) return;
+      // Nobody knows the starts of a removed member. Real members reject its connections, but this network delivers its messages.
+      if (!host.isRetired || this.isConfigured(host)) this.invariants.check(host, host.member.node.raft);
     };
   }
 
