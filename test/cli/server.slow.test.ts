@@ -58,7 +58,7 @@ test('reads flags, the environment and a file, and ends with code 0 on SIGTERM',
   await assertRejects(
     [...argsOf('n1').slice(0, 1), '--name=n1', '--listen-client-urls=http://127.0.0.1:0'],
     1,
-    /^raftkv: data directory .* is in use by process \d+; stop that one first/,
+    /^raftkv: data directory .* is in use by another process; stop that one first/,
   );
   member.signal('SIGTERM');
   assert.equal(await member.ended, 0);

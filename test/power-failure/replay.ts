@@ -151,8 +151,8 @@ export function syncPlacesIn(recordings: readonly Recording[]): Set<SyncPlace> {
   return places;
 }
 
-/** After a missing sync the power is cut at these distances, in steps. */
-const DISTANCES = [1, 2, 4, 8, 16, 32, 64, 128];
+/** After a missing sync the power is cut right before each of so many later syncs, which might make up for it. */
+const LATER_SYNCS = 24;
 
 /**
  * Replays the recording without the syncs at `place`, with power cuts after each. @returns the first error; null if the
@@ -161,10 +161,10 @@ const DISTANCES = [1, 2, 4, 8, 16, 32, 64, 128];
 export async function damageWithout(place: SyncPlace, recordings: readonly Recording[]): Promise<string | null> {
   for (const recording of recordings) {
     const replay = new Replay(recording, place);
-    const cuts = new Set<number>();
+    let cutsLeft = 0;
     while (!replay.isAtEnd) {
-      if (replay.step() === place) for (const distance of DISTANCES) cuts.add(replay.at + distance);
-      if (!cuts.has(replay.at)) continue;
+      if (replay.step() === place) cutsLeft = LATER_SYNCS;
+      if (recording.steps[replay.at]?.type !== 'sync' || cutsLeft-- <= 0) continue;
       for (const cut of corners) {
         const found = await replay.restartAfter(cut);
         if (found !== null) return found;
