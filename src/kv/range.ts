@@ -146,6 +146,7 @@ class RangeRead {
       if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0); // the record is read again, also for keys_only
       this.#add(key, history, history.positionAt(at));
     }
+    this.#selected = []; // a transaction keeps its finished ranges, and their values would fill the memory
     return encodeRangeBody(this.#kvs, this.#more, this.#indexCount ?? this.#scanCount);
   }
 

@@ -9,3 +9,10 @@ export function heapBytes(): number {
   collectGarbage();
   return process.memoryUsage().heapUsed;
 }
+
+/** The size of all buffers after garbage collection. */
+export function bufferBytes(): number {
+  collectGarbage();
+  collectGarbage(); // waits until the buffers of the first collection are freed
+  return process.memoryUsage().arrayBuffers;
+}

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { sortInSteps, StepBudget } from '../../src/kv/steps.js';
+import { bufferBytes } from '../api/heap.js';
 import { del, Driver, get, put, rangeOf, txnOf } from './support.js';
 import {
   CompactionRequest,
@@ -54,6 +55,20 @@ test('hashing and sorting a few large values takes several steps', async () => {
   const byValue = { sortTarget: SortTarget.VALUE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
   assert.ok(stepsOf(driver.machine.openHash(0), MANY) >= 3);
   assert.ok(stepsOf(driver.machine.openRange(rangeOf({ ...ALL, ...byValue })), MANY) >= 3);
+});
+
+test('a transaction does not keep the values by which its finished ranges were sorted', async () => {
+  const driver = await Driver.start({ cacheBytes: 1024 });
+  for (const key of ['k1', 'k2']) driver.put(key, 'v'.repeat(MIB / 2));
+  await driver.machine.flush();
+  const success = Array.from({ length: 20 }, () => get('k', { ...ALL, sortTarget: SortTarget.VALUE, keysOnly: true }));
+  const steps = stepsOf(driver.machine.openTxn(txnOf({ success })), 1);
+  const before = bufferBytes();
+  const read = driver.machine.openTxn(txnOf({ success }));
+  for (let step = 1; step < steps; step++) read.step(1);
+  const kept = bufferBytes() - before;
+  read.close();
+  assert.ok(kept < 4 * MIB, `${kept} bytes`);
 });
 
 /** 100 keys with lease 7. */
