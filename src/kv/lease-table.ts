@@ -1,3 +1,4 @@
+import type { CheckedKeys } from './auth/checked-keys.js';
 import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
 import type { Key } from './key.js';
 import type { KvWrite } from './ports.js';
@@ -50,6 +51,8 @@ export interface Lease extends LeaseRecord {
   readonly keys: ReadonlySet<Key>;
   /** When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's Lessor sets and reads it. */
   expiresAt: number;
+  /** Created by the first permission check that needs it. Not replicated. */
+  checked?: CheckedKeys | undefined;
 }
 
 interface MutableLease extends Lease {
@@ -173,6 +176,7 @@ export class LeaseTable {
       const before = this.#leaseOf.get(key);
       if (before === lease) continue;
       before?.keys.delete(key);
+      if (before?.checked?.isMostlyDetached) before.checked = undefined;
       if (lease === undefined) this.#leaseOf.delete(key);
       else this.#attach(key, lease);
     }
@@ -200,6 +204,7 @@ export class LeaseTable {
   #attach(key: Key, lease: MutableLease): void {
     this.#leaseOf.set(key, lease);
     lease.keys.add(key);
+    lease.checked?.onAttached(key);
   }
 }
 

@@ -1,9 +1,13 @@
-import type { KeyRange } from '../key.js';
+import type { Key, KeyRange } from '../key.js';
 import { type LeaseTable, NO_LEASE } from '../lease-table.js';
 import type { DeleteRangeRequest, PutRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type AuthView, ROOT } from './auth-store.js';
+import { CheckedKeys } from './checked-keys.js';
 import { type Credentials, TRUSTED } from './permissions.js';
 import { oldAuthRevision, permissionDenied, userEmpty } from '../errors.js';
+
+/** Most leases have few keys. They are checked each time, which needs no memory. */
+const FEW_KEYS = 32;
 
 /**
  * Checks what one caller may do while authentication is enabled. Each method throws KvError KV_USER_EMPTY, KV_AUTH_OLD_REVISION or
@@ -70,7 +74,11 @@ export class CallerPermissions {
     if (lease === undefined || lease.keys.size === 0) return;
     const user = this.#currentUserName();
     if (this.view.hasRole(user, ROOT)) return;
-    for (const key of lease.keys) if (!this.view[permission](user, { key, rangeEnd: '' })) throw permissionDenied();
+    const { revision } = this.view;
+    const checked = lease.checked?.authRevision === revision ? lease.checked : new CheckedKeys(lease.keys, revision);
+    if (lease.keys.size > FEW_KEYS) lease.checked = checked;
+    const isAllowed = (key: Key) => this.view[permission](user, { key, rangeEnd: '' });
+    if (!checked.every(`${permission} ${user}`, isAllowed)) throw permissionDenied();
   }
 
   /** @param leases receives the leases of the puts, which remain to be checked */

@@ -1,0 +1,43 @@
+import type { Key } from '../key.js';
+
+/**
+ * Remembers how far the keys of one lease were checked for each user. Each renewal and each put with the lease needs this check, which
+ * takes 8 ms for 100,000 keys. The result is always that of checking every key, so it is the same on all members.
+ */
+export class CheckedKeys {
+  /** The keys in the order in which they were attached, including those that were detached since. */
+  readonly #attached: Key[];
+  /** For each subject, the position in #attached before which no key is forbidden. */
+  readonly #positions = new Map<string, number>();
+
+  /**
+   * @param keys the set of the lease, which goes on changing
+   * @param authRevision the results are valid only at this revision
+   */
+  constructor(
+    private readonly keys: ReadonlySet<Key>,
+    readonly authRevision: number,
+  ) {
+    this.#attached = [...keys];
+  }
+
+  /** Then the lease drops this object, to limit its memory. */
+  get isMostlyDetached(): boolean {
+    return this.#attached.length > 2 * this.keys.size;
+  }
+
+  onAttached(key: Key): void {
+    this.#attached.push(key);
+  }
+
+  /** Whether all keys are allowed. @param subject identifies `isAllowed`: the permission and the user */
+  every(subject: string, isAllowed: (key: Key) => boolean): boolean {
+    let position = this.#positions.get(subject) ?? 0;
+    for (; position < this.#attached.length; position++) {
+      const key = this.#attached[position] as Key;
+      if (!isAllowed(key) && this.keys.has(key)) break;
+    }
+    this.#positions.set(subject, position);
+    return position === this.#attached.length;
+  }
+}
