@@ -269,6 +269,8 @@ export class Cluster {
         if (state.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
         this.invariants.onApply(host, node.raft, state.lastApplied, entries);
         this.sim.oracle.apply(entries);
+        // The cluster forgets the starts of a removed member. From then on src/transport refuses it, which this network does not.
+        for (const lost of this.hosts) if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
       } catch (violation) {
         this.sim.scheduler.fail(asError(violation));
       }

@@ -94,7 +94,8 @@ export class Operator {
   #mayLoseDisk(host: Host): boolean {
     const { cluster, scheduler } = this.sim;
     const isCertain = scheduler.nowMs >= this.#uncertainUntilMs;
-    return isCertain && cluster.configuration.voters.length >= 3 && cluster.knowStartAfter(0, host);
+    const { voters } = cluster.configuration;
+    return isCertain && voters.length >= 3 && voters.includes(host.id) && cluster.knowStartAfter(0, host);
   }
 
   async #request(change: MemberChange): Promise<void> {

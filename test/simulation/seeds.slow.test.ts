@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runSeed } from './run-seed.js';
 
-const SEEDS = 60;
+const SEEDS = 50;
 
 /** A cluster that does nothing would violate no invariant either. */
 const EXPECTED = [

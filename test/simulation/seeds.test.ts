@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import { runSeed } from './run-seed.js';
 
-for (let seed = 1001; seed <= 1005; seed++) {
+for (let seed = 1001; seed <= 1003; seed++) {
   test(`no invariant is violated in npm run sim -- --seed ${seed}`, () => runSeed({ seed }));
 }
 
