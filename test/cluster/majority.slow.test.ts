@@ -79,13 +79,13 @@ test('after a power failure, a learner with the longest log does not block the e
   const learner = await cluster.add('m4', leader, true);
   learner.start();
   await learner.logs(/ready to serve client requests/);
-  await Promise.all(voters.map((member) => member.kill()));
+  await Promise.all(voters.map((member) => member.terminate())); // their flushed data contain the learner
   await assert.rejects(callOnce(leader.clientPort, methods.put, { key: 'only the learner receives it' }, 1_000));
   await Promise.all([leader.kill(), learner.kill()]);
   for (const member of [learner, ...voters]) {
-    member.start();
+    member.start(['--election-timeout=3000']);
     await member.until('listens', () => callOnce(member.clientPort, methods.status, {}).then(Boolean, () => false));
   }
-  // The first attempt succeeds: a write waits for several elections before it times out.
+  // The first attempt succeeds: a write waits for 5 s and two election timeouts.
   await put(voters[0] as MemberProcess, 'two of three');
 });
