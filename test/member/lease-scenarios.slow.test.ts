@@ -114,6 +114,15 @@ suite('leases of a cluster', () => {
     }
   });
 
+  test('does not renew an expired lease that is not removed yet', async () => {
+    const world = await World.start(1);
+    const { id } = await world.grant(world.leader, 5);
+    await world.sim.pass(4_000);
+    const { state, clock } = world.member(world.leader);
+    state.kv.leases.find(id)!.expiresAt = clock.now();
+    assert.equal(await world.keepAlive(world.leader, id), 0);
+  });
+
   test('every member grants, renews, returns and lists the same leases', async () => {
     const world = await World.start(1);
     const { id } = await world.grant(world.follower, 5);

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Status } from '../../../src/http2/handlers.js';
+import { clientServices } from '../../../src/api/services.js';
+import { silentLogger } from '../../../src/lib/logger.js';
+import { DEADLINE_PASSED, Status } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { TestCall } from '../auth/support.js';
 import { CLUSTER_ID, MEMBER_ID } from '../fake-member.js';
 import { call, dial, failsWith, protoMethods, serve } from '../server.js';
 import { WireWriter } from '../../../src/rpc/wire.js';
@@ -36,6 +39,14 @@ for (const [path, kind, request] of writes) {
     assert.deepEqual(member.asked, [{ method: 'propose', kind, request: encoded(path, request) }]);
   });
 }
+
+test('does not execute a request whose deadline has passed', async () => {
+  member.asked.length = 0;
+  const [handler] = clientServices(member, silentLogger).tables.flatMap(({ unary }) => unary.get(PUT) ?? []);
+  const late = new TestCall({ remainingMs: 0 });
+  assert.equal(await new Promise((reply) => handler!(encoded(PUT, { key: a }), late, reply)), DEADLINE_PASSED);
+  assert.deepEqual(member.asked, []);
+});
 
 test('Range, Txn and Compact pass the unchanged request to the member', async () => {
   member.asked.length = 0;
