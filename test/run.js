@@ -74,7 +74,9 @@ const scripts = [
 if (files.some(isSlow) && !findEtcd()) {
   console.log('etcd 3.7 is not installed, so tests that need it are skipped. `npm run etcd` builds it.');
 }
-const flags = [`--concurrency=${availableParallelism()}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
+// Slow tests spend about half of their time waiting for elections and timeouts.
+const concurrency = availableParallelism() + (files.some(isSlow) ? 1 : 0);
+const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
 try {
   const { status } = spawnSync(
     process.execPath,
