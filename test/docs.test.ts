@@ -61,6 +61,19 @@ test('source files that the documentation names exist', () => {
   assert.deepEqual(missing, []);
 });
 
+test('files that the README of a folder of src names exist', () => {
+  const files = ['src', 'test'].flatMap((folder) =>
+    readdirSync(join(root, folder), { recursive: true }).map((file) => `/${folder}/${String(file)}`),
+  );
+  const named = pages
+    .filter((page) => page.startsWith(join(root, 'src')))
+    .flatMap((page) => read(page).match(/(?<=`)\w[\w/-]*\.tsx?(?=`)/g) ?? []);
+  assert.deepEqual(
+    named.filter((name) => !files.some((file) => file.endsWith(`/${name}`))),
+    [],
+  );
+});
+
 test('docs/architecture.md describes every folder of src', () => {
   const text = read(join(root, 'docs/architecture.md'));
   const folders = readdirSync(join(root, 'src'), { withFileTypes: true }).filter((entry) => entry.isDirectory());

@@ -1,4 +1,4 @@
-import { KvError, type KvErrorCode, refusalOf } from '../kv/errors.js';
+import { KvError, type KvErrorCode, asKvError } from '../kv/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
 import { type CallStatus, Status, TOO_MANY_REQUESTS } from '../http2/handlers.js';
@@ -109,7 +109,7 @@ export class StatusError extends Error {
 /** The status with which a call ends whose handler failed with `thrown`. An unknown error is a bug, and is logged. */
 export function statusOf(thrown: Error, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;
-  const error = refusalOf(thrown) ?? thrown;
+  const error = asKvError(thrown) ?? thrown;
   if (error instanceof KvError) {
     if (error.code !== 'KV_MALFORMED_REQUEST') return STATUSES[error.code];
     return { code: Status.INTERNAL, message: error.message };

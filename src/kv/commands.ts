@@ -4,7 +4,10 @@ import { Member } from '../rpc/generated/raftkv.store.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
 import { type KvError, notCapable } from './errors.js';
 
-/** The kinds of commands in the log. The numbers are on disk and must never change their meaning. */
+/**
+ * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A new kind takes any free number below
+ * 64: the two highest bits of its byte are flags.
+ */
 export const CommandKind = {
   put: 1,
   deleteRange: 2,

@@ -104,7 +104,7 @@ export class DamagedStoreError extends RaftkvError {
 }
 
 /** The error for the client if `error` means that the request was rejected. Null: the member itself has failed. */
-export function refusalOf(error: unknown): KvError | null {
+export function asKvError(error: unknown): KvError | null {
   if (error instanceof KvError) return error;
   if (!(error instanceof MalformedMessageError)) return null;
   return new KvError('KV_MALFORMED_REQUEST', `grpc: error unmarshalling request: ${error.message}`);

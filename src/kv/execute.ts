@@ -24,7 +24,8 @@ import { checkLease, deleteRange, put, runTxn } from './txn.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
 /**
- * Executes a command at the next revision. The caller must commit the changes, or roll them back if this throws.
+ * Executes a command at the next revision. The caller commits the changes.
+ * A command must throw before its first change: the caller rolls back only the changes of returned steps.
  *
  * @returns the response without its header; or, for commands that can change or read many keys, the steps that return it
  * @throws KvError

@@ -1,4 +1,4 @@
-import { refusalOf } from './errors.js';
+import { asKvError } from './errors.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';
 import type { Key } from './key.js';
 import type { LeaseTable } from './lease-table.js';
@@ -117,7 +117,7 @@ export class Mvcc {
       this.commit();
       return { revision: this.#revision, body };
     } catch (error) {
-      const refusal = refusalOf(error);
+      const refusal = asKvError(error);
       if (refusal === null) throw error;
       yield* this.rollback(budget);
       return refusal;

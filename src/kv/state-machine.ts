@@ -7,7 +7,7 @@ import { type CallerPermissions, callerPermissions } from './auth/caller-permiss
 import { ChangeLog } from './change-log.js';
 import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
-import { refusalOf } from './errors.js';
+import { asKvError } from './errors.js';
 import { execute } from './execute.js';
 import { HashRead, type KeySpaceHash, hashIndex, hashLeases } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
@@ -222,7 +222,7 @@ export class KvStateMachine {
       body = execute(command, { index, term }, this.#mvcc, this.#members, this.#auth, this.#alarms, budget);
     } catch (error) {
       // Nothing has changed: only the steps of a command can fail after a change.
-      const refusal = refusalOf(error);
+      const refusal = asKvError(error);
       if (refusal === null) {
         this.#failure ??= asError(error);
         throw error;

@@ -208,7 +208,7 @@ export interface Watch {
   /** The listener has taken all matching events up to this revision. */
   readonly syncedRevision: number;
   /** The listener has taken all events that were applied. False while the watch waits for a future `startRevision`. */
-  readonly isSynced: boolean;
+  readonly isCaughtUp: boolean;
   /** Continues after `onEvents` has returned false. */
   resume(): void;
   /** The listener is not called after this returns. May be called twice, and from within the listener. */

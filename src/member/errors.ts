@@ -25,14 +25,14 @@ export class InconsistentError extends RaftkvError {
  * |-------------------------------|----------------------------------------------------------------------|
  * | MEMBER_TIMEOUT                | unknown                                                              |
  * | MEMBER_TIMEOUT_LEADER_FAILURE | unknown; the leader changed during the request                       |
- * | MEMBER_LEADER_CHANGED         | no: another entry replaced it, or the read was not confirmed         |
+ * | MEMBER_LEADER_CHANGED         | no: another entry replaced it                                        |
  * | MEMBER_NO_LEADER              | no                                                                   |
  * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended                                  |
  * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended                                  |
  * | MEMBER_TOO_MANY_WATCHES       | does not concern writes                                              |
  * | MEMBER_REPAIRING              | no                                                                   |
  * | MEMBER_STOPPED                | unknown for a pending write; no for a new one                        |
- * | the last eight                | no: the leader rejected a membership change                          |
+ * | all other codes               | no: the request was rejected, or is not a write                      |
  */
 export type MemberErrorCode =
   | 'MEMBER_TIMEOUT'

@@ -149,7 +149,7 @@ export class Leases {
     const batch = this.#unsent.filter((pending) => this.#pending.has(pending));
     this.#unsent = [];
     const leases = batch.map(({ request }) => request);
-    node.raft.start(async () => {
+    node.raft.spawn(async () => {
       const answer = isLeader ? await this.#lessor.answer(leases) : await this.#forward(leases);
       for (const [place, pending] of batch.entries()) {
         const ttlSeconds = answer?.[place];

@@ -89,8 +89,8 @@ export class Maintenance {
   }
 
   /** The error if a write must be rejected because of too little space, otherwise null. */
-  refusalOf(kind: CommandKind, request: Uint8Array): KvError | null {
-    return this.#noSpaceAlarm.refusalOf(kind, request);
+  reserveSpace(kind: CommandKind, request: Uint8Array): KvError | null {
+    return this.#noSpaceAlarm.reserveSpace(kind, request);
   }
 
   /** Runs until the member stops. */

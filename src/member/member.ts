@@ -164,6 +164,7 @@ export class Member implements MemberApi {
     );
   }
 
+  /** @param command the applied change of members; null after a snapshot was installed */
   #onMembers(command: Command | null): void {
     if (command === null && !this.isStopped) this.watches.reopen(); // they are closed while the key space is damaged
     this.#saveKnownMembers();
@@ -278,7 +279,7 @@ export class Member implements MemberApi {
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
     const refusal =
       writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
-      this.maintenance.refusalOf(kind, request) ??
+      this.maintenance.reserveSpace(kind, request) ??
       capabilityRefusal(kind, this.state.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
@@ -302,7 +303,7 @@ export class Member implements MemberApi {
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
     const send = (): void => {
       if (this.ports.clock.now() >= sendBefore) return;
-      this.node.propose(payload, sendBefore, (outcome) => this.#pending.onOutcome(sequence, outcome));
+      this.node.propose(payload, sendBefore, (outcome) => this.#pending.onAppendResult(sequence, outcome));
     };
     this.#pending.keep(sequence, payload.length, send);
     send();

@@ -45,8 +45,8 @@ export class NoSpaceAlarm {
     private readonly defragment: () => Promise<void>,
   ) {}
 
-  /** Returns the error of a write that needs more space than there is, or null. Called before the write is appended to the log. */
-  refusalOf(kind: CommandKind, request: Uint8Array): KvError | null {
+  /** Reserves space for a write before it is appended to the log. Returns the error if there is too little, and may raise the alarm. */
+  reserveSpace(kind: CommandKind, request: Uint8Array): KvError | null {
     const { disk } = this;
     const cost = request.length + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;

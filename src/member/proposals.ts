@@ -81,7 +81,7 @@ export class PendingProposals {
   }
 
   /** Called when the leader has appended or rejected the proposal, or when that is unknown. */
-  onOutcome(sequence: number, outcome: ProposalOutcome): void {
+  onAppendResult(sequence: number, outcome: ProposalOutcome): void {
     const pending = this.#pending.get(sequence);
     if (!pending) return;
     if (outcome.kind === 'refused') {

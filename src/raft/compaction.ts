@@ -13,7 +13,7 @@ export function compactIfDue(raft: Raft): void {
     log.bytesBetween(log.marker.index, target) >= options.maxLogBytes / 2;
   if (!isWorthIt) return;
   raft.isCompacting = true;
-  raft.start(() => compact(raft));
+  raft.spawn(() => compact(raft));
 }
 
 /** The state machine first makes the entries durable that the log is about to delete. */

@@ -38,14 +38,14 @@ function checkElectionTimeout(raft: Raft): void {
   const { heartbeatIntervalMs } = raft.options;
   const now = raft.ports.clock.now();
   const silenceMs = now - lastHeardFromLeader;
-  if (silenceMs >= raft.electionTimeoutMs) {
+  if (silenceMs >= raft.randomizedElectionTimeoutMs) {
     startElection(raft);
     return;
   }
   if (!raft.hasActiveLeader() || leaderId === null || silenceMs < 2 * heartbeatIntervalMs) return;
   if (now - raft.leaderCheckedAt < heartbeatIntervalMs) return;
   raft.leaderCheckedAt = now;
-  raft.start(() => checkLeaderProcess(raft, leaderId));
+  raft.spawn(() => checkLeaderProcess(raft, leaderId));
 }
 
 /** If the process of the leader has ended, this member grants votes from now on, and soon starts an election. */

@@ -46,7 +46,7 @@ export class Raft {
   /** When (clock, ms) runElection last checked whether the process of a silent leader has ended. */
   leaderCheckedAt = -Infinity;
   /** After this long (ms) without a leader the member starts an election. Drawn at random for each election. */
-  electionTimeoutMs = 0;
+  randomizedElectionTimeoutMs = 0;
   /** A complete snapshot that the applier is about to install. While it is set, the member acknowledges no entries. */
   pendingInstall: IncomingInstall | null = null;
   /** A snapshot that is being received. */
@@ -170,7 +170,7 @@ export class Raft {
   /**
    * Becomes a follower when `term` is higher than currentTerm.
    *
-   * @returns whether it is higher: the caller then ignores the message, also if the term is implausible
+   * @returns whether it is higher, also if it is implausible and therefore not adopted
    */
   observeTerm(term: Term): boolean {
     if (term <= this.currentTerm) return false;
@@ -271,7 +271,7 @@ export class Raft {
     );
   }
 
-  /** Whether this member has heard from a leader within the shortest election timeout. Then it grants no votes (thesis 4.2.3). */
+  /** Whether this member has heard from a leader within the shortest election timeout. See handleRequestVote (thesis 4.2.3). */
   hasActiveLeader(): boolean {
     if (this.role === 'leader') return true;
     return this.leaderId !== null && this.ports.clock.now() - this.lastHeardFromLeader < this.options.electionTimeoutMs;
@@ -279,7 +279,8 @@ export class Raft {
 
   /** @param rangeMs between the shortest and the longest timeout */
   drawElectionTimeout(rangeMs = this.options.electionTimeoutMs): void {
-    this.electionTimeoutMs = this.options.electionTimeoutMs + this.ports.random.below(Math.max(1, Math.floor(rangeMs)));
+    this.randomizedElectionTimeoutMs =
+      this.options.electionTimeoutMs + this.ports.random.below(Math.max(1, Math.floor(rangeMs)));
   }
 
   /** Resolves to the reply of the leader, or to null when the term ends first: that leader may have become unreachable. */
@@ -411,7 +412,7 @@ export class Raft {
   }
 
   /** Starts a task that nothing awaits. If it fails, the member stops. */
-  start(task: () => Promise<void>): void {
+  spawn(task: () => Promise<void>): void {
     task().catch((error: unknown) => this.fail(error));
   }
 

@@ -123,8 +123,8 @@ test('neither forwards nor fails a write that an installed snapshot may contain'
   const { pending, sequence, errors, sent } = pendingWrite();
   pending.onSnapshot();
   pending.onApplied({ term: 5 }, null, null);
-  pending.onOutcome(sequence, { kind: 'appended', index: 50, term: 4 });
-  pending.onOutcome(sequence, { kind: 'unknown', term: 4 });
+  pending.onAppendResult(sequence, { kind: 'appended', index: 50, term: 4 });
+  pending.onAppendResult(sequence, { kind: 'unknown', term: 4 });
   pending.onApplied({ term: 6 }, null, null);
   assert.equal(sent(), 0);
   assert.deepEqual(errors, []);
@@ -134,13 +134,13 @@ test('forwards a lost write again if the response arrives after the next leader 
   const { pending, sequence, sent } = pendingWrite();
   pending.onApplied({ term: 5 }, null, null);
   assert.equal(sent(), 0);
-  pending.onOutcome(sequence, { kind: 'unknown', term: 4 });
+  pending.onAppendResult(sequence, { kind: 'unknown', term: 4 });
   assert.equal(sent(), 1);
 });
 
 test('fails a write that only the previous leader had appended, when the next leader commits an entry', () => {
   const { pending, sequence, errors } = pendingWrite();
-  pending.onOutcome(sequence, { kind: 'appended', index: 9, term: 4 });
+  pending.onAppendResult(sequence, { kind: 'appended', index: 9, term: 4 });
   pending.onApplied({ term: 4 }, null, null);
   assert.deepEqual(errors, []);
   pending.onApplied({ term: 5 }, null, null);

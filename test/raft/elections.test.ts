@@ -63,7 +63,7 @@ test('election timeouts are drawn from [T, 2T), anew for each election', async (
   n1.draws.push(0, T - 1, 123);
   for (const expected of [T, 2 * T - 1, T + 123]) {
     await cluster.campaign(n1);
-    assert.equal(n1.raft?.electionTimeoutMs, expected);
+    assert.equal(n1.raft?.randomizedElectionTimeoutMs, expected);
   }
 });
 

@@ -75,7 +75,7 @@ export const FAULTS = {
       if (raft.stopped || raft.neededSnapshot !== null || !progress || progress.isSendingSnapshot) return;
       progress.mode = 'snapshot';
       progress.isSendingSnapshot = true;
-      raft.start(() => sendSnapshotTo(raft, target.id, progress));
+      raft.spawn(() => sendSnapshotTo(raft, target.id, progress));
     });
   },
 } satisfies Record<string, (strike: Strike) => void>;

@@ -49,7 +49,7 @@ export class Passwords {
   /** @param hash null: the user does not exist */
   async verify(password: string, hash: string | null, call: PasswordCall): Promise<boolean> {
     const digest = createHmac('sha256', this.#secret).update(`${hash} ${password}`).digest('base64');
-    if (this.#verified.has(digest)) return true;
+    if (this.#verified.get(digest)) return true;
     return this.#inTurn(call, async () => {
       const isRight =
         this.#verified.has(digest) || (await this.#bcrypt<boolean>('compareSync', password, hash ?? this.#unknownHash));

@@ -264,7 +264,7 @@ export class WatchStream implements StreamListener {
       for (const watch of this.#watches.values()) if (!watch.isCompacted) this.#unchecked.add(watch);
     }
     for (const watch of this.#unchecked) {
-      if (!watch.source.isSynced) return;
+      if (!watch.source.isCaughtUp) return;
       this.#unchecked.delete(watch);
     }
     this.#answer(NO_WATCH, {}, revision);
@@ -277,7 +277,7 @@ export class WatchStream implements StreamListener {
   #notifyProgress(): void {
     for (const watch of this.#watches.values()) {
       if (!watch.progressNotify) continue;
-      const isDue = !watch.hadEvents && watch.source.isSynced && !this.#isBlocked;
+      const isDue = !watch.hadEvents && watch.source.isCaughtUp && !this.#isBlocked;
       watch.hadEvents = false;
       if (isDue) this.#answer(watch.watchId, {}, this.context.member.revision);
     }

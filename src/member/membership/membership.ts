@@ -6,7 +6,7 @@ import {
   type MemberRecord,
   membersText,
 } from '../../kv/members.js';
-import { refusalOf } from '../../kv/errors.js';
+import { asKvError } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/leader-state.js';
 import type { RaftNode } from '../../raft/node.js';
@@ -80,7 +80,7 @@ export class Membership {
     const now = clock.now();
     await promised((done) => {
       const sequence = this.pending.add(done, now + timeoutMs, term);
-      node.raft.start(() => this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)));
+      node.raft.spawn(() => this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)));
     });
     return this.member.members();
   }
@@ -96,7 +96,7 @@ export class Membership {
     try {
       return memberChangeOf(message);
     } catch (error) {
-      if (refusalOf(error) === null) throw error;
+      if (asKvError(error) === null) throw error;
       this.member.logger.warn({ err: error }, 'rejected an unknown membership change');
       return null;
     }
@@ -120,7 +120,7 @@ export class Membership {
     this.#isLeaving = true;
     const { node, clock, electionTimeoutMs } = this.member;
     // Until then, clients of this member get their responses, and its last messages reach the peers.
-    node.raft.start(async () => {
+    node.raft.spawn(async () => {
       await clock.sleep(electionTimeoutMs);
       if (!this.member.isStopped) this.member.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
     });
@@ -176,7 +176,7 @@ export class Membership {
       });
     } else if (!isRepeated) {
       // If the request was repeated, another copy of the entry may be committed although this one is lost.
-      this.pending.onOutcome(sequence, { kind: 'appended', ...answer.value });
+      this.pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
   }
 }

@@ -108,7 +108,7 @@ export class WatchHub {
     this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
-    watch.first = null;
+    watch.postponed = null;
     if (this.#unsynced.size === 0) this.#round = [];
   }
 
@@ -133,7 +133,7 @@ export class WatchHub {
     this.revision = kv.revision;
     this.notifiedRevision = kv.revision;
     this.#recent.clear();
-    for (const watch of this.#unsynced) watch.first = null;
+    for (const watch of this.#unsynced) watch.postponed = null;
     for (const watch of [...this.#synced.watches()]) {
       watch.next = Math.max(watch.next, syncedRevision + 1);
       if (watch.next > this.revision) continue;
@@ -167,18 +167,18 @@ export class WatchHub {
     while (!budget.isSpent && this.#kv !== null) {
       const watch = this.#nextUnsynced();
       if (watch === null) return;
-      const { first } = watch;
+      const { postponed } = watch;
       this.#advance(watch, this.#kv, budget);
-      if (first !== null && watch.first === null) this.#advanceSameSlice(first, this.#kv, budget);
+      if (postponed !== null && watch.postponed === null) this.#advanceSameSlice(postponed, this.#kv, budget);
     }
   }
 
   /** Sends a slice to the other watches that wait for it. Its encoded events are kept only for this turn. */
-  #advanceSameSlice(first: Slice, kv: KvStateMachine, budget: TurnBudget): void {
+  #advanceSameSlice(postponed: Slice, kv: KvStateMachine, budget: TurnBudget): void {
     const end = this.#now() + MAX_NOTIFY_MS;
     for (const other of this.#unsynced) {
       if (this.#now() >= end) return;
-      if (other.first === first) this.#advance(other, kv, budget);
+      if (other.postponed === postponed) this.#advance(other, kv, budget);
     }
   }
 
@@ -215,11 +215,11 @@ export class WatchHub {
 
   /** Null: not complete, to be continued in the next turn. */
   #nextSlice(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): Slice | null {
-    const { first } = watch;
-    if (first === null) return readSlice(kv.changes, this.#recent, watch, this.revision, budget);
-    if (!encodeSome(first, watch.request.prevKv, budget)) return null;
-    watch.first = null;
-    return first;
+    const { postponed } = watch;
+    if (postponed === null) return readSlice(kv.changes, this.#recent, watch, this.revision, budget);
+    if (!encodeSome(postponed, watch.request.prevKv, budget)) return null;
+    watch.postponed = null;
+    return postponed;
   }
 
   #notifySynced(revision: number): void {
@@ -259,10 +259,10 @@ export class WatchHub {
   }
 
   /** Makes the watch unsynced, with `first` as its next events. */
-  #postpone(watch: HubWatch, first: Slice): void {
+  #postpone(watch: HubWatch, postponed: Slice): void {
     this.#synced.remove(watch);
-    watch.next = first.through;
-    watch.first = first;
+    watch.next = postponed.through;
+    watch.postponed = postponed;
     this.#place(watch);
   }
 
@@ -297,7 +297,7 @@ export class WatchHub {
   #setSlow(watch: HubWatch): void {
     this.#unsynced.delete(watch);
     watch.state = 'slow';
-    watch.first = null;
+    watch.postponed = null;
     this.#slow.add(watch);
   }
 }

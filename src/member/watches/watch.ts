@@ -21,7 +21,7 @@ export type WatchState = 'synced' | 'unsynced' | 'slow' | 'over';
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
   /** For an unsynced watch: the events of the revision `next`, if they have already been selected. */
-  first: Slice | null = null;
+  postponed: Slice | null = null;
   /** The exclusive end of the range; null: no end. */
   readonly end: Key | null;
 
@@ -43,7 +43,7 @@ export class HubWatch implements Watch {
     return this.state === 'synced' ? Math.max(this.next - 1, this.hub.notifiedRevision) : this.next - 1;
   }
 
-  get isSynced(): boolean {
+  get isCaughtUp(): boolean {
     const { revision } = this.hub;
     return this.state !== 'over' && this.syncedRevision >= revision && this.request.startRevision <= revision;
   }

@@ -39,7 +39,7 @@ const COMMIT_DELAY_MS = 10;
 export function announceCommitIndex(raft: Raft): void {
   if (raft.isAnnouncingCommit) return;
   raft.isAnnouncingCommit = true;
-  raft.start(async () => {
+  raft.spawn(async () => {
     await raft.ports.clock.sleep(COMMIT_DELAY_MS);
     raft.isAnnouncingCommit = false;
     if (raft.stopped || raft.role !== 'leader') return;
@@ -70,7 +70,7 @@ function send(
     leaderCommit: raft.commitIndex,
     round: raft.readRounds.current,
   };
-  raft.start(() => appendEntriesTo(raft, peer, progress, args));
+  raft.spawn(() => appendEntriesTo(raft, peer, progress, args));
 }
 
 /** Sender: one task per RPC. */
@@ -164,7 +164,7 @@ function beginSnapshot(raft: Raft, peer: MemberId, progress: Progress): void {
 function startTransfer(raft: Raft, peer: MemberId, progress: Progress): void {
   if (progress.isSendingSnapshot || raft.neededSnapshot !== null) return;
   progress.isSendingSnapshot = true;
-  raft.start(() => sendSnapshotTo(raft, peer, progress));
+  raft.spawn(() => sendSnapshotTo(raft, peer, progress));
 }
 
 function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void {

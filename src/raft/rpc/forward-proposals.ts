@@ -12,7 +12,7 @@ export function forwardWaiting(raft: Raft, leader: MemberId): void {
   for (let from = 0; from < proposals.length;) {
     const batch = takeBatch(proposals, from, raft.options.maxAppendBytes);
     from += batch.length;
-    raft.start(() => forwardProposalsTo(raft, leader, batch));
+    raft.spawn(() => forwardProposalsTo(raft, leader, batch));
   }
 }
 

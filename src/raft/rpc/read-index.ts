@@ -31,7 +31,7 @@ function confirmOrWaitOn(raft: Raft, read: WaitingRead): ReadIndexDone {
 export function requestReadIndex(raft: Raft, leader: MemberId): void {
   if (raft.openReadIndexRequests >= MAX_READ_ROUNDS) return;
   const reads = raft.waiting.takeReads();
-  if (reads.length > 0) raft.start(() => readIndexFrom(raft, leader, reads));
+  if (reads.length > 0) raft.spawn(() => readIndexFrom(raft, leader, reads));
 }
 
 /** Sender: one task per RPC. The reply is valid only for reads that waited before the request was sent. */

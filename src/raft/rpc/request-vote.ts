@@ -17,8 +17,8 @@ export function startElection(raft: Raft, leadershipTransfer = false): void {
 function campaign(raft: Raft, leadershipTransfer: boolean): void {
   raft.becomeCandidate();
   const term = raft.currentTerm;
-  raft.start(async () => {
-    await raft.disk.untilSaved(raft.disk.savedIndex);
+  raft.spawn(async () => {
+    await raft.disk.untilHardStateSaved();
     onOwnVoteSaved(raft, term, leadershipTransfer);
   });
 }
@@ -39,7 +39,7 @@ function askForVotes(raft: Raft, term: number, preVote: boolean, leadershipTrans
     preVote,
     leadershipTransfer,
   };
-  for (const peer of raft.peers) raft.start(() => requestVoteFrom(raft, peer, args));
+  for (const peer of raft.peers) raft.spawn(() => requestVoteFrom(raft, peer, args));
 }
 
 /** Sender: one task per RPC. */
@@ -99,6 +99,7 @@ export function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVot
     raft.votedFor = args.candidateId;
     raft.disk.saveHardState();
   }
+  // Granting a vote restarts the election timeout.
   if (raft.leaderId === null) raft.lastHeardFromLeader = raft.ports.clock.now();
   return { term: raft.currentTerm, voteGranted: true };
 }

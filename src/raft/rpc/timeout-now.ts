@@ -69,7 +69,7 @@ export function continueTransfer(raft: Raft): void {
 /** The peer starts an election at once. The voters accept it although there is a working leader. */
 export function sendTimeoutNow(raft: Raft, peer: MemberId): void {
   const args = { term: raft.currentTerm, leaderId: raft.id };
-  raft.start(() => timeoutNowTo(raft, peer, args));
+  raft.spawn(() => timeoutNowTo(raft, peer, args));
 }
 
 /** Sender: one task per RPC. If the message is lost, the transfer ends at its deadline. */

@@ -138,11 +138,11 @@ test('repeated progress requests do not check all watches each time', async () =
   const watch = member.watch.bind(member);
   member.watch = (request, listener) => {
     const one = watch(request, listener);
-    const isSynced = (): boolean => ++looks > 0 && one.isSynced;
+    const isCaughtUp = (): boolean => ++looks > 0 && one.isCaughtUp;
     return {
       syncedRevision: 0,
-      get isSynced() {
-        return isSynced();
+      get isCaughtUp() {
+        return isCaughtUp();
       },
       resume: () => one.resume(),
       cancel: () => one.cancel(),

@@ -121,7 +121,7 @@ test('sends nothing after cancel(), also when the listener calls it', async () =
   assert.equal(within.listener.take(), '3+a');
   assert.equal(past.listener.take(), '2+a 3+a');
   cancelled.resume();
-  assert.equal(cancelled.isSynced, false);
+  assert.equal(cancelled.isCaughtUp, false);
 });
 
 test('a watch that is created while a revision is distributed begins after this revision', async () => {
@@ -131,7 +131,7 @@ test('a watch that is created while a revision is distributed begins after this 
   const caughtUp: boolean[] = [];
   listener.beforeEvents = () => {
     if (caughtUp.length === 0) hub.watch(watchOf({ key: 'a' }), late);
-    caughtUp.push(first.isSynced);
+    caughtUp.push(first.isCaughtUp);
   };
   put('a');
   put('a');
@@ -159,7 +159,7 @@ test('after a snapshot is installed, all watches receive the changes that it con
   const meanwhile = watch({ key: 'a' });
   hub.catchUp();
   hub.onInstalled(other.machine);
-  assert.equal(live.watch.isSynced, false);
+  assert.equal(live.watch.isCaughtUp, false);
   catchUp();
   other.put('a', '');
   hub.onApplied();
@@ -267,7 +267,8 @@ test('encodes a revision with very many events in several turns, and once for al
   assert.equal(few.listener.received.length, MANY_EVENTS - 1);
   put('k', 'again');
   const all = [...equal, withOldValues];
-  for (const { listener, watch: each } of all) assert.deepEqual([listener.received.length, each.isSynced], [0, false]);
+  for (const { listener, watch: each } of all)
+    assert.deepEqual([listener.received.length, each.isCaughtUp], [0, false]);
 
   step = 0;
   let turns = 0;
@@ -277,7 +278,7 @@ test('encodes a revision with very many events in several turns, and once for al
   assert.ok(received[0] !== undefined && received[1] === received[0] && received[2] === received[0]);
   catchUp();
   for (const { listener, watch: each } of all) {
-    assert.equal(each.isSynced, true);
+    assert.equal(each.isCaughtUp, true);
     assert.deepEqual(
       listener.batches.map(({ events, revision }) => [events.length, revision]),
       [
@@ -307,9 +308,9 @@ test('delivers a postponed revision to slow watches and after a snapshot, but no
   restarted.done(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'k', rangeEnd: 'l' }));
   hub.onInstalling();
   driver.machine.close();
-  assert.ok(patient.watch.first);
+  assert.ok(patient.watch.postponed);
   hub.onInstalled(restarted.machine);
-  assert.equal(patient.watch.first, null, 'it came from a key space that is closed');
+  assert.equal(patient.watch.postponed, null, 'it came from a key space that is closed');
   catchUp();
   assert.equal(hub.slowCount, 1);
   slow.listener.isSlow = false;

@@ -181,10 +181,10 @@ class WatchSimulation {
       watch.resume();
     }
     while (this.hub.hasWork) this.hub.catchUp();
-    for (const one of this.readers) if (!one.isCancelled) this.#judge(one.reader, one.watch.isSynced);
+    for (const one of this.readers) if (!one.isCancelled) this.#judge(one.reader, one.watch.isCaughtUp);
   }
 
-  #judge({ request, from, received, compactedAt }: Reader, isSynced: boolean): void {
+  #judge({ request, from, received, compactedAt }: Reader, isCaughtUp: boolean): void {
     const end = compactedAt === null ? Infinity : (received.at(-1)?.revision ?? 0);
     const wanted = this.facts.filter(({ revision, key: one, value }) => {
       if (revision < from || revision > end || (value === null ? request.noDelete : request.noPut)) return false;
@@ -202,7 +202,7 @@ class WatchSimulation {
       else if (before !== null || revision - 1 >= this.driver.machine.compactRevision) assert.equal(before, asItWas);
     }
     assert.equal(
-      isSynced,
+      isCaughtUp,
       compactedAt === null && from <= this.driver.machine.revision + (request.startRevision === 0 ? 1 : 0),
     );
   }

@@ -62,7 +62,7 @@ export class ReadClient implements Client {
       }
       this.#state = { index, answer: null };
       onIndex(index);
-      raft.start(async () => {
+      raft.spawn(async () => {
         while (raft.lastApplied < index && !raft.stopped) await raft.applied.wait();
         if (!raft.stopped) this.#state = { index, answer: [...member.applied] };
       });

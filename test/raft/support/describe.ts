@@ -107,7 +107,7 @@ export function describeMember(cluster: Cluster, member: Member, words: readonly
       case 'uncommitted':
         return `uncommitted=${raft.uncommittedBytes}`;
       case 'timeout':
-        return `timeout=${raft.electionTimeoutMs}`;
+        return `timeout=${raft.randomizedElectionTimeoutMs}`;
       case 'members': {
         const { voters, learners } = raft.configuration;
         const names = voters.map((id) => cluster.nameOf(id)).join(',') || 'unknown';
