@@ -2,7 +2,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { LRUCache } from 'lru-cache';
-import { type CallStatus, Status, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
+import { type CallStatus, Status, type UnaryContext } from '../../http2/handlers.js';
 import { BCRYPT_SOURCE } from '../../lib/generated/constants.js';
 import { StatusError } from '../errors.js';
 
@@ -14,8 +14,6 @@ const MAX_PASSWORD_BYTES = 72;
 const TOO_LONG: CallStatus = { code: Status.UNKNOWN, message: 'bcrypt: password length exceeds 72 bytes' };
 const CANCELLED: CallStatus = { code: Status.CANCELLED, message: 'context canceled' };
 
-/** Passwords that may wait to be hashed. The last of them waits for more than ten minutes at etcd's default cost. */
-const MAX_WAITING = 10_000;
 /** Passwords that are remembered as right. */
 const MAX_VERIFIED = 1_000;
 
@@ -24,7 +22,6 @@ type PasswordCall = Pick<UnaryContext, 'onCancel'>;
 /** Hashes passwords with bcrypt, as etcd does. One at a time, so that they never take more than one processor core. */
 export class Passwords {
   #last: Promise<unknown> = Promise.resolve();
-  #waiting = 0;
   /** Started with the first password. It takes about 0.1 s for each, which would block the event loop. */
   #thread: Worker | null = null;
   /**
@@ -58,10 +55,8 @@ export class Passwords {
     });
   }
 
-  /** Runs `work` after all others. Rejects if too many wait, or if the caller has given up by then. */
+  /** Runs `work` after all others. Rejects if the caller has given up by then. The service Auth limits how many wait. */
   #inTurn<T>(call: PasswordCall, work: () => Promise<T>): Promise<T> {
-    if (this.#waiting >= MAX_WAITING) return Promise.reject(new StatusError(TOO_MANY_REQUESTS));
-    this.#waiting++;
     let isCancelled = false;
     call.onCancel(() => (isCancelled = true));
     const result = this.#last.then(() => {
@@ -69,7 +64,7 @@ export class Passwords {
       call.onCancel(null);
       return work();
     });
-    this.#last = result.catch(() => undefined).finally(() => this.#waiting--);
+    this.#last = result.catch(() => undefined);
     return result;
   }
 

@@ -25,7 +25,7 @@ import type { KvResult } from '../../kv/results.js';
 /** The permissions of the role root, as RoleGet returns them. */
 const EVERYTHING = { type: Permission_Type.READWRITE, key: '', rangeEnd: FROM_KEY };
 
-/** Limit for the names and passwords of all requests that wait until their password is hashed. */
+/** Limit for all requests that wait until their password is hashed. */
 const MAX_WAITING_BYTES = 16 * 1024 * 1024;
 /** What each of these requests counts in addition. */
 const OVERHEAD_BYTES = 1024;
@@ -93,8 +93,8 @@ export function authService(
 
   let waitingBytes = 0;
   /** Limits the memory of requests that wait until their password is hashed. */
-  const limited = async <T>({ name, password }: AuthenticateRequest, run: () => Promise<T>): Promise<T> => {
-    const bytes = OVERHEAD_BYTES + name.length + password.length;
+  const limited = async <T>(requestBytes: number, run: () => Promise<T>): Promise<T> => {
+    const bytes = OVERHEAD_BYTES + requestBytes;
     if (waitingBytes + bytes > MAX_WAITING_BYTES) throw new StatusError(TOO_MANY_REQUESTS);
     waitingBytes += bytes;
     return run().finally(() => (waitingBytes -= bytes));
@@ -108,14 +108,14 @@ export function authService(
         const { isEnabled: enabled, revision: authRevision } = member.auth.view;
         return { enabled, authRevision };
       }),
-      unary(AuthService.Authenticate, logger, async (request, call) => {
-        const { token, revision } = await limited(request, () => login(request, call));
+      unary(AuthService.Authenticate, logger, async (request, call, requestBytes) => {
+        const { token, revision } = await limited(requestBytes, () => login(request, call));
         return encoder.encode(revision, AuthenticateResponse.encode({ token }));
       }),
-      unary(AuthService.UserAdd, logger, async (request, call) => {
+      unary(AuthService.UserAdd, logger, async (request, call, requestBytes) => {
         const hasPassword = request.options?.noPassword !== true;
         const hash = () => passwords.hash(request.password, call);
-        const hashedPassword = hasPassword ? await limited(request, hash) : '';
+        const hashedPassword = hasPassword ? await limited(requestBytes, hash) : '';
         const entry = AuthUserAddRequest.encode({ ...request, password: '', hashedPassword });
         return propose(AuthOperation.userAdd, entry, call);
       }),
@@ -130,8 +130,8 @@ export function authService(
         return { users: member.auth.view.userNames() };
       }),
       change(AuthOperation.userDelete, AuthService.UserDelete),
-      unary(AuthService.UserChangePassword, logger, async (request, call) => {
-        const hashedPassword = await limited(request, () => passwords.hash(request.password, call));
+      unary(AuthService.UserChangePassword, logger, async (request, call, requestBytes) => {
+        const hashedPassword = await limited(requestBytes, () => passwords.hash(request.password, call));
         const entry = AuthUserChangePasswordRequest.encode({ ...request, password: '', hashedPassword });
         return propose(AuthOperation.userChangePassword, entry, call);
       }),

@@ -34,9 +34,12 @@ async function authenticating() {
   };
   const lines: LogLine[] = [];
   const table = authService(member, new ResponseEncoder(member), recordingLogger(lines), passwords, tokens);
-  const login = (name: string, password: string, remainingMs = Infinity): Promise<string> =>
+  const login = (name: string, password: string, remainingMs = Infinity, padding = ''): Promise<string> =>
     new Promise((resolve) => {
-      const request = AuthenticateRequest.encode({ name, password });
+      // Of a repeated field, only the last value counts.
+      const request = Buffer.concat(
+        [{ name: padding }, { name, password }].map((part) => AuthenticateRequest.encode(part)),
+      );
       const call = new TestCall({ remainingMs, peerAddress: '10.0.0.1:1' });
       table.unary.get(AuthService.Authenticate.path)?.(request, call, (failure) => resolve(wordOf(failure)));
     });
@@ -70,11 +73,11 @@ test('verifies the password again when users or roles have changed meanwhile', a
   assert.equal(await login('alice', 'right'), FAILED);
 });
 
-test('limits the memory of logins that wait', async () => {
+test('limits the memory of logins that wait, including bytes without effect', async () => {
   const { login, member } = await authenticating();
   member.readOutcome = 'silence';
   const long = 'x'.repeat(1024 * 1024);
-  const waiting = Array.from({ length: 15 }, () => login('alice', long));
+  const waiting = Array.from({ length: 15 }, () => login('alice', 'short', Infinity, long));
   assert.equal(await Promise.race([...waiting, login('alice', long)]), 'too many requests');
 });
 

@@ -45,16 +45,3 @@ test('does not hash the passwords of callers that have given up, and not twice f
   await slow;
   assert.deepEqual(order.slice(4), ['known', 'slow']);
 });
-
-test('rejects a password when too many wait', async () => {
-  const passwords = new Passwords(4);
-  const waiting = Array.from({ length: 10_000 }, () => {
-    const given = new TestCall();
-    const outcome = assert.rejects(passwords.hash('secret', given), { message: 'context canceled' });
-    given.cancel();
-    return outcome;
-  });
-  await assert.rejects(passwords.hash('secret', call), { message: 'etcdserver: too many requests' });
-  await Promise.all(waiting);
-  assert.match(await passwords.hash('secret', call), /^\$2/);
-});
