@@ -160,11 +160,11 @@ test('members, endpoints, alarms and maintenance', async () => {
     ),
     'endpoint status --cluster -w json': new RegExp(`^\\[{"Endpoint":"${url}","Status":{"header":.*"raftkvVersion":`),
     'endpoint --cluster=true health': new RegExp(
-      `^${url} is healthy: successfully committed proposal: took = [\\d.]+ms\\n$`,
+      `^${url} is healthy: successfully committed proposal: took = [\\d.]+m?s\\n$`,
     ),
     'endpoint hashkv': new RegExp(`^${url}, \\d+, \\d+\\n$`),
     'alarm list': '',
-    defrag: new RegExp(`^Finished defragmenting etcd member\\[${url}\\]. took [\\d.]+ms\\n$`),
+    defrag: new RegExp(`^Finished defragmenting etcd member\\[${url}\\]. took [\\d.]+m?s\\n$`),
     [`move-leader ${id}`]: `Leadership transferred from ${id} to ${id}\n`,
   });
   const table = Buffer.from(await printed('endpoint health -w table'), 'latin1').toString();
