@@ -177,6 +177,9 @@ export function peek(socket: Socket, length: number, onBytes: (bytes: Buffer) =>
   onReadable(); // there is no event for bytes that an earlier call has put back
 }
 
+/** The first bytes and the handshakes of an honest client may take this long. */
+const GRACE_MS = 2_000;
+
 /**
  * Limits the number of connections to several ports. At the limit a new connection replaces an unused one, so that silent clients
  * cannot keep others out. It is refused only if all are in use.
@@ -187,8 +190,8 @@ export class ConnectionBudget {
   refused = 0;
   /** The servers behind the ports. `closeIdle` closes one connection without a request, or returns false. */
   readonly servers: { closeIdle(): boolean }[] = [];
-  /** Connections that may not have sent anything yet. The oldest first. */
-  readonly #new = new Set<Socket>();
+  /** Connections that no server has yet, with the time at which they were accepted. The oldest first. */
+  readonly #new = new Map<Socket, number>();
 
   constructor(readonly limit: number) {}
 
@@ -199,8 +202,14 @@ export class ConnectionBudget {
       return false;
     }
     this.open++;
-    this.#new.add(socket);
+    this.#new.set(socket, performance.now());
     return true;
+  }
+
+  /** Called when one of `servers` gets the connection. From now on only that server knows whether it is in use. */
+  handOver(socket: Socket): void {
+    // Node.js has no public way from a TLS socket to the socket that it wraps.
+    this.#new.delete((socket as Socket & { _parent: Socket | null })._parent ?? socket);
   }
 
   release(socket: Socket): void {
@@ -208,14 +217,18 @@ export class ConnectionBudget {
     this.#new.delete(socket);
   }
 
+  /** Connections that have just arrived are the last choice. Otherwise clients that connect together would replace each other. */
   #closeUnused(): boolean {
-    for (const socket of this.#new) {
-      this.#new.delete(socket);
-      if (socket.bytesRead > 0) continue;
-      socket.destroy();
-      return true;
-    }
-    return this.servers.some((server) => server.closeIdle());
+    return this.#closeNew(GRACE_MS) || this.servers.some((server) => server.closeIdle()) || this.#closeNew(0);
+  }
+
+  #closeNew(minAgeMs: number): boolean {
+    const [oldest] = this.#new;
+    if (oldest === undefined) return false;
+    const [socket, acceptedAt] = oldest;
+    if (performance.now() - acceptedAt < minAgeMs) return false;
+    socket.destroy();
+    return this.#new.delete(socket);
   }
 }
 

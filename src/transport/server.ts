@@ -4,7 +4,7 @@ import { type CallStatus, Status, type StreamHandler, type UnaryHandler } from '
 import { RequestMemory } from '../http2/limits.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
-import { ConnectionBudget, IdleSockets } from '../lib/listener.js';
+import { ConnectionBudget } from '../lib/listener.js';
 import { LimitedLog } from '../lib/logger.js';
 import type { MemberId } from '../raft/messages.js';
 import { type ClusterDescription, type Introduction, RaftService } from '../rpc/generated/raftkv.raft.js';
@@ -75,11 +75,9 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
   /** For nodes that are about to join. Their proof of the secret does not name a member, so another one could have passed it on. */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
-  /** Their callers have not proved the shared secret yet. */
-  const unverified = new IdleSockets();
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
   // The connection of a member always has an open call, so strangers cannot displace it.
-  connections.servers.push(unverified, server, joinServer);
+  connections.servers.push(server, joinServer);
 
   const onConnection = (socket: Socket): void => {
     const { remoteAddress = 'unix socket' } = socket;
@@ -88,10 +86,9 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
       socket.destroy(); // it has closed since the handshake
       return;
     }
-    unverified.add(socket);
-    const verified = verifyCaller(socket, secret, { clusterId, memberId }).finally(() => unverified.delete(socket));
-    verified.then(
+    verifyCaller(socket, secret, { clusterId, memberId }).then(
       ({ isDescribeOnly }) => {
+        connections.handOver(socket);
         if (!socket.destroyed) (isDescribeOnly ? joinServer : server).accept(socket, null, certificate);
       },
       (thrown: unknown) => {

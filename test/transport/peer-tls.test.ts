@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { TLSSocket } from 'node:tls';
+import { Duplex } from 'node:stream';
+import { connect as connectTls, TLSSocket } from 'node:tls';
 import { after, test, type TestContext } from 'node:test';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
@@ -290,3 +291,18 @@ for (const scheme of ['http', 'https']) {
     );
   });
 }
+
+test('at the limit, a new connection replaces one that does not finish its TLS handshake', async (t) => {
+  const { server: tls } = await openTls(planOf(server), own, recordingLogger([]));
+  const url = await new TestMember(t, PEER).listen({ listenUrls: ['https://127.0.0.1:0'], tls, maxConnections: 1 });
+  const open = () => connect(Number(new URL(url).port), '127.0.0.1').on('error', () => undefined);
+  const stalled = open();
+  // This client receives nothing, so it sends only its first message.
+  const oneWay = new Duplex({ read() {}, write: (chunk: Buffer, _encoding, done) => void stalled.write(chunk, done) });
+  const client = connectTls({ socket: oneWay });
+  t.after(() => client.destroy());
+  await once(stalled, 'data');
+  const next = open();
+  await until('a connection is closed', () => stalled.closed || next.closed);
+  assert.equal(next.closed, false);
+});

@@ -44,8 +44,7 @@ export interface OpenListener {
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
   const { listenUrls, tls, connections, logger } = options;
   const http = new HttpServer(options.http);
-  connections?.servers.push(http.idle);
-  const accept = http.accept.bind(http);
+  const accept = httpAcceptor(http, connections);
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
     : null;
@@ -61,12 +60,14 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   const { listenUrls, tls, connections, logger, serving } = options;
   const server = new GrpcServer({ ...options, statusOf: (error) => statusOf(error, logger) });
   const http = new HttpServer(options.http);
-  connections?.servers.push(http.idle, server);
+  const acceptHttp = httpAcceptor(http, connections);
+  connections?.servers.push(server);
   const acceptGrpc = async (socket: Socket, peerCommonName: string | null): Promise<void> => {
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);
     await serving;
     socket.off('error', drop);
+    connections?.handOver(socket);
     if (!socket.destroyed) server.accept(socket, peerCommonName);
   };
   const acceptor = tls
@@ -76,7 +77,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
         onSecure: (socket) => {
           // A client without ALPN speaks HTTP/1.1, as in etcd.
           if (socket.alpnProtocol === 'h2') void acceptGrpc(socket, peerCommonNameOf(socket));
-          else http.accept(socket);
+          else acceptHttp(socket);
         },
         logger,
       })
@@ -84,7 +85,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   const onPlain = (socket: Socket): void =>
     peek(socket, HTTP2_START.length, (start) => {
       if (start.equals(HTTP2_START)) void acceptGrpc(socket, null);
-      else http.accept(socket);
+      else acceptHttp(socket);
     });
   const listeners = await openListeners(listenUrls, onPlain, acceptor, connections);
   const drain = () => {
@@ -92,6 +93,15 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     return Promise.all([server.drain(SERVER_STOPPED), http.drain()]);
   };
   return withDrain(listeners, drain, logger);
+}
+
+/** Adds `http` to the servers of the budget. Returns the function that gives it a connection. */
+function httpAcceptor(http: HttpServer, connections: ConnectionBudget | undefined): (socket: Socket) => void {
+  connections?.servers.push(http.idle);
+  return (socket) => {
+    connections?.handOver(socket);
+    http.accept(socket);
+  };
 }
 
 /** Chooses the first of `supported` protocols that the client offers. */

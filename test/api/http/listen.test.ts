@@ -73,6 +73,24 @@ for (const [what, input] of [
   });
 }
 
+test('at the limit, closes old connections without a protocol first, then idle ones, then new ones', async (t) => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const { hostAndPort } = await serve({ connections: new ConnectionBudget(3) });
+  const [idle, old, used] = [await open(hostAndPort), await open(hostAndPort), await open(hostAndPort)];
+  old.write('P');
+  idle.write(GET_VERSION);
+  used.write(opening);
+  await Promise.all([once(idle, 'data'), once(used, 'data')]);
+  now += 5_000;
+  const sockets = [old, idle, used];
+  for (let count = 0; count < 4; count++) {
+    sockets.push(await open(hostAndPort));
+    await until('a connection is closed', () => sockets.some(({ closed }) => closed));
+    assert.ok(sockets.shift()?.closed, `connection ${count} is closed`);
+  }
+});
+
 test('at the limit, refuses new connections while all others have a request in progress', async () => {
   const connections = new ConnectionBudget(2);
   let requests = 0;
