@@ -5,7 +5,7 @@ import { RaftLog } from '../raft/log.js';
 import type { Configuration, Entry, MemberId } from '../raft/messages.js';
 import type { Disk } from '../storage/disk.js';
 import { DamageError } from '../storage/errors.js';
-import { readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
+import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
 import { MemberError } from './errors.js';
 import { openMemberDisk } from './member-disk.js';
 
@@ -59,18 +59,16 @@ export async function forceNewCluster(disk: Disk, { newClusterId, bootId }: Forc
   const isBegun = previous?.stage === 'begun';
   const clusterId = isBegun ? marker.clusterId : newClusterId;
   const formerClusterId = isBegun ? previous.formerClusterId : marker.clusterId;
-  // Written before the log changes: a member that is a majority by itself must never use the id of the old cluster.
   const forced = (stage: 'begun' | 'done') => ({ ...marker, clusterId, forced: { formerClusterId, stage } });
-  await writeMemberMarker(disk, forced('begun'));
-  const left = await removeOtherMembers(disk, memberId, clusterId, bootId);
+  const left = await removeOtherMembers(disk, marker, forced('begun'), bootId);
   await writeMemberMarker(disk, forced('done'));
   return { kind: 'done', memberId, clusterId, formerClusterId, left };
 }
 
 async function removeOtherMembers(
   disk: Disk,
-  memberId: MemberId,
-  clusterId: bigint,
+  { memberId, clusterId }: MemberMarker,
+  begun: MemberMarker,
   bootId: number,
 ): Promise<readonly MemberId[]> {
   const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk);
@@ -86,6 +84,9 @@ async function removeOtherMembers(
         'the member was removed from its cluster, or has not received its data yet',
       );
     }
+    // After the checks, so that a rejected member can return to its cluster. Before the log changes, because a member that is a
+    // majority by itself must never use the id of the old cluster.
+    await writeMemberMarker(disk, begun);
     // The data may have been refused in the old cluster. The new one has no others.
     await store.raftStore.saveStarts({
       published: store.raftStore.starts.published + SKIPPED_STARTS,

@@ -58,6 +58,7 @@ async function logOf(disk: Disk, clusterId: bigint) {
   return { hardState, configuration: log.configuration, changes };
 }
 
+const UNCHANGED = { memberId: 1n, clusterId: OLD, created: true };
 const ALONE: Configuration = { voters: [1n], learners: [] };
 
 test('keeps the log, appends the removal of the other members, and changes the cluster id', async () => {
@@ -138,10 +139,19 @@ test('an interruption never leaves a single-member cluster with the old cluster 
   });
 });
 
+test('a member with a damaged key space stays in its cluster, which can repair it', async () => {
+  await withMember(async (disk) => {
+    await disk.remove('kv-0');
+    await assert.rejects(forceNewCluster(disk, ask()), { code: 'STORAGE_DAMAGE' });
+    assert.deepEqual(await readMemberMarker(disk), UNCHANGED);
+  });
+});
+
 test('rejects a removed member, and a data directory without a member', async () => {
   await withMember(
     async (disk) => {
       await assert.rejects(forceNewCluster(disk, ask()), { code: 'MEMBER_REMOVED' });
+      assert.deepEqual(await readMemberMarker(disk), UNCHANGED);
     },
     { voters: [2n, 3n], learners: [] },
   );
