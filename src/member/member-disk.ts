@@ -184,8 +184,11 @@ export class KeySpace {
   }
 
   #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>): Backup {
+    const store = this.#store;
+    // The installation of a snapshot closes the database with its views. That is no fault of the disk.
+    const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : unavailable());
     return {
-      nextChunk: () => chunks.next().then(({ value }) => value ?? null, this.#rethrow),
+      nextChunk: () => chunks.next().then(({ value }) => value ?? null, onError),
       close: () => chunks.return(undefined).then(() => view.close()),
     };
   }
