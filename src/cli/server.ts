@@ -86,6 +86,7 @@ async function load(args: readonly string[]): Promise<Loaded> {
 }
 
 async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger): Promise<number> {
+  const notifySystemd = systemdNotifier(logger);
   const exitWith = (error: Error, message: string): never => {
     logger.fatal({ err: error }, message);
     process.exit(exitCodeOf(error));
@@ -137,7 +138,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
       },
       'ready to serve client requests',
     );
-    notifySystemd(logger);
+    notifySystemd();
   });
 
   if (config.auditLog !== null) process.on('SIGHUP', () => server.reopenFiles());
@@ -160,18 +161,26 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
 }
 
 /**
- * Ends the start of a unit with `Type=notify`. Node.js has no datagram sockets for files, and by default systemd ignores other processes
- * such as `systemd-notify`. So this process calls the library of systemd.
+ * Returns the function that ends the start of a unit with `Type=notify`. Node.js has no datagram sockets for files, and by default systemd
+ * ignores other processes such as `systemd-notify`. So this process calls the library of systemd.
+ *
+ * @throws ConfigError if the library cannot be loaded: systemd would wait for ever
  */
-function notifySystemd(logger: Logger): void {
-  if (!process.env['NOTIFY_SOCKET']) return;
+function systemdNotifier(logger: Logger): () => void {
+  if (!process.env['NOTIFY_SOCKET']) return () => undefined;
   try {
     const koffi = createRequire(import.meta.url)('koffi') as typeof Koffi;
     const notify = koffi.load('libsystemd.so.0').func('int sd_notify(int, const char *)');
-    const result = notify(0, 'READY=1') as number;
-    if (result < 0) throw new Error(`sd_notify failed with errno ${-result}`);
+    return () => {
+      const result = notify(0, 'READY=1') as number;
+      if (result < 0) logger.error({ errno: -result }, 'failed to notify systemd');
+    };
   } catch (thrown) {
-    logger.error({ err: asError(thrown) }, 'failed to notify systemd');
+    const [reason] = asError(thrown).message.split('\n');
+    throw new ConfigError(
+      `cannot notify systemd: ${reason}; install libsystemd.so.0 and the optional dependency koffi, ` +
+        'or start without NOTIFY_SOCKET (Type=exec in the unit)',
+    );
   }
 }
 

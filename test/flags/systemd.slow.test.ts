@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Cluster, type MemberProcess } from '../cluster/harness.js';
@@ -37,4 +37,20 @@ test('a member sends READY=1 to $NOTIFY_SOCKET when its cluster serves, and runs
   await other.logs(/failed to notify systemd/);
   await cluster.memberReady(other);
   assert.equal(received, `READY=1 ${member.pid}\n`);
+});
+
+const WITHOUT_KOFFI = `
+const { dlopen } = process;
+process.dlopen = (module, path) => dlopen(module, path.replace(/koffi.node$/, 'missing.node'));`;
+
+test('a member that cannot load what it needs to notify systemd does not start', async (t) => {
+  const cluster = await Cluster.prepare({ program: 'raftkv', members: 1 });
+  t.after(() => cluster.destroy());
+  const [member] = cluster.members as [MemberProcess];
+  const preload = join(cluster.directory, 'preload.cjs');
+  writeFileSync(preload, WITHOUT_KOFFI);
+  member.start([], ['env', 'NOTIFY_SOCKET=@notify', `NODE_OPTIONS=--require ${preload}`]);
+  await member.logs(/notify systemd/);
+  assert.doesNotMatch(member.log, /starting member/);
+  assert.equal(await member.ended(), 2);
 });
