@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { isInstalled, type Program } from '../cluster/harness.js';
 import { measureEmbedded } from './embedded.js';
+import { measureKeys } from './keys.js';
 import { measureLeases } from './leases.js';
 import { measureLocks } from './locks.js';
 import { coreTimes } from './process-usage.js';
@@ -23,6 +24,7 @@ Loads a cluster of three members on this machine and one of etcd, if it is insta
   --json FILE      write all figures there, too
 
 In place of that:
+  --keys N         one member with so many keys; one round by default. --only sorted or random: the order of the writes
   --leases N       what so many leases cost
   --watches N      what so many watches cost
   --locks N        how often a lock changes hands among so many
@@ -38,6 +40,7 @@ const { values } = parseArgs({
     only: { type: 'string', multiple: true, default: [] },
     programs: { type: 'string', default: 'raftkv,etcd' },
     baseline: { type: 'string' },
+    keys: { type: 'string' },
     leases: { type: 'string' },
     watches: { type: 'string' },
     locks: { type: 'string' },
@@ -56,7 +59,7 @@ process.env['MALLOC_ARENA_MAX'] ??= '1';
 const thorough: Timing = { warmUpMs: 1000, windowMs: 4000, turns: 8, settleMs: 10_000, leaderKills: 3 };
 const quick: Timing = { warmUpMs: 500, windowMs: 1000, turns: 2, settleMs: 1000, leaderKills: 1 };
 const timing = values.quick ? quick : thorough;
-const rounds = Number(values.rounds ?? (values.quick ? 1 : 3));
+const rounds = Number(values.rounds ?? (values.quick || values.keys !== undefined ? 1 : 3));
 
 const known: readonly Program[] = ['raftkv', 'etcd'];
 const wanted = values.programs.split(',');
@@ -102,8 +105,12 @@ const coresBefore = coreTimes();
 const results = new Map(contestants.map(({ name }): [string, RoundResult[]] => [name, []]));
 for (let round = 0; round < rounds; round++) {
   console.error(`round ${round + 1} of ${rounds}`);
-  const found = await runRound(round % 2 === 0 ? contestants : contestants.toReversed(), timing, values.only);
-  for (const [name, result] of found) results.get(name)?.push(result);
+  const inTurn = round % 2 === 0 ? contestants : contestants.toReversed();
+  if (values.keys === undefined) {
+    for (const [name, result] of await runRound(inTurn, timing, values.only)) results.get(name)?.push(result);
+  } else {
+    for (const one of inTurn) results.get(one.name)?.push(await measureKeys(one, Number(values.keys), values.only));
+  }
 }
 
 console.log(

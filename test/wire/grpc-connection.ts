@@ -41,7 +41,7 @@ const NOTHING: Buffer = Buffer.alloc(0);
 interface Call {
   readonly done: (reply: Reply) => void;
   headers: ReadonlyMap<string, string> | null;
-  body: Buffer;
+  readonly parts: Buffer[];
   sendWindow: number;
   /** What the server's windows have not let through yet. */
   unsent: Buffer;
@@ -140,7 +140,7 @@ export class GrpcConnection {
     }
     const id = this.#nextStreamId;
     this.#nextStreamId += 2;
-    const call: Call = { done, headers: null, body: NOTHING, sendWindow: this.#peerInitialWindow, unsent: body };
+    const call: Call = { done, headers: null, parts: [], sendWindow: this.#peerInitialWindow, unsent: body };
     this.#calls.set(id, call);
     this.#frame(Frame.HEADERS, Flag.END_HEADERS, id, this.#encoder.callHeaders(path, metadata));
     this.#sendBody(id, call);
@@ -318,7 +318,7 @@ export class GrpcConnection {
     const call = this.#calls.get(streamId);
     if (call === undefined) return;
     const data = withoutPadding(flags, payload);
-    call.body = call.body.length === 0 ? data : Buffer.concat([call.body, data]);
+    call.parts.push(data);
     if ((flags & Flag.END_STREAM) !== 0) this.#finish(streamId, STREAM_RESET, 'reply ended without trailers');
   }
 
@@ -340,7 +340,7 @@ export class GrpcConnection {
     const call = this.#calls.get(streamId);
     if (call === undefined) return;
     this.#calls.delete(streamId);
-    call.done({ status, message, body: call.body });
+    call.done({ status, message, body: call.parts.length === 1 ? call.parts[0]! : Buffer.concat(call.parts) });
   }
 
   #onSettings(payload: Buffer): void {
