@@ -122,8 +122,8 @@ class BranchChanges {
 
   /** @throws KvError KV_DUPLICATE_KEY */
   put(key: Key): void {
-    if (this.#puts.has(key) || this.#deletes.covers({ key, rangeEnd: '' })) throw duplicateKey();
-    this.#puts.set(key, true);
+    const isNew = this.#puts.set(key, true);
+    if (!isNew || this.#deletes.covers({ key, rangeEnd: '' })) throw duplicateKey();
   }
 
   /**

@@ -4,7 +4,7 @@ import type { KeyHistory } from './key-index.js';
 import { type Key, keyAfter } from './key.js';
 import type { LeaseTable } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
-import { encodeRevision } from './revision-store.js';
+import { encodeRevision } from './revision-chunks.js';
 import { StepBudget } from './steps.js';
 
 /** The result of HashKV. Members with the same revision and compact revision must have the same hash. */

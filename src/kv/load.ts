@@ -4,7 +4,8 @@ import type { Key } from './key.js';
 import { NO_LEASE } from './lease-table.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
 import type { KvStore, KvWrite, Table } from './ports.js';
-import { decodeRevision, storedBytes } from './revision-store.js';
+import { decodeChunk, RevisionChunks } from './revision-chunks.js';
+import { storedBytes } from './revision-store.js';
 import { decodeKeyValue } from './wire/key-value.js';
 
 export type { StateRecord };
@@ -46,6 +47,7 @@ export async function loadTable<T>(
 
 interface LoadedIndex {
   readonly index: KeyIndex;
+  readonly chunks: RevisionChunks;
   /** The size of all records. */
   readonly bytes: number;
   /** The lease of each existing key that has one. */
@@ -55,26 +57,29 @@ interface LoadedIndex {
 /** Reads all revisions and builds the index. @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes meanwhile */
 export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<LoadedIndex> {
   const index = new KeyIndex();
+  const chunks = new RevisionChunks(store);
   const batch = new Map<Key, KeyHistory>();
   const attachments = new Map<Key, bigint>();
   let bytes = 0;
   for await (const page of store.scan('revision')) {
-    for (const [revision, record] of page) {
-      const { main, sub } = decodeRevision(revision);
-      const { key, createRevision, version, lease } = decodeKeyValue(record);
-      const size = storedBytes(record);
-      bytes += size;
-      const history = batch.get(key) ?? index.find(key);
-      if (version === 0 || history?.isLive === false) index.setLive(key, version > 0);
-      if (history) history.append(main, sub, createRevision, version, size);
-      else batch.set(key, new KeyHistory(main, sub, createRevision, version, size));
-      if (lease !== NO_LEASE) attachments.set(key, lease);
-      else if (attachments.size > 0) attachments.delete(key);
+    for (const [chunkKey, chunk] of page) {
+      chunks.add(chunkKey);
+      for (const { main, sub, kv: record } of decodeChunk(chunk)) {
+        const { key, createRevision, version, lease } = decodeKeyValue(record);
+        const size = storedBytes(record);
+        bytes += size;
+        const history = batch.get(key) ?? index.find(key);
+        if (version === 0 || history?.isLive === false) index.setLive(key, version > 0);
+        if (history) history.append(main, sub, createRevision, version, size);
+        else batch.set(key, new KeyHistory(main, sub, createRevision, version, size));
+        if (lease !== NO_LEASE) attachments.set(key, lease);
+        else if (attachments.size > 0) attachments.delete(key);
+      }
     }
     if (batch.size < batchKeys) continue;
     index.insertAll(batch);
     batch.clear();
   }
   index.insertAll(batch);
-  return { index, bytes, attachments };
+  return { index, chunks, bytes, attachments };
 }

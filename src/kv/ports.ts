@@ -9,7 +9,7 @@ export interface Revision {
  *
  * | table      | key                                         | value                                     |
  * |------------|---------------------------------------------|-------------------------------------------|
- * | `revision` | main (8 bytes BE), sub (4 bytes BE)         | see kv/revision-store.ts                  |
+ * | `revision` | see kv/revision-chunks.ts                   | the same                                  |
  * | `member`   | member id (8 bytes BE)                      | see kv/members.ts                         |
  * | `lease`    | lease id (8 bytes BE, signed)               | see kv/lease-table.ts                     |
  * | `auth`     | see kv/auth/auth-store.ts                   | the same                                  |
@@ -30,8 +30,9 @@ export interface KvStore {
   /** Takes a few microseconds. The value is a copy that the caller may keep. */
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
-   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves. `writes` may be millions, and is read once.
-   * A revision may be put only if it does not exist, and removed only if it does. Other keys may occur once per call.
+   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves. `writes` may be millions, and is read once,
+   * when the earlier calls are complete. A key of `revision` may be put only if it does not exist, and removed only if it does.
+   * Other keys may occur once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
   /** Reads a table in key order, in pages, as it was when the scan began. Throws at the end if records are missing or outdated. */

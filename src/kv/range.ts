@@ -184,7 +184,7 @@ class RangeRead {
         return history.main(position);
       case SortTarget.VALUE:
         this.budget.spend(history.bytes(position), 0);
-        return decodeKeyValue(this.mvcc.read(history, position)).value;
+        return Buffer.from(decodeKeyValue(this.mvcc.read(history, position)).value);
       default:
         return this.#scanCount; // the scan is in key order
     }

@@ -1,40 +1,24 @@
-import { LRUCache } from 'lru-cache';
 import { asError } from '../lib/errors.js';
 import { DamagedStoreError } from './errors.js';
 import type { Key } from './key.js';
-import type { KvStore, KvWrite, Revision } from './ports.js';
+import type { KvWrite, Revision } from './ports.js';
+import { RevisionCache } from './revision-cache.js';
+import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revision-chunks.js';
 import { encodeKeyValue } from './wire/key-value.js';
 
-/* In the table `revision`, under main and sub: a mvccpb.KeyValue; for a deletion only key and mod_revision. */
-export const REVISION_KEY_BYTES = 12;
+/** What a removal counts in pendingBytes. Less makes batches larger; more rewrites the same chunk in more batches. */
+const REMOVAL_BYTES = 256;
+
 const NO_VALUE = Buffer.alloc(0);
 
 export function encodeDeletion(key: Key, main: number): Buffer {
   return encodeKeyValue(key, 0, main, 0, NO_VALUE, 0n);
 }
 
-/** The size of a record in the store, including its key. */
+/** The size of a record in the store, including its revision. */
 export function storedBytes(record: Buffer): number {
-  return record.length + REVISION_KEY_BYTES;
+  return record.length + REVISION_BYTES;
 }
-
-export function encodeRevision(main: number, sub: number): Buffer {
-  const key = Buffer.allocUnsafe(REVISION_KEY_BYTES);
-  key.writeUInt32BE(Math.floor(main / 2 ** 32), 0);
-  key.writeUInt32BE(main % 2 ** 32, 4);
-  key.writeUInt32BE(sub, 8);
-  return key;
-}
-
-export function decodeRevision(key: Buffer): Revision {
-  return { main: key.readUInt32BE(0) * 2 ** 32 + key.readUInt32BE(4), sub: key.readUInt32BE(8) };
-}
-
-/** Memory that a cache entry needs in addition to the record. */
-const CACHE_ENTRY_BYTES = 200;
-
-/** A record larger than this share of the cache is not cached. */
-const CACHE_ENTRY_SHARE = 1 / 8;
 
 /** The number and the size of the records in the store. */
 export interface RecordTotals {
@@ -60,22 +44,19 @@ export interface RevisionBatch {
   readonly bytes: number;
 }
 
-/** Encodes each write when it is needed: all of them together would need several times the memory of the records. */
-function* writesOf(
+/** Encodes each change when it is needed: all of them together would need several times the memory of the records. */
+function* changesOf(
   revisions: readonly (readonly Unflushed[])[],
   from: number,
-  removals: readonly number[],
-): Iterable<KvWrite> {
+  removals: readonly Revision[],
+): Iterable<StoredChange> {
+  // A record can be compacted before it is written.
+  const removed = new Set(removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`));
   for (const [place, records] of revisions.entries()) {
-    for (const [sub, record] of records.entries()) {
-      const main = from + place;
-      yield { table: 'revision', key: encodeRevision(main, sub), value: recordOf(record, main) };
+    const main = from + place;
+    for (let sub = 0; sub < records.length; sub++) {
+      if (removed.size === 0 || !removed.has(`${main}.${sub}`)) yield { main, sub, kv: recordOf(records[sub]!, main) };
     }
-  }
-  // After the new records: a record can be compacted before it is written.
-  for (let at = 0; at < removals.length; at += 2) {
-    const key = encodeRevision(removals[at] as number, removals[at + 1] as number);
-    yield { table: 'revision', key, value: null };
   }
 }
 
@@ -84,8 +65,8 @@ function* writesOf(
  * the store, through a cache.
  */
 export class RevisionStore {
-  readonly #store: KvStore;
-  readonly #cache: LRUCache<number | string, Buffer>;
+  readonly #chunks: RevisionChunks;
+  readonly #cache: RevisionCache;
   /** The records from revision #unflushedFrom on, by revision and then by sub-revision. */
   #unflushed: Unflushed[][] = [];
   #unflushedFrom: number;
@@ -93,8 +74,8 @@ export class RevisionStore {
   #untakenFrom: number;
   #untakenBytes = 0;
   #batchBytes = 0;
-  /** Revisions to remove from the store: main, sub, main, sub, ... */
-  #removals: number[] = [];
+  /** Revisions to remove from the store. */
+  #removals: Revision[] = [];
   #count: number;
   #bytes: number;
 
@@ -103,22 +84,18 @@ export class RevisionStore {
    * @param onDamage called when a read of the store has failed. Returns the error to be thrown instead
    */
   constructor(
-    store: KvStore,
+    chunks: RevisionChunks,
     revision: number,
     totals: RecordTotals,
     cacheBytes: number,
     private readonly onDamage: (error: Error) => Error = (error) => error,
   ) {
-    this.#store = store;
+    this.#chunks = chunks;
     this.#unflushedFrom = revision + 1;
     this.#untakenFrom = revision + 1;
     this.#count = totals.count;
     this.#bytes = totals.bytes;
-    this.#cache = new LRUCache({
-      maxSize: cacheBytes,
-      maxEntrySize: Math.max(1, Math.floor(cacheBytes * CACHE_ENTRY_SHARE)),
-      sizeCalculation: (kv) => kv.length + CACHE_ENTRY_BYTES,
-    });
+    this.#cache = new RevisionCache(cacheBytes);
   }
 
   /** The number of records, including unflushed ones. */
@@ -174,21 +151,16 @@ export class RevisionStore {
     this.#unflushed.length = main - this.#unflushedFrom;
   }
 
-  /** The encoded KeyValue of a change, as a view. The change must exist. @throws DamagedStoreError */
+  /** The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep it. @throws DamagedStoreError */
   read(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    const name = sub === 0 ? main : `${main}.${sub}`;
-    const cached = this.#cache.get(name);
-    if (cached !== undefined) return cached;
-    const kv = this.#load(main, sub);
-    this.#cache.set(name, kv);
-    return kv;
+    return this.#cache.get(main, sub) ?? this.#cache.add(main, sub, this.#load(main, sub));
   }
 
   /** Like read(), but does not change the cache. For scans, which would otherwise replace all of it. */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    return this.#cache.peek(sub === 0 ? main : `${main}.${sub}`) ?? this.#load(main, sub);
+    return this.#cache.get(main, sub) ?? this.#load(main, sub);
   }
 
   /**
@@ -208,8 +180,8 @@ export class RevisionStore {
 
   /** Removes a compacted change. @param bytes size of its record */
   remove(main: number, sub: number, bytes: number): void {
-    this.#removals.push(main, sub);
-    this.#untakenBytes += REVISION_KEY_BYTES;
+    this.#removals.push({ main, sub });
+    this.#untakenBytes += REMOVAL_BYTES;
     this.#bytes -= bytes;
     this.#count--;
   }
@@ -217,11 +189,10 @@ export class RevisionStore {
   /** All changes since the last batch. */
   takeBatch(): RevisionBatch {
     const end = this.#unflushedFrom + this.#unflushed.length;
-    const writes = writesOf(
-      this.#unflushed.slice(this.#untakenFrom - this.#unflushedFrom),
-      this.#untakenFrom,
-      this.#removals,
-    );
+    const from = this.#untakenFrom;
+    const added = changesOf(this.#unflushed.slice(from - this.#unflushedFrom), from, this.#removals);
+    const removed = this.#removals.filter(({ main }) => main < from);
+    const writes = this.#chunks.writes(added, removed);
     const bytes = this.#untakenBytes;
     this.#removals = [];
     this.#untakenFrom = end;
@@ -257,7 +228,7 @@ export class RevisionStore {
   /** Null: the store has no such record. */
   #find(main: number, sub: number): Buffer | null {
     try {
-      return this.#store.get('revision', encodeRevision(main, sub)) ?? null;
+      return this.#chunks.find(main, sub);
     } catch (thrown) {
       throw this.onDamage(asError(thrown));
     }

@@ -65,7 +65,7 @@ export class KvStateMachine {
    */
   static async open(store: KvStore, options: KvStateMachineOptions = {}): Promise<KvStateMachine> {
     const state = await loadState(store);
-    const { index, bytes, attachments } = await loadIndex(store);
+    const { index, chunks, bytes, attachments } = await loadIndex(store);
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const members = new MemberTable(storedMembers, state.commandVersion);
@@ -73,7 +73,7 @@ export class KvStateMachine {
     const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
     const held = { count: state.revisionRecords, bytes };
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
-    const records = new RevisionStore(store, state.revision, held, cacheBytes, onDamage);
+    const records = new RevisionStore(chunks, state.revision, held, cacheBytes, onDamage);
     const mvcc = new Mvcc(index, records, leases, state.revision, state.compactRevision);
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms }, onDamage);
   }

@@ -3,7 +3,7 @@ import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../kv/lease
 import { loadState, loadTable, type StateRecord } from '../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
 import type { KvStore } from '../kv/ports.js';
-import { decodeRevision, REVISION_KEY_BYTES } from '../kv/revision-store.js';
+import { decodeChunk, REVISION_BYTES } from '../kv/revision-chunks.js';
 import { deletedKeyOf } from '../kv/wire/key-value.js';
 import { BackupLease } from '../rpc/generated/raftkv.store.js';
 import { withHash } from '../storage/backup-files.js';
@@ -30,7 +30,7 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
   const buckets: Record<string, Bucket> = {
     key: {
       maxPairs: state.revisionRecords + 1,
-      maxBytes: recordBytes + state.revisionRecords * (MAX_REVISION_BYTES - REVISION_KEY_BYTES) + MAX_REVISION_BYTES,
+      maxBytes: recordBytes + state.revisionRecords * (MAX_REVISION_BYTES - REVISION_BYTES) + MAX_REVISION_BYTES,
       maxKeyBytes: MAX_REVISION_BYTES,
       pages: changePairs(view, state),
     },
@@ -47,16 +47,18 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
   yield* withHash(bboltChunks(buckets));
 }
 
-async function* changePairs(view: View, state: StateRecord): AsyncIterable<Pair[]> {
+async function* changePairs(view: View, state: StateRecord): AsyncIterable<Iterable<Pair>> {
   let last = FIRST_REVISION;
-  for await (const page of view.scan('revision')) {
-    yield page.map(([key, kv]) => {
-      const { main, sub } = decodeRevision(key);
-      last = main;
-      const deleted = deletedKeyOf(kv);
-      return [revisionKey(main, sub, deleted !== null), deleted ?? kv];
-    });
+  function* pairsOf(page: readonly Pair[]): Iterable<Pair> {
+    for (const [, chunk] of page) {
+      for (const { main, sub, kv } of decodeChunk(chunk)) {
+        last = main;
+        const deleted = deletedKeyOf(kv);
+        yield [revisionKey(main, sub, deleted !== null), deleted ?? kv];
+      }
+    }
   }
+  for await (const page of view.scan('revision')) yield pairsOf(page);
   // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }

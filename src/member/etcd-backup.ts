@@ -4,13 +4,13 @@ import { FRESH_STATE, type StateRecord } from '../kv/load.js';
 import type { Key } from '../kv/key.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
 import type { KvWrite, Revision } from '../kv/ports.js';
-import { encodeRevision } from '../kv/revision-store.js';
-import { decodeKeyValue, encodeKeyValue } from '../kv/wire/key-value.js';
+import { chunkWrites, decodeChunk, type StoredChange } from '../kv/revision-chunks.js';
+import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../kv/wire/key-value.js';
 import { Role as EtcdRole, User as EtcdUser } from '../rpc/generated/authpb.js';
 import { BackupLease } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { checkHash } from '../storage/backup-files.js';
-import { BboltFile } from '../storage/bbolt.js';
+import { BboltFile, type Pair } from '../storage/bbolt.js';
 import { SnapshotStreamError } from '../storage/errors.js';
 
 /*
@@ -91,12 +91,14 @@ export class EtcdBackup {
 
   status(): BackupStatus {
     const keys = new Set<Key>();
-    for (const writes of this.writes()) {
+    for (const writes of this.#records()) {
       for (const { table, value } of writes) {
         if (table !== 'revision' || value === null) continue;
-        const { key, version } = decodeKeyValue(value);
-        if (version === 0) keys.delete(key);
-        else keys.add(key);
+        for (const { kv } of decodeChunk(value)) {
+          const { key, version } = decodeKeyValue(kv);
+          if (version === 0) keys.delete(key);
+          else keys.add(key);
+        }
       }
     }
     return { hash: this.#file.hash(), revision: this.revision, totalKey: keys.size };
@@ -117,10 +119,14 @@ export class EtcdBackup {
   }
 
   *writes(): Iterable<KvWrite[]> {
+    yield* this.#records();
+    yield* this.#withoutLease();
+  }
+
+  *#records(): Iterable<KvWrite[]> {
     // The leases come first, because the keys refer to them.
     for (const page of this.#file.pages('lease')) yield page.map(([key, value]) => this.#lease(key, value));
-    for (const page of this.#file.pages('key')) yield page.flatMap(([key, value]) => this.#change(key, value));
-    yield* this.#withoutLease();
+    for (const page of this.#file.pages('key')) yield this.#chunks(changesOf(page));
     yield [this.#settings()];
     for (const page of this.#file.pages('authUsers')) yield page.map(([name, value]) => this.#user(name, value));
     for (const page of this.#file.pages('authRoles')) yield page.map(([name, value]) => this.#role(name, value));
@@ -148,19 +154,14 @@ export class EtcdBackup {
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
   }
 
-  #change(revision: Buffer, value: Buffer): KvWrite[] {
-    // `etcdutl snapshot restore --bump-revision` writes such a record to increase the revision.
-    if (value.length === 0) return [];
-    const { main, sub, isDeletion } = revisionOf(revision);
-    const kv = decodeKeyValue(value);
-    if (!isDeletion && (kv.modRevision !== main || kv.version < 1)) throw inconsistent('revision', revision);
-    const isOrphan = !isDeletion && kv.lease !== NO_LEASE && !this.#leases.has(kv.lease);
-    if (isOrphan) this.#orphans.set(kv.key, { main, sub });
-    else if (this.#orphans.size > 0) this.#orphans.delete(kv.key);
-    this.#revisionRecords++;
-    const version = isDeletion ? 0 : kv.version;
-    const record = encodeKeyValue(kv.key, kv.createRevision, main, version, kv.value, kv.lease);
-    return [{ table: 'revision', key: encodeRevision(main, sub), value: record }];
+  #chunks(changes: readonly Change[]): KvWrite[] {
+    for (const { main, sub, kv } of changes) {
+      const isOrphan = kv.version > 0 && kv.lease !== NO_LEASE && !this.#leases.has(kv.lease);
+      if (isOrphan) this.#orphans.set(kv.key, { main, sub });
+      else if (this.#orphans.size > 0) this.#orphans.delete(kv.key);
+    }
+    this.#revisionRecords += changes.length;
+    return chunksOf(changes);
   }
 
   /**
@@ -169,17 +170,16 @@ export class EtcdBackup {
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
+    const isOrphan = ({ main, sub, kv }: Change): boolean => {
+      const orphan = this.#orphans.get(kv.key);
+      return orphan?.main === main && orphan.sub === sub;
+    };
     for (const page of this.#file.pages('key')) {
-      for (const [revision, value] of page) {
-        if (value.length === 0) continue;
-        const { main, sub } = revisionOf(revision);
-        const kv = decodeKeyValue(value);
-        const orphan = this.#orphans.get(kv.key);
-        if (orphan?.main !== main || orphan.sub !== sub) continue;
-        const record = encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, NO_LEASE);
-        // A revision cannot be overwritten, so it is removed first.
-        yield [null, record].map((next) => ({ table: 'revision', key: encodeRevision(main, sub), value: next }));
-      }
+      const changes = changesOf(page);
+      if (!changes.some(isOrphan)) continue;
+      // A chunk cannot be overwritten, so those of this page are removed first.
+      yield chunksOf(changes).map((write) => ({ ...write, value: null }));
+      yield chunksOf(changes.map((one) => (isOrphan(one) ? { ...one, kv: { ...one.kv, lease: NO_LEASE } } : one)));
     }
   }
 
@@ -216,6 +216,29 @@ export class EtcdBackup {
   #auth(key: Buffer, content: Buffer): KvWrite {
     return { table: 'auth', key, value: content };
   }
+}
+
+interface Change extends Revision {
+  readonly kv: StoredKeyValue;
+}
+
+/** Decodes a page of the bucket `key`. */
+function changesOf(page: readonly Pair[]): Change[] {
+  // `etcdutl snapshot restore --bump-revision` writes an empty record to increase the revision.
+  const records = page.filter(([, value]) => value.length > 0);
+  return records.map(([revision, value]) => {
+    const { main, sub, isDeletion } = revisionOf(revision);
+    const kv = decodeKeyValue(value);
+    if (!isDeletion && (kv.modRevision !== main || kv.version < 1)) throw inconsistent('revision', revision);
+    return { main, sub, kv: isDeletion ? { ...kv, version: 0 } : kv };
+  });
+}
+
+function chunksOf(changes: readonly Change[]): KvWrite[] {
+  const encode = ({ main, sub, kv }: Change): StoredChange => {
+    return { main, sub, kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease) };
+  };
+  return [...chunkWrites(changes.map(encode))];
 }
 
 /** A key of the bucket `key`. */

@@ -189,6 +189,8 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
 export const COMPACTION_STEP_KEYS = 1000;
+/** Short, because a compaction must remove revisions faster than clients can write them. */
+const COMPACTION_PAUSE_MS = 1;
 
 /**
  * Runs as long as the member: writes applied changes to the store of the state machine in the background, and removes compacted
@@ -199,20 +201,21 @@ export async function runFlusher(member: Member): Promise<void> {
   const { flushIntervalMs = FLUSH_INTERVAL_MS } = member.options.tuning ?? {};
   let flushedAt = clock.now();
   let measuredAt = -Infinity;
+  let hasHistoryLeft = false;
   while (!member.isStopped) {
     if (clock.now() - measuredAt >= MEASURE_INTERVAL_MS) {
       await member.measure();
       measuredAt = clock.now();
     }
-    await clock.sleep(FLUSH_POLL_MS);
+    await clock.sleep(hasHistoryLeft ? COMPACTION_PAUSE_MS : FLUSH_POLL_MS);
     if (member.isStopped) return;
     if (member.state.isInstalling) continue;
-    const hasHistoryLeft = compactionStep(member);
+    hasHistoryLeft = compactionStep(member);
     const { pendingBytes, compaction } = member.state.kv;
     const isDue = pendingBytes > 0 && clock.now() - flushedAt >= flushIntervalMs;
     // A compaction that removes nothing is also flushed, since its callers wait for that.
-    const isCompacting = hasHistoryLeft || compaction.finished > compaction.flushed;
-    if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacting) continue;
+    const isCompacted = compaction.finished > compaction.flushed;
+    if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacted) continue;
     await member.state.flush();
     flushedAt = clock.now();
   }

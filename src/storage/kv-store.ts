@@ -10,9 +10,12 @@ import { DamageError } from './errors.js';
  *
  * LevelDB also skips damaged batches and blocks without an error. Then records are missing, or older ones are back. So every batch contains
  * a sum over the records of each table (4 bytes each, big-endian), and every scan compares it with what it has read.
+ *
+ * Everything else follows the newest revisions. So a new file of LevelDB does not overlap those with older revisions, and LevelDB need not
+ * rewrite them.
  */
-export const TABLES: readonly Table[] = ['alarm', 'auth', 'lease', 'member', 'meta', 'revision'];
-const SUMS_KEY = Buffer.of(0, 0);
+export const TABLES: readonly Table[] = ['revision', 'alarm', 'auth', 'lease', 'member', 'meta'];
+const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
 
 export function tableKey(table: Table, key: Buffer): Buffer {
@@ -22,7 +25,7 @@ export function tableKey(table: Table, key: Buffer): Buffer {
   return prefixed;
 }
 
-/** What a record adds to the sum of its table. A revision never changes, so its key is enough, and it can be removed without a read. */
+/** What a record adds to the sum of its table. In `revision` values never change, so the key is enough, and a removal needs no read. */
 function summandOf(table: Table, keyChecksum: number, value: Buffer): number {
   return table === 'revision' ? keyChecksum : crc32(value, keyChecksum);
 }

@@ -27,7 +27,7 @@ const LAST_KEY = Buffer.of(0xff);
 const DELETE_UNUSED_KEY: readonly BatchOperation[] = [{ key: FIRST_KEY, value: null }];
 
 /** More operations are added to a batch in several turns of the event loop. */
-const OPERATIONS_PER_TURN = 10_000;
+const OPERATIONS_PER_TURN = 1000;
 
 /** compact() rewrites at most this many bytes at a time. It removes the old files after each part. */
 const PART_BYTES = 16 * 1024 * 1024;

@@ -7,6 +7,7 @@ import { framed, type Reply } from '../wire/grpc-connection.js';
 import { decode, encode, type Fields } from '../wire/protobuf.js';
 import { rateOf, runLoad, summaryOf } from './load.js';
 import { measureOwn } from './embedded.js';
+import { measureKeys } from './keys.js';
 import { measureLocks } from './locks.js';
 import { usageOf } from './process-usage.js';
 import { median } from './report.js';
@@ -139,4 +140,9 @@ test('measureLocks and measureEmbedded return rates', async () => {
   const own = await measureOwn(brief, 4_000);
   assert.equal(own.length, 6);
   for (const { perSecond } of own) assert.ok(perSecond > 0);
+});
+
+test('measureKeys returns durations', async () => {
+  const { figures } = await measureKeys({ name: 'raftkv', program: 'raftkv' }, 500, ['random']);
+  assert.ok(figures.get('random: backup, ms')! > 0);
 });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { decodeChunk, encodeChunk } from '../../src/kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
@@ -35,11 +36,14 @@ async function alter(member: MemberProcess, key: string): Promise<void> {
   const store = await KvStoreOnDisk.open(directory.disk, 'kv-0', { create: false });
   let altered = 0;
   for await (const page of store.scan('revision')) {
-    for (const [name, record] of page) {
-      const kv = decodeKeyValue(record);
-      if (Buffer.from(kv.key, 'latin1').toString() !== key) continue;
+    for (const [name, chunk] of page) {
+      const changes = decodeChunk(chunk);
+      const change = changes.find(({ kv }) => decodeKeyValue(kv).key === key);
+      if (!change) continue;
+      const kv = decodeKeyValue(change.kv);
       const wrong = Buffer.from('not what was put');
-      const value = encodeKeyValue(kv.key, kv.createRevision, kv.modRevision, kv.version, wrong, kv.lease);
+      const record = encodeKeyValue(kv.key, kv.createRevision, kv.modRevision, kv.version, wrong, kv.lease);
+      const value = encodeChunk(changes.map((one) => (one === change ? { ...one, kv: record } : one)));
       await store.write([null, value].map((next) => ({ table: 'revision', key: name, value: next })));
       altered++;
     }

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change } from '../../src/kv/change-log.js';
 import { CommandKind } from '../../src/kv/commands.js';
-import { encodeRevision } from '../../src/kv/revision-store.js';
 import { loadState, stateWrite } from '../../src/kv/load.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { Driver } from './support.js';
@@ -119,6 +118,6 @@ test('returns the previous value of a key, unless it is compacted', async () => 
 test('reports a revision that is missing in the store as damage', async () => {
   const driver = await sample();
   await driver.machine.flush();
-  driver.store.damage('revision', encodeRevision(3, 0), null);
+  for (const key of driver.store.keys('revision')) driver.store.damage('revision', key, null);
   assert.throws(() => driver.machine.changes.at(3), { code: 'KV_DAMAGED_STORE' });
 });

@@ -70,8 +70,8 @@ suite('leases in the state machine', () => {
     assert.equal(revision, 7);
     assert.equal(liveKeys(driver), 1);
     await driver.machine.flush();
-    const deleted = driver.store.keys('revision').filter((key) => key.readUInt32BE(4) === revision);
-    const keys = deleted.map((key) => decodeKeyValue(driver.store.get('revision', key) as Buffer).key);
+    const deleted = driver.store.changes().filter(({ main }) => main === revision);
+    const keys = deleted.map(({ kv }) => decodeKeyValue(kv).key);
     assert.deepEqual(keys, ['a', 'aa', 'b', '\xff']);
     assert.equal(driver.refused(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })), 'KV_LEASE_NOT_FOUND');
     assert.equal(driver.refused(PUT, PutRequest.encode({ key: 'late', lease: 7n })), 'KV_LEASE_NOT_FOUND');

@@ -1,4 +1,5 @@
 import type { KvStore, KvWrite, Table } from '../../src/kv/ports.js';
+import { decodeChunk, type StoredChange } from '../../src/kv/revision-chunks.js';
 
 const PAGE = 7;
 
@@ -60,6 +61,11 @@ export class MemoryKvStore implements KvStore {
 
   keys(table: Table): Buffer[] {
     return [...this.#tables[table].keys()].sort().map((key) => Buffer.from(key, 'latin1'));
+  }
+
+  /** The content of the table `revision`. */
+  changes(): StoredChange[] {
+    return this.keys('revision').flatMap((key) => decodeChunk(this.get('revision', key)!));
   }
 
   /** Replaces a stored value, to simulate damage. */

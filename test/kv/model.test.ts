@@ -5,7 +5,7 @@ import { CommandKind } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import type { SteppedRange } from '../../src/kv/range.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { decodeRevision } from '../../src/kv/revision-store.js';
+import { storedBytes } from '../../src/kv/revision-store.js';
 import * as pb from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import * as any from './generators.js';
@@ -89,10 +89,9 @@ class Run {
     assert.equal(machine.compactionStep(Infinity), false, 'a read has not released its revision');
     assert.equal(machine.contentHash(), hash);
     await machine.flush();
-    const keys = store.keys('revision');
-    const stored = keys.map((key) => decodeRevision(key)).map(({ main, sub }) => `${main}.${sub}`);
+    const stored = store.changes().map(({ main, sub }) => `${main}.${sub}`);
     assert.deepEqual(stored.sort(), this.model.kept());
-    const bytes = keys.reduce((sum, key) => sum + key.length + (store.get('revision', key)?.length ?? 0), 0);
+    const bytes = store.changes().reduce((sum, { kv }) => sum + storedBytes(kv), 0);
     assert.equal(machine.bytes, bytes);
     await this.crash();
   }

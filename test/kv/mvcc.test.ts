@@ -5,6 +5,7 @@ import { keyOf } from '../../src/kv/key.js';
 import { LeaseTable } from '../../src/kv/lease-table.js';
 import { FIRST_REVISION, Mvcc, NEVER_COMPACTED } from '../../src/kv/mvcc.js';
 import { StepBudget } from '../../src/kv/steps.js';
+import { decodeChunk, RevisionChunks } from '../../src/kv/revision-chunks.js';
 import { RevisionStore } from '../../src/kv/revision-store.js';
 import { heapBytes } from '../api/heap.js';
 import { MemoryKvStore } from './memory-kv-store.js';
@@ -12,7 +13,12 @@ import { MemoryKvStore } from './memory-kv-store.js';
 const VALUE = Buffer.from('value');
 
 function empty(): Mvcc {
-  const records = new RevisionStore(new MemoryKvStore(), FIRST_REVISION, { count: 0, bytes: 0 }, 10_000);
+  const records = new RevisionStore(
+    new RevisionChunks(new MemoryKvStore()),
+    FIRST_REVISION,
+    { count: 0, bytes: 0 },
+    10_000,
+  );
   return new Mvcc(new KeyIndex(), records, new LeaseTable([], new Map()), FIRST_REVISION, NEVER_COMPACTED);
 }
 
@@ -80,8 +86,8 @@ test('a rollback restores the previous state completely', () => {
   put(mvcc, 'c');
   mvcc.commit();
   assert.deepEqual(
-    Array.from(records.takeBatch().writes, ({ key }) => key.toString('hex')),
-    ['000000000000000200000000', '000000000000000300000000'],
+    Array.from(records.takeBatch().writes, ({ value }) => decodeChunk(value!).map(({ main, sub }) => `${main}.${sub}`)),
+    [['2.0', '3.0']],
   );
 });
 

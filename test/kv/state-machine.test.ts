@@ -3,16 +3,9 @@ import { test } from 'node:test';
 import { AuthOperation, CommandKind } from '../../src/kv/commands.js';
 import { type MemberChange, encodeMemberChange } from '../../src/kv/members.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
-import { decodeRevision } from '../../src/kv/revision-store.js';
-import { KvStateMachine } from '../../src/kv/state-machine.js';
-import { MemoryKvStore } from './memory-kv-store.js';
+import type { MemoryKvStore } from './memory-kv-store.js';
 import { del, Driver, txnOf } from './support.js';
-import {
-  CompactionRequest,
-  DeleteRangeRequest,
-  PutRequest,
-  RangeRequest,
-} from '../../src/rpc/generated/etcdserverpb.js';
+import { CompactionRequest, DeleteRangeRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 
 const everything = RangeRequest.decode(RangeRequest.encode({ key: '\0', rangeEnd: '\0' }));
 
@@ -25,10 +18,7 @@ function remove(driver: Driver, key: string, rangeEnd = ''): void {
 }
 
 function revisions(store: MemoryKvStore): string[] {
-  return store.keys('revision').map((key) => {
-    const { main, sub } = decodeRevision(key);
-    return `${main}.${sub}`;
-  });
+  return store.changes().map(({ main, sub }) => `${main}.${sub}`);
 }
 
 test('rejects log entries with a gap or in the wrong order', async () => {
@@ -258,21 +248,6 @@ test('members from the bootstrap publish their attributes, and are still there a
   const restarted = await driver.restart();
   assert.deepEqual(restarted.machine.members(), expected);
   assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
-});
-
-test('large values are not cached', async () => {
-  const store = new MemoryKvStore();
-  const driver = new Driver(store, await KvStateMachine.open(store, { cacheBytes: 8000 }));
-  driver.done(CommandKind.put, PutRequest.encode({ key: 'small', value: Buffer.alloc(10) }));
-  driver.done(CommandKind.put, PutRequest.encode({ key: 'large', value: Buffer.alloc(5000) }));
-  await driver.machine.flush();
-  const getsFor = (key: string): number => {
-    const before = store.gets;
-    const request = RangeRequest.decode(RangeRequest.encode({ key }));
-    for (let read = 0; read < 3; read++) driver.range(request);
-    return store.gets - before;
-  };
-  assert.deepEqual([getsFor('small'), getsFor('large')], [1, 3]);
 });
 
 test('members can be added, promoted, updated and removed, but a removed id cannot be used again', async () => {

@@ -47,6 +47,7 @@ test('rejects a value that does not fit into the quota, without an alarm', async
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
   const { member, home } = await startLeader(t);
   for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
+  await member.state.flush(); // a revision that is compacted before its flush never reaches the disk
   const size = async () => {
     await member.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();
@@ -102,4 +103,10 @@ test('revision auto compaction keeps the configured number of revisions', async 
   for (let count = 0; count < 10; count++) await put(member, `key${count}`);
   clock.jump(300_000);
   await until('the history is compacted', () => member.meters().compactRevision === member.revision - 3);
+});
+
+test('a physical compaction of a hundred steps ends before its timeout', async (t) => {
+  const { member } = await startLeader(t, { tuning: { compactionStepKeys: 1 } });
+  await Promise.all(Array.from({ length: 100 }, () => put(member, 'key')));
+  await member.compact(CompactionRequest.encode({ revision: member.revision, physical: true }));
 });

@@ -23,7 +23,7 @@ const BATCHES = [
   [change('lease', '7', null), change('lease', 'never written', null)],
   [change('revision', '3', 'c'), change('revision', '3', null), change('meta', 'state', 'x')],
 ];
-const CONTENT = ['auth user,new password', 'member 1,', 'meta state,x', 'revision 2,b'];
+const CONTENT = ['revision 2,b', 'auth user,new password', 'member 1,', 'meta state,x'];
 
 async function sample(t: TestContext) {
   const disk = await temporaryDisk(t);

@@ -1,0 +1,72 @@
+/** The cache discards one of so many segments at a time. A record that is larger than a segment is not cached. */
+const SEGMENTS = 32;
+const BYTES_PER_SLOT = 128;
+
+/** Before each record in a segment: main (8 bytes), sub (4), length (4). */
+const HEAD_BYTES = 16;
+
+/** Multiples of the golden ratio are spread evenly, which leaves the most room for the sub-revisions between them. */
+const GOLDEN_RATIO_32 = 0x9e3779b9;
+
+/**
+ * The records that were read from the store last. They are copied into a few large buffers: with an object for each, the garbage
+ * collector would need more time than the cache saves.
+ */
+export class RevisionCache {
+  readonly #segmentBytes: number;
+  /** A ring. A segment is replaced and never overwritten, so views stay valid. */
+  readonly #segments: Buffer[] = [];
+  /** A hash table with the address of the last record of each hash. Addresses count the bytes of all segments there have been. */
+  #slots: Float64Array | null = null;
+  /** The number of the segment that is being filled. It starts so high that the 0 of an empty slot is a discarded address. */
+  #newest = SEGMENTS;
+  #freeBytes = 0;
+
+  constructor(private readonly maxBytes: number) {
+    this.#segmentBytes = Math.floor(maxBytes / SEGMENTS);
+  }
+
+  /** Returns a view, which keeps its whole segment in memory. */
+  get(main: number, sub: number): Buffer | undefined {
+    const address = this.#slots?.[slotOf(main, sub, this.#slots.length)];
+    if (address === undefined) return undefined;
+    const number = Math.floor(address / this.#segmentBytes);
+    if (number <= this.#newest - SEGMENTS) return undefined;
+    const segment = this.#segments[number % SEGMENTS]!;
+    const at = address - number * this.#segmentBytes;
+    if (segment.readDoubleLE(at) !== main || segment.readUInt32LE(at + 8) !== sub) return undefined;
+    return segment.subarray(at + HEAD_BYTES, at + HEAD_BYTES + segment.readUInt32LE(at + 12));
+  }
+
+  /** Returns a view of the copy, or `record` if it is too large. */
+  add(main: number, sub: number, record: Buffer): Buffer {
+    const size = HEAD_BYTES + record.length;
+    if (size > this.#segmentBytes) return record;
+    if (size > this.#freeBytes) {
+      this.#segments[++this.#newest % SEGMENTS] = Buffer.allocUnsafeSlow(this.#segmentBytes);
+      this.#freeBytes = this.#segmentBytes;
+    }
+    const segment = this.#segments[this.#newest % SEGMENTS]!;
+    const at = this.#segmentBytes - this.#freeBytes;
+    this.#freeBytes -= size;
+    this.#slots ??= new Float64Array(Math.ceil(this.maxBytes / BYTES_PER_SLOT));
+    this.#slots[slotOf(main, sub, this.#slots.length)] = this.#newest * this.#segmentBytes + at;
+    segment.writeDoubleLE(main, at);
+    segment.writeUInt32LE(sub, at + 8);
+    segment.writeUInt32LE(record.length, at + 12);
+    const copy = segment.subarray(at + HEAD_BYTES, at + HEAD_BYTES + record.length);
+    copy.set(record);
+    return copy;
+  }
+
+  clear(): void {
+    this.#segments.length = 0;
+    this.#slots = null;
+    this.#freeBytes = 0;
+  }
+}
+
+function slotOf(main: number, sub: number, slots: number): number {
+  const fraction = (Math.imul(main, GOLDEN_RATIO_32) >>> 0) / 2 ** 32;
+  return (Math.floor(fraction * slots) + sub) % slots;
+}

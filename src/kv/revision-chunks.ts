@@ -1,0 +1,202 @@
+import { DamagedStoreError } from './errors.js';
+import type { KvStore, KvWrite, Revision } from './ports.js';
+
+/*
+ * The table `revision` contains chunks of consecutive changes, because LevelDB costs much more per value than per byte
+ * (docs/decisions/0020). Numbers are big-endian.
+ *
+ *   key     main (8 bytes) and sub (4) of the first change that the chunk had when it was new, number of its changes (1)
+ *   value   for each change: main (8), sub (4), length (4), mvccpb.KeyValue
+ *
+ * A chunk only loses changes, and gets another key then. So the value of a key never changes, as KvStore requires.
+ */
+export const REVISION_BYTES = 12;
+const HEAD_BYTES = REVISION_BYTES + 4;
+
+/** Reading or removing one change costs as much as its whole chunk. Only a chunk of one change can be larger. */
+const MAX_CHUNK_BYTES = 2048;
+const MAX_CHUNK_CHANGES = 16;
+
+export interface StoredChange extends Revision {
+  /** An encoded KeyValue; for a deletion only key and mod_revision. */
+  readonly kv: Buffer;
+}
+
+export function encodeRevision(main: number, sub: number): Buffer {
+  return writeRevision(Buffer.allocUnsafe(REVISION_BYTES), 0, main, sub);
+}
+
+function writeRevision(target: Buffer, at: number, main: number, sub: number): Buffer {
+  target.writeUInt32BE(Math.floor(main / 2 ** 32), at);
+  target.writeUInt32BE(main >>> 0, at + 4);
+  target.writeUInt32BE(sub, at + 8);
+  return target;
+}
+
+const mainAt = (bytes: Buffer, at: number) => bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
+const subAt = (bytes: Buffer, at: number) => bytes.readUInt32BE(at + 8);
+const endAt = (chunk: Buffer, at: number) => at + HEAD_BYTES + chunk.readUInt32BE(at + REVISION_BYTES);
+
+function chunkKey(main: number, sub: number, count: number): Buffer {
+  const key = Buffer.allocUnsafe(REVISION_BYTES + 1);
+  key[REVISION_BYTES] = count;
+  return writeRevision(key, 0, main, sub);
+}
+
+export function encodeChunk(changes: readonly StoredChange[]): Buffer {
+  const chunk = Buffer.allocUnsafe(changes.reduce((sum, { kv }) => sum + HEAD_BYTES + kv.length, 0));
+  let at = 0;
+  for (const { main, sub, kv } of changes) {
+    writeRevision(chunk, at, main, sub).writeUInt32BE(kv.length, at + REVISION_BYTES);
+    chunk.set(kv, at + HEAD_BYTES);
+    at += HEAD_BYTES + kv.length;
+  }
+  return chunk;
+}
+
+/** Returns views into the chunk. */
+export function decodeChunk(chunk: Buffer): StoredChange[] {
+  const changes: StoredChange[] = [];
+  for (let at = 0, end; at < chunk.length; at = end) {
+    end = endAt(chunk, at);
+    changes.push({ main: mainAt(chunk, at), sub: subAt(chunk, at), kv: chunk.subarray(at + HEAD_BYTES, end) });
+  }
+  return changes;
+}
+
+/** Divides changes into new chunks. They must be in the order of their revisions. */
+export function* chunkWrites(changes: Iterable<StoredChange>): Iterable<KvWrite> {
+  let chunk: StoredChange[] = [];
+  let bytes = 0;
+  const write = ({ main, sub }: Revision): KvWrite => {
+    return { table: 'revision', key: chunkKey(main, sub, chunk.length), value: encodeChunk(chunk) };
+  };
+  for (const change of changes) {
+    const size = HEAD_BYTES + change.kv.length;
+    if (chunk[0] && (bytes + size > MAX_CHUNK_BYTES || chunk.length === MAX_CHUNK_CHANGES)) {
+      yield write(chunk[0]);
+      chunk = [];
+      bytes = 0;
+    }
+    chunk.push(change);
+    bytes += size;
+  }
+  if (chunk[0]) yield write(chunk[0]);
+}
+
+/** The numbers of a key in RevisionChunks.#keys. */
+const MAIN = 0;
+const SUB = 1;
+const COUNT = 2;
+const STRIDE = 3;
+
+/** Finds and removes the changes in the store. Has the keys of all chunks in memory, because LevelDB cannot search synchronously. */
+export class RevisionChunks {
+  /** In ascending order. The position of a chunk is that of its first number. A deleted chunk stays for a while, with the count 0. */
+  #keys = new Float64Array(STRIDE);
+  #end = 0;
+  #deletedChunks = 0;
+  /** The former keys of the chunks that the latest write replaces, by position. */
+  readonly #replaced = new Map<number, Buffer>();
+  /** The chunk that was read last. The next read often needs it too. */
+  #last: { readonly position: number; readonly chunk: Buffer } | null = null;
+
+  constructor(private readonly store: Pick<KvStore, 'get'>) {}
+
+  /** Adds the key of a chunk that comes after all others. */
+  add(key: Buffer): void {
+    if (this.#end === this.#keys.length) {
+      const larger = new Float64Array(2 * this.#end);
+      larger.set(this.#keys);
+      this.#keys = larger;
+    }
+    this.#keys[this.#end + MAIN] = mainAt(key, 0);
+    this.#keys[this.#end + SUB] = subAt(key, 0);
+    this.#keys[this.#end + COUNT] = key.readUInt8(REVISION_BYTES);
+    this.#end += STRIDE;
+  }
+
+  /** A view of the KeyValue of a change, or null. A removed change may still be found. @throws when the store is damaged */
+  find(main: number, sub: number): Buffer | null {
+    const position = this.#positionOf(main, sub);
+    if (position < 0 || this.#keys[position + COUNT] === 0) return null;
+    if (this.#last?.position !== position) this.#last = { position, chunk: this.#read(position) };
+    const { chunk } = this.#last;
+    for (let at = 0; at < chunk.length; at = endAt(chunk, at)) {
+      if (subAt(chunk, at) === sub && mainAt(chunk, at) === main)
+        return chunk.subarray(at + HEAD_BYTES, endAt(chunk, at));
+    }
+    return null;
+  }
+
+  /** The argument for KvStore.write, which reads it when all earlier writes are in the store. @param removed changes of these writes */
+  *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
+    this.#replaced.clear();
+    if (this.#deletedChunks * STRIDE > this.#end / 2) this.#forgetDeleted();
+    const byChunk = new Map<number, Revision[]>();
+    for (const revision of removed) {
+      const position = this.#positionOf(revision.main, revision.sub);
+      byChunk.set(position, [...(byChunk.get(position) ?? []), revision]);
+    }
+    // LevelDB is faster in the order of the keys.
+    for (const position of Uint32Array.from(byChunk.keys()).sort())
+      yield* this.#remove(position, byChunk.get(position)!);
+    for (const write of chunkWrites(added)) {
+      this.add(write.key);
+      yield write;
+    }
+  }
+
+  #remove(position: number, removed: readonly Revision[]): KvWrite[] {
+    const deletion: KvWrite = { table: 'revision', key: this.#keyAt(position), value: null };
+    const isKept = (change: Revision) => !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
+    // So a large value, which is alone in its chunk, is removed without a read.
+    const isAll = removed.length === this.#keys[position + COUNT];
+    const kept = isAll ? [] : decodeChunk(this.#read(position)).filter(isKept);
+    this.#keys[position + COUNT] = kept.length;
+    if (isAll) {
+      this.#deletedChunks++;
+      return [deletion];
+    }
+    this.#replaced.set(position, deletion.key);
+    return [deletion, { table: 'revision', key: this.#keyAt(position), value: encodeChunk(kept) }];
+  }
+
+  #forgetDeleted(): void {
+    const keys = this.#keys;
+    let end = 0;
+    for (let position = 0; position < this.#end; position += STRIDE) {
+      if (keys[position + COUNT] === 0) continue;
+      for (let field = 0; field < STRIDE; field++) keys[end++] = keys[position + field]!;
+    }
+    this.#end = end;
+    this.#deletedChunks = 0;
+    this.#last = null;
+  }
+
+  #read(position: number): Buffer {
+    const key = this.#keyAt(position);
+    const former = this.#replaced.get(position);
+    // The former key first: another thread can complete the write between the two reads.
+    const chunk = (former && this.store.get('revision', former)) ?? this.store.get('revision', key);
+    if (!chunk) throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');
+    return chunk;
+  }
+
+  #keyAt(position: number): Buffer {
+    return chunkKey(this.#keys[position + MAIN]!, this.#keys[position + SUB]!, this.#keys[position + COUNT]!);
+  }
+
+  /** The last chunk that starts at or before a revision; negative if there is none. */
+  #positionOf(main: number, sub: number): number {
+    const keys = this.#keys;
+    let low = 0;
+    for (let high = this.#end / STRIDE; low < high;) {
+      const middle = (low + high) >>> 1;
+      const first = keys[middle * STRIDE + MAIN]!;
+      if (first < main || (first === main && keys[middle * STRIDE + SUB]! <= sub)) low = middle + 1;
+      else high = middle;
+    }
+    return (low - 1) * STRIDE;
+  }
+}
