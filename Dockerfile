@@ -10,9 +10,10 @@ COPY src src
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:24-bookworm-slim
-# MALLOC_ARENA_MAX: see "Memory" in docs/operating.md
+# MALLOC_ARENA_MAX, NODE_OPTIONS: see "Memory" in docs/operating.md
 ENV NODE_ENV=production \
     MALLOC_ARENA_MAX=1 \
+    NODE_OPTIONS=--max-semi-space-size=16 \
     RAFTKV_DATA_DIR=/var/lib/raftkv \
     RAFTKV_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
     RAFTKV_LISTEN_PEER_URLS=http://0.0.0.0:2380
