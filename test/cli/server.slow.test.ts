@@ -68,7 +68,7 @@ test('reads flags, the environment and a file, and ends with code 0 on SIGTERM',
   assert.doesNotMatch(lines.join('\n'), / (DEBUG|WARN) /);
 
   rmSync(join(folder, 'n1', 'raft'), { recursive: true });
-  await assertRejects([...argsOf('n1'), '--name=n1'], 3, /^raftkv: .*n1\/raft: the database is missing/);
+  await assertRejects([...argsOf('n1'), '--name=n1'], 3, /^raftkv: the log .* is missing: .*n1\/raft does not exist/);
 });
 
 test(

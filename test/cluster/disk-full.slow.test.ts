@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -12,7 +13,8 @@ import { assertMembersEqual, Writers } from './writers.js';
 
 const MIB = 1024 * 1024;
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
-const VALUE = Buffer.alloc(MIB, 'v');
+/** LevelDB cannot compress it. */
+const VALUE = randomBytes(MIB);
 const LARGE = { key: 'large', range_end: 'largf' };
 
 /** A cluster whose first member has a small disk. The test is skipped where file systems may not be mounted. */
@@ -131,14 +133,10 @@ onSmallDisk(
     disk.makeRoom();
     await cluster.ready();
 
-    // Its own data fill the disk. It frees the space of deleted keys at its next start.
-    disk.fillUp(250 * MIB);
-    for (let count = 0; member.isRunning; count++) {
-      await put(other, `large ${count}`).catch((error: unknown) => {
-        // The leadership may be transferred, but space is never missing.
-        assert.match(String(error), /leader changed|timed out/);
-      });
-    }
+    // It frees the space of keys that were deleted while it was down.
+    for (let count = 0; count < 30; count++) await put(member, `large ${count}`);
+    assert.equal(await member.terminate(), 0);
+    await cluster.ready();
     await removeLarge(other);
     // Enough to start, and less than the reserve of 128 MiB below which a member frees space.
     disk.fillUp(124 * MIB);

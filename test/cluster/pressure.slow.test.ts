@@ -41,7 +41,8 @@ const put = (key: string, value: string | Buffer = 'value') =>
   callOnce(member.clientPort, methods.put, { key, value }, TEST_TIMEOUT_MS);
 
 before(async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 1 });
+  // Requests time out after two election timeouts.
+  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 50_000 });
   [member] = cluster.members as [MemberProcess];
   for (let i = 0; i < 8; i++) await put(`large${i}`, LARGE);
 });
@@ -182,7 +183,7 @@ test('starts with much data and a long log in little memory', options, async (t)
   assert.equal(count, 60n);
 });
 
-test('silent connections leave file descriptors for peers and databases', options, async (t) => {
+test('silent connections leave file descriptors for clients, peers and databases', options, async (t) => {
   const [pair, metrics] = [await Cluster.prepare({ program: 'raftkv', members: 2 }), await freePort()];
   t.after(() => pair.destroy());
   const [limited, peer] = pair.members as [MemberProcess, MemberProcess];
@@ -190,9 +191,6 @@ test('silent connections leave file descriptors for peers and databases', option
   limited.start([`--listen-metrics-urls=http://127.0.0.1:${metrics}`], underLimit);
   peer.start();
   await pair.ready();
-  const client = await GrpcConnection.open('127.0.0.1', limited.clientPort);
-  t.after(() => client.close());
-  await call(client, methods.status, {});
   const peerPort = Number(/--listen-peer-urls http:\/\/127\.0\.0\.1:(\d+)/.exec(limited.args.join(' '))?.[1]);
   for (const port of [peerPort, limited.clientPort, metrics]) {
     for (let opened = 0; opened < 1_200; opened += 100) {
@@ -208,9 +206,10 @@ test('silent connections leave file descriptors for peers and databases', option
   // Without a new connection from its peer, the member serves nothing.
   await peer.kill();
   peer.start();
-  await pair.memberReady(peer);
-  for (let i = 0; i < 20; i++) await call(client, methods.put, { key: `${i % 4}`, value: LARGE });
-  await call(client, methods.defragment, {});
+  await pair.ready();
+  for (let i = 0; i < 20; i++) await callOnce(limited.clientPort, methods.put, { key: `${i % 4}`, value: LARGE });
+  await callOnce(limited.clientPort, methods.defragment, {});
+  assert.equal((await fetch(`http://127.0.0.1:${metrics}/metrics`)).status, 200);
 });
 
 test('a member without file descriptors stops, and loses nothing', options, async (t) => {

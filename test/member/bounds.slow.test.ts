@@ -6,7 +6,7 @@ import { MemberError } from '../../src/member/errors.js';
 import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { heapBytes } from '../api/heap.js';
+import { bufferBytes } from '../api/heap.js';
 import { memberHome, peers, startLeader } from './support.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
@@ -46,14 +46,12 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
   const entries = [makeEntry(1, term, Buffer.alloc(0))];
   const position = { prevLogIndex: 0, prevLogTerm: 0, leaderCommit: 1, round: 0 };
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
-  heapBytes();
-  const before = process.memoryUsage().arrayBuffers;
+  const before = bufferBytes();
   for (let i = 1; i <= 100; i++) {
     member.propose(CommandKind.put, PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) }), {}, () => {});
     await until('the write is forwarded', () => forwarded >= i);
   }
-  heapBytes();
-  const kept = (process.memoryUsage().arrayBuffers - before) / 1024 / 1024;
+  const kept = (bufferBytes() - before) / 1024 / 1024;
   assert.ok(kept < 90, `${kept.toFixed()} MiB`);
 });
 
