@@ -5,12 +5,12 @@ import type { AuthApi } from './api.js';
 import type { Applier } from './applier.js';
 
 /** Users and roles of a member. Reads the current state each time, since a snapshot may replace it. */
-export function authOf(state: Applier, tokens: Tokens): AuthApi {
+export function authOf(applier: Applier, tokens: Tokens): AuthApi {
   return {
     get view() {
-      return state.kv.auth;
+      return applier.kv.auth;
     },
-    permissionsOf: (caller) => state.kv.permissionsOf(caller),
+    permissionsOf: (caller) => applier.kv.permissionsOf(caller),
     userOfToken: (digest) => tokens.userOf(digest),
     onChanged: (listener) => tokens.listen(listener),
   };

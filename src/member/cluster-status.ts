@@ -9,7 +9,14 @@ import type { Member } from './member.js';
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
 
-export function memberStatus({ node, state, membership, memberId, clusterId, dbSizeBytes }: Member): api.MemberStatus {
+export function memberStatus({
+  node,
+  applier,
+  membership,
+  memberId,
+  clusterId,
+  dbSizeBytes,
+}: Member): api.MemberStatus {
   const { raft } = node;
   return {
     memberId,
@@ -20,10 +27,10 @@ export function memberStatus({ node, state, membership, memberId, clusterId, dbS
     isLearner: membership.isLearner,
     commitIndex: raft.commitIndex,
     lastApplied: raft.lastApplied,
-    revision: state.kv.revision,
+    revision: applier.kv.revision,
     dbSizeBytes,
-    dbSizeInUseBytes: Math.min(dbSizeBytes, state.kv.bytes + BESIDE_RECORDS_BYTES),
-    clusterVersion: etcdClusterVersion(state.kv.commandVersion),
+    dbSizeInUseBytes: Math.min(dbSizeBytes, applier.kv.bytes + BESIDE_RECORDS_BYTES),
+    clusterVersion: etcdClusterVersion(applier.kv.commandVersion),
   };
 }
 
@@ -61,7 +68,7 @@ export class StatusReporter {
 
   #status(): MemberStatus {
     const { member } = this;
-    const { maintenance, node, state } = member;
+    const { maintenance, node, applier } = member;
     const status = memberStatus(member);
     const now = member.clock.now();
     const { freeBytes } = maintenance.disk;
@@ -73,8 +80,8 @@ export class StatusReporter {
       quotaBytes: maintenance.quotaBytes ?? 0,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
-      keys: state.kv.liveKeys,
-      compactRevision: state.kv.compactRevision,
+      keys: applier.kv.liveKeys,
+      compactRevision: applier.kv.compactRevision,
       leaderChanges: node.raft.counts.recentLeaders.map(({ leaderId, term, at }) => ({
         leaderId,
         term,

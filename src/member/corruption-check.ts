@@ -86,7 +86,7 @@ export class CorruptionChecker {
   #raiseAlarm(memberId: MemberId): void {
     const { member } = this;
     const { logger } = member;
-    if (member.state.kv.alarms.find(AlarmType.corrupt, memberId)) return;
+    if (member.applier.kv.alarms.find(AlarmType.corrupt, memberId)) return;
     logger.error({ differing: memberId.toString(16) }, 'found data inconsistency between members');
     const command = encodeAlarmCommand({ action: AlarmAction.activate, memberId, type: AlarmType.corrupt }, false);
     member.propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {

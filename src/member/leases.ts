@@ -40,7 +40,7 @@ export class Leases {
 
   constructor(private readonly member: Member) {
     this.#lessor = new Lessor(member);
-    member.state.kv.leases.onGranted = (lease) => this.#lessor.start(lease);
+    member.applier.kv.leases.onGranted = (lease) => this.#lessor.start(lease);
   }
 
   get counts(): Readonly<Lessor['counts']> {
@@ -62,7 +62,7 @@ export class Leases {
   }
 
   async keepAlive(id: LeaseId, call: CallContext = {}): Promise<LeaseRenewed> {
-    const { kv } = this.member.state;
+    const { kv } = this.member.applier;
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
@@ -73,7 +73,7 @@ export class Leases {
   async timeToLive(id: LeaseId, withKeys: boolean, call: CallContext = {}): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
     await this.member.linearizableRead(); // this member may lag behind the leader
-    const { kv } = this.member.state;
+    const { kv } = this.member.applier;
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     if (withKeys) permissions?.checkReadLease(id);
@@ -85,7 +85,7 @@ export class Leases {
 
   /** Requires read permission for the keys of all leases, as in etcd. */
   list({ caller = null }: CallContext = {}): readonly LeaseId[] {
-    const { kv } = this.member.state;
+    const { kv } = this.member.applier;
     const permissions = kv.permissionsOf(caller);
     permissions?.checkUser();
     const all = [...kv.leases.all()].map(({ id }) => id);

@@ -35,7 +35,7 @@ export class Lessor {
     const now = this.member.clock.now();
     if (!this.#leads() || now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
-    for (const lease of this.member.state.kv.leases.all()) {
+    for (const lease of this.member.applier.kv.leases.all()) {
       this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
       if (lease.expiresAt > now || this.#expiring.has(lease)) continue;
       if (this.#expiring.size >= MAX_EXPIRING) return;
@@ -48,12 +48,12 @@ export class Lessor {
    * confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
-    const { barrier, state, node } = this.member;
+    const { barrier, applier, node } = this.member;
     const { currentTerm } = node.raft;
     // As in etcd, clients can renew their leases while a large command is applied. A lease that is unknown may be granted by an entry
     // that is still to be applied.
     const canSkipApply = (): boolean =>
-      this.#leads() && requests.every(({ id, isRenewal }) => isRenewal && state.kv.leases.find(id) !== undefined);
+      this.#leads() && requests.every(({ id, isRenewal }) => isRenewal && applier.kv.leases.find(id) !== undefined);
     return new Promise((resolve) => {
       barrier.pass((error) => {
         const isConfirmed = error === null && this.#leads() && this.#term === currentTerm;
@@ -63,10 +63,10 @@ export class Lessor {
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
-    const { clock, state } = this.member;
+    const { clock, applier } = this.member;
     const now = clock.now();
     return requests.map(({ id, isRenewal }) => {
-      const lease = state.kv.leases.find(id);
+      const lease = applier.kv.leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
       if (lease.expiresAt <= now) return EXPIRING; // if this leader is replaced before the lease is removed, it continues to exist
@@ -81,12 +81,12 @@ export class Lessor {
    * election timeout, because there may have been no leader for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
-    const { node, state, electionTimeoutMs } = this.member;
+    const { node, applier, electionTimeoutMs } = this.member;
     const { role, currentTerm, stopped } = node.raft;
-    if (role !== 'leader' || stopped || state.kv.appliedTerm !== currentTerm) return false;
+    if (role !== 'leader' || stopped || applier.kv.appliedTerm !== currentTerm) return false;
     if (this.#term === currentTerm) return true;
     this.#term = currentTerm;
-    for (const lease of state.kv.leases.all()) this.start(lease, electionTimeoutMs);
+    for (const lease of applier.kv.leases.all()) this.start(lease, electionTimeoutMs);
     return true;
   }
 

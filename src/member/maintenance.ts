@@ -46,8 +46,8 @@ export class Maintenance {
 
   /** Memory that the keys and leases need, and may need. */
   get memory(): { readonly usedBytes: number; readonly maxBytes: number } {
-    const { options, state } = this.member;
-    return { usedBytes: state.kv.memoryBytes, maxBytes: options.maxMemoryBytes ?? Infinity };
+    const { options, applier } = this.member;
+    return { usedBytes: applier.kv.memoryBytes, maxBytes: options.maxMemoryBytes ?? Infinity };
   }
 
   /** Answers requests of peers about the disk and the key space of this member. */
@@ -58,7 +58,7 @@ export class Maintenance {
 
   /** Active alarms, as this member has applied them. @param type an AlarmType; 0 or absent: all types */
   alarms(type?: number): readonly Alarm[] {
-    return this.member.state.kv.alarms.list(type);
+    return this.member.applier.kv.alarms.list(type);
   }
 
   /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
@@ -70,7 +70,7 @@ export class Maintenance {
   /** Rejects with KV_NO_SPACE if the disk has too little free space for it. */
   async defragment(): Promise<void> {
     await this.member.measure();
-    if (this.member.freeBytes < bytesToDefragment(this.member.state.kv.bytes)) throw noSpace();
+    if (this.member.freeBytes < bytesToDefragment(this.member.applier.kv.bytes)) throw noSpace();
     await this.#defragmentOnce();
   }
 
@@ -82,7 +82,7 @@ export class Maintenance {
   async #defragment(): Promise<void> {
     const { clock } = this.member;
     const startedAt = clock.now();
-    await this.member.state.flush();
+    await this.member.applier.flush();
     await this.compact();
     this.meters.defragmentations.observe((clock.now() - startedAt) / 1000);
     await this.member.measure();
@@ -97,7 +97,7 @@ export class Maintenance {
   async run(): Promise<void> {
     while (!this.member.isStopped) {
       await this.member.clock.sleep(MAINTENANCE_POLL_MS);
-      if (this.member.isStopped || this.member.state.isInstalling) continue;
+      if (this.member.isStopped || this.member.applier.isInstalling) continue;
       this.#compactor?.step();
       this.corruption.step();
       await this.disk.step();
@@ -178,7 +178,7 @@ export function untilCompacted(member: Member, revision: number): Promise<void> 
     const onTimeout = () =>
       reject(new MemberError('MEMBER_TIMEOUT', 'the history is compacted, but not yet removed from the store'));
     member.waiters.add({ index: Infinity, deadline, resume: onTimeout });
-    member.state.kv.compaction.whenFlushed(revision, resolve);
+    member.applier.kv.compaction.whenFlushed(revision, resolve);
   });
 }
 
@@ -209,23 +209,23 @@ export async function runFlusher(member: Member): Promise<void> {
     }
     await clock.sleep(hasHistoryLeft ? COMPACTION_PAUSE_MS : FLUSH_POLL_MS);
     if (member.isStopped) return;
-    if (member.state.isInstalling) continue;
+    if (member.applier.isInstalling) continue;
     hasHistoryLeft = compactionStep(member);
-    const { pendingBytes, compaction } = member.state.kv;
+    const { pendingBytes, compaction } = member.applier.kv;
     const isDue = pendingBytes > 0 && clock.now() - flushedAt >= flushIntervalMs;
     // A compaction that removes nothing is also flushed, since its callers wait for that.
     const isCompacted = compaction.finished > compaction.flushed;
     if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacted) continue;
-    await member.state.flush();
+    await member.applier.flush();
     flushedAt = clock.now();
   }
 }
 
 /** @returns whether work remains */
-function compactionStep({ clock, state, maintenance, options }: Member): boolean {
-  if (!state.kv.compaction.hasWork) return false;
+function compactionStep({ clock, applier, maintenance, options }: Member): boolean {
+  if (!applier.kv.compaction.hasWork) return false;
   const begunAt = clock.now();
-  const hasHistoryLeft = state.kv.compactionStep(options.tuning?.compactionStepKeys ?? COMPACTION_STEP_KEYS);
+  const hasHistoryLeft = applier.kv.compactionStep(options.tuning?.compactionStepKeys ?? COMPACTION_STEP_KEYS);
   maintenance.meters.onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);
   return hasHistoryLeft;
 }

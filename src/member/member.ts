@@ -59,7 +59,7 @@ const TIMEOUT_POLL_MS = 100;
 export class Member implements MemberApi {
   readonly node: RaftNode;
   readonly #pending: PendingProposals;
-  readonly state: Applier;
+  readonly applier: Applier;
   readonly barrier: ReadBarrier;
   readonly #queries: Queries;
   readonly #durations: RequestDurations;
@@ -91,7 +91,7 @@ export class Member implements MemberApi {
     this.timeoutMs = requestTimeoutMs(options);
     this.#pending = new PendingProposals(random.below(2 ** 48 - 1));
     this.watches = new WatchHub(keySpace.kv, { random, clock, turnChanges: options.tuning?.watchTurnChanges });
-    this.state = new Applier(keySpace, this.#pending, this.watches, options, ports, {
+    this.applier = new Applier(keySpace, this.#pending, this.watches, options, ports, {
       onMembers: (command) => this.#onMembers(command),
       onCommandVersion: (version) => this.#onCommandVersion(version),
     });
@@ -100,19 +100,19 @@ export class Member implements MemberApi {
       random,
       store: disk.raftStore,
       transport: ports.transport,
-      stateMachine: this.state,
+      stateMachine: this.applier,
       onForwardedRequest: (request) => this.#answerForwarded(request),
       onConfiguration: () => this.membership.onConfiguration(),
       logger: ports.logger.child({ component: 'raft' }),
       onFailure: (error) => this.#onFailure(error),
     });
-    this.barrier = new ReadBarrier(this.node, this.state, this.waiters, clock, this.timeoutMs);
+    this.barrier = new ReadBarrier(this.node, this.applier, this.waiters, clock, this.timeoutMs);
     this.#durations = new RequestDurations(clock);
-    this.#queries = new Queries(this.state, this.barrier, clock, this.#durations);
+    this.#queries = new Queries(this.applier, this.barrier, clock, this.#durations);
     this.#leases = new Leases(this);
     const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
     keySpace.kv.auth.listener = tokens;
-    this.auth = authOf(this.state, tokens);
+    this.auth = authOf(this.applier, tokens);
     this.maintenance = new Maintenance(this, () => keySpace.compact(), peerClient);
     this.#clusterStatus = new StatusReporter(this, peerClient);
     const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
@@ -217,16 +217,16 @@ export class Member implements MemberApi {
   }
 
   get revision(): number {
-    return this.state.kv.revision;
+    return this.applier.kv.revision;
   }
 
   /** The version of the commands that the cluster may use. */
   get commandVersion(): number {
-    return this.state.kv.commandVersion;
+    return this.applier.kv.commandVersion;
   }
 
   get compactRevision(): number {
-    return this.state.kv.compactRevision;
+    return this.applier.kv.compactRevision;
   }
 
   get clock(): Clock {
@@ -238,7 +238,7 @@ export class Member implements MemberApi {
   }
 
   get waiters(): AppliedWaiters {
-    return this.state.waiters;
+    return this.applier.waiters;
   }
 
   get random(): Random {
@@ -264,7 +264,7 @@ export class Member implements MemberApi {
 
   get isUpToDate(): boolean {
     const { raft } = this.node;
-    return raft.knowsRecentCommits() && this.state.lastApplied >= raft.commitIndex;
+    return raft.knowsRecentCommits() && this.applier.lastApplied >= raft.commitIndex;
   }
 
   get dbSizeBytes(): number {
@@ -280,7 +280,7 @@ export class Member implements MemberApi {
     const refusal =
       writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
       this.maintenance.reserveSpace(kind, request) ??
-      capabilityRefusal(kind, this.state.kv.commandVersion);
+      capabilityRefusal(kind, this.applier.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
       this.ports.clock.defer(() => done(refusal));
@@ -298,7 +298,7 @@ export class Member implements MemberApi {
       this.#pending.bootId,
       sequence,
       request,
-      caller ? withRevision(this.state.kv.auth, caller) : null,
+      caller ? withRevision(this.applier.kv.auth, caller) : null,
     );
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
     const send = (): void => {
@@ -351,12 +351,12 @@ export class Member implements MemberApi {
   }
 
   hashKV(revision: number): Promise<KeySpaceHash> {
-    return promised((done) => this.state.read((kv) => runHash(kv, this.clock, revision, done)));
+    return promised((done) => this.applier.read((kv) => runHash(kv, this.clock, revision, done)));
   }
 
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    return this.state.openBackup();
+    return this.applier.openBackup();
   }
 
   leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted> {
@@ -398,7 +398,7 @@ export class Member implements MemberApi {
   }
 
   members(): readonly MemberRecord[] {
-    return this.state.kv.members();
+    return this.applier.kv.members();
   }
 
   /** Like `members()`, but a member that has not received the data of the cluster yet uses the last known list. */
@@ -450,7 +450,7 @@ export class Member implements MemberApi {
     try {
       await this.node.stop();
       await this.#tasks;
-      if (!this.node.raft.failure && !this.state.isDamaged) await this.state.flush();
+      if (!this.node.raft.failure && !this.applier.isDamaged) await this.applier.flush();
     } finally {
       await this.disk.close();
     }

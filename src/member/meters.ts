@@ -24,7 +24,7 @@ export class MaintenanceMeters {
 export type MemberMeters = ReturnType<typeof metersOf>;
 
 export function metersOf(
-  { node, state, barrier, watches, maintenance, membership }: Member,
+  { node, applier, barrier, watches, maintenance, membership }: Member,
   own: {
     readonly pending: number;
     readonly failed: number;
@@ -33,13 +33,13 @@ export function metersOf(
   },
 ) {
   const { raft } = node;
-  const { kv } = state;
+  const { kv } = applier;
   return {
     ...raft.counts,
     /** The key space is damaged, and no snapshot has replaced it yet. */
-    isDamaged: state.isDamaged,
-    slowApplies: state.slowApplies.count,
-    applies: state.slowApplies.durations,
+    isDamaged: applier.isDamaged,
+    slowApplies: applier.slowApplies.count,
+    applies: applier.slowApplies.durations,
     durations: own.durations,
     pendingProposals: own.pending,
     /** Writes that were rejected, lost or timed out. */

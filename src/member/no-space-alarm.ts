@@ -71,17 +71,17 @@ export class NoSpaceAlarm {
   }
 
   get #alarm() {
-    return this.member.state.kv.alarms.find(AlarmType.noSpace, this.member.memberId);
+    return this.member.applier.kv.alarms.find(AlarmType.noSpace, this.member.memberId);
   }
 
   /** What the member lacks if it may use this part of each limit; null: nothing. */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
-    const { dbSizeBytes, state, options } = this.member;
+    const { dbSizeBytes, applier, options } = this.member;
     const { quotaBytes = Infinity, maxMemoryBytes = Infinity } = options;
     // The size of the files is measured periodically and includes compacted data. The size of the records is always known.
-    const sizeBytes = Math.max(dbSizeBytes + state.kv.pendingBytes, state.kv.bytes);
+    const sizeBytes = Math.max(dbSizeBytes + applier.kv.pendingBytes, applier.kv.bytes);
     if (sizeBytes + moreBytes >= part * quotaBytes) return 'quota';
-    if (state.kv.memoryBytes >= part * maxMemoryBytes) return 'memory';
+    if (applier.kv.memoryBytes >= part * maxMemoryBytes) return 'memory';
     return this.disk.isLow && this.disk.isNeeded ? 'disk' : null;
   }
 
@@ -92,7 +92,7 @@ export class NoSpaceAlarm {
 
   /** Compacted history still uses space on disk until the store is defragmented. */
   async #reclaim(): Promise<void> {
-    const { compaction, bytes } = this.member.state.kv;
+    const { compaction, bytes } = this.member.applier.kv;
     if (compaction.flushed <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
     await this.defragment();
     this.#reclaimedThrough = compaction.flushed;
@@ -103,9 +103,9 @@ export class NoSpaceAlarm {
    * alarms.
    */
   #clearForMembersDown(): void {
-    const { state, node, clock, memberId, electionTimeoutMs } = this.member;
+    const { applier, node, clock, memberId, electionTimeoutMs } = this.member;
     const downSince = clock.now() - TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
-    for (const alarm of state.kv.alarms.list(AlarmType.noSpace)) {
+    for (const alarm of applier.kv.alarms.list(AlarmType.noSpace)) {
       if (!alarm.isAutomatic || alarm.memberId === memberId) continue;
       const lastAckAt = node.raft.progress.get(alarm.memberId)?.lastAckAt ?? -Infinity;
       if (lastAckAt < downSince) this.#set(AlarmAction.deactivate, {}, alarm.memberId);
@@ -117,9 +117,9 @@ export class NoSpaceAlarm {
     if (this.#isChanging) return;
     this.#isChanging = true;
     const { member } = this;
-    const { logger, dbSizeBytes, freeBytes, options, state } = member;
+    const { logger, dbSizeBytes, freeBytes, options, applier } = member;
     const { quotaBytes, maxMemoryBytes } = options;
-    const sizes = { dbSizeBytes, quotaBytes, memoryBytes: state.kv.memoryBytes, maxMemoryBytes, freeBytes };
+    const sizes = { dbSizeBytes, quotaBytes, memoryBytes: applier.kv.memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: memberId.toString(16), ...why, ...sizes };
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
     const call = { caller: TRUSTED, remainingMs: member.electionTimeoutMs };

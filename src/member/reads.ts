@@ -26,7 +26,7 @@ export class ReadBarrier {
 
   constructor(
     private readonly node: RaftNode,
-    private readonly state: Applier,
+    private readonly applier: Applier,
     private readonly waiters: AppliedWaiters,
     private readonly clock: Clock,
     private readonly timeoutMs: number,
@@ -49,7 +49,7 @@ export class ReadBarrier {
       if (readIndex === null) this.counts.failed++;
       if (this.clock.now() - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) done(errorOf(this.node.raft.stopped ? 'stopped' : 'late'));
-      else if (this.state.lastApplied >= readIndex || canSkipApply?.() === true) done(null);
+      else if (this.applier.lastApplied >= readIndex || canSkipApply?.() === true) done(null);
       else
         this.waiters.add({
           index: readIndex,
@@ -86,7 +86,7 @@ export class Queries {
   readonly #long = new LongReads();
 
   constructor(
-    private readonly state: Applier,
+    private readonly applier: Applier,
     private readonly barrier: ReadBarrier,
     private readonly clock: Clock,
     private readonly durations: RequestDurations,
@@ -111,8 +111,8 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    if (request.serializable) this.clock.defer(() => this.state.read(read));
-    else this.barrier.pass((error) => (error ? done(error) : this.state.read(read)));
+    if (request.serializable) this.clock.defer(() => this.applier.read(read));
+    else this.barrier.pass((error) => (error ? done(error) : this.applier.read(read)));
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */
@@ -139,7 +139,7 @@ export class Queries {
   #begin(flow: FlowControl, done: Done<KvResult>, open: OpenRead): void {
     if (flow.isCancelled) return;
     if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(flow, done, open));
-    this.state.read((kv) => {
+    this.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
@@ -158,7 +158,7 @@ export class Queries {
     if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(flow, done, open));
     this.#long.enter((leave) => {
       if (flow.isCancelled) return leave();
-      this.state.read((kv) => {
+      this.applier.read((kv) => {
         const read = opened(open, kv, done);
         if (read) stepThrough(read, this.clock, flow, done, leave);
         else leave();

@@ -33,7 +33,7 @@ export class ScheduledBackups {
   #running: Promise<boolean> | null = null;
 
   constructor(
-    private readonly member: Pick<Member, 'openBackup' | 'state'>,
+    private readonly member: Pick<Member, 'openBackup' | 'applier'>,
     name: string,
     private readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
@@ -91,7 +91,7 @@ export class ScheduledBackups {
     const begunAt = clock.now();
     const time = this.ports.wallClock();
     try {
-      const part = await this.#directory.write(this.#chunks(), this.member.state.kv.bytes);
+      const part = await this.#directory.write(this.#chunks(), this.member.applier.kv.bytes);
       const revision = await verifyBackup(part);
       const { size: sizeBytes } = await stat(part);
       const kept = await this.#directory.keep({ time, revision });

@@ -206,7 +206,7 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
     },
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
-      if (config.initialCorruptCheck && !loaded.state.isDamaged) await checkBeforeStart(loaded, transport);
+      if (config.initialCorruptCheck && !loaded.applier.isDamaged) await checkBeforeStart(loaded, transport);
     },
   });
   const member = await starting;

@@ -118,8 +118,8 @@ suite('leases of a cluster', () => {
     const world = await World.start(1);
     const { id } = await world.grant(world.leader, 5);
     await world.sim.pass(4_000);
-    const { state, clock } = world.member(world.leader);
-    state.kv.leases.find(id)!.expiresAt = clock.now();
+    const { applier, clock } = world.member(world.leader);
+    applier.kv.leases.find(id)!.expiresAt = clock.now();
     assert.equal(await world.keepAlive(world.leader, id), 0);
   });
 
@@ -171,7 +171,7 @@ suite('leases of a cluster', () => {
     const world = await World.start(3);
     const { id } = await world.grant(world.leader, 60);
     const { term } = world.member(world.leader);
-    const grantIndex = world.member(world.leader).state.kv.leases.find(id)?.grantIndex ?? 0;
+    const grantIndex = world.member(world.leader).applier.kv.leases.find(id)?.grantIndex ?? 0;
     const former = world.leader;
     await world.crashLeader();
     assert.notEqual(world.leader, former);
@@ -276,7 +276,7 @@ suite('leases of a cluster', () => {
     const remaining = await world.remaining(id);
     assert.ok(remaining >= 18, `${remaining} s remain`);
     await world.sim.until('its end', () => world.isGone(id), 22_000);
-    assert.equal(world.member(behind).state.kv.leases.size, 0);
+    assert.equal(world.member(behind).applier.kv.leases.size, 0);
   });
 
   test('ends at most 1,000 leases per second', async () => {
@@ -286,10 +286,10 @@ suite('leases of a cluster', () => {
     for (let count = 1n; count <= 2500n; count++) void member.leaseGrant(3, count).then(() => granted++);
     await world.sim.until('all grants', () => granted === 2500);
     const before = world.nowMs;
-    await world.sim.until('the first end', () => member.state.kv.leases.size < 2500);
+    await world.sim.until('the first end', () => member.applier.kv.leases.size < 2500);
     const firstEnd = world.nowMs;
     assert.ok(firstEnd - before >= 2_500);
-    await world.sim.until('the last end', () => member.state.kv.leases.size === 0);
+    await world.sim.until('the last end', () => member.applier.kv.leases.size === 0);
     const tookMs = world.nowMs - firstEnd;
     assert.ok(tookMs >= 2_000 && tookMs <= 4_000, `${tookMs} ms`);
   });

@@ -47,7 +47,7 @@ test('rejects a value that does not fit into the quota, without an alarm', async
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
   const { member, home } = await startLeader(t);
   for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
-  await member.state.flush(); // a revision that is compacted before its flush never reaches the disk
+  await member.applier.flush(); // a revision that is compacted before its flush never reaches the disk
   const size = async () => {
     await member.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();

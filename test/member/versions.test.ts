@@ -28,7 +28,7 @@ test('members ignore a committed command that they do not know, and log it', asy
   for (const payload of [unknown, Buffer.from('no command')]) {
     const { lastIndex } = member.node.raft.log;
     member.node.propose(payload, Infinity, () => undefined);
-    await until('it is applied', () => member.state.lastApplied > lastIndex);
+    await until('it is applied', () => member.applier.lastApplied > lastIndex);
   }
   assert.equal((await put(member, 'key')).revision, 2);
   const reasons = lines
@@ -59,7 +59,7 @@ test('a new kind of command is refused until all members understand it', async (
   const payload = encodeCommand(CommandKind.compact, 1, 1, compaction);
   const { lastIndex } = member.node.raft.log;
   member.node.propose(payload, Infinity, () => undefined);
-  await until('it is applied', () => member.state.lastApplied > lastIndex);
+  await until('it is applied', () => member.applier.lastApplied > lastIndex);
   assert.equal(member.compactRevision, -1);
   await member.stop();
 
@@ -90,7 +90,7 @@ test('a member that is too old for its cluster stops before the next command, an
   member.node.propose(encodeCommand(CommandKind.put, 1, 2, putRequest), Infinity, () => undefined);
   await until('the member has stopped', () => failures.length > 0);
   assert.equal((failures[0] as MemberError).code, 'MEMBER_OUTDATED');
-  assert.equal(member.state.lastApplied, lastIndex + 1);
+  assert.equal(member.applier.lastApplied, lastIndex + 1);
   await member.stop();
 
   const again = await home.start();

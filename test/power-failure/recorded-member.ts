@@ -97,7 +97,7 @@ function markAcknowledgements(member: Member): void {
   const propose = member.propose.bind(member);
   member.propose = (kind, request, call, done) => {
     const acknowledge: typeof done = (error, result) => {
-      const { appliedIndex, appliedTerm } = member.state.kv;
+      const { appliedIndex, appliedTerm } = member.applier.kv;
       if (error === null) mark({ type: 'stored', entries: [[appliedIndex, appliedTerm]] });
       done(error, result);
     };

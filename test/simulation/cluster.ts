@@ -198,7 +198,7 @@ export class Cluster {
   /** Members with the same applied index must have the same content. */
   compareState({ name, member, isDamaged }: Host): void {
     if (member === null) return;
-    const { kv } = member.state;
+    const { kv } = member.applier;
     let hash: string;
     try {
       hash = String(kv.contentHash());
@@ -262,12 +262,12 @@ export class Cluster {
     };
   }
 
-  #observeApplies(host: Host, { state, node }: Member): void {
-    const apply = state.apply.bind(state);
-    state.apply = (entries) => {
+  #observeApplies(host: Host, { applier, node }: Member): void {
+    const apply = applier.apply.bind(applier);
+    applier.apply = (entries) => {
       try {
-        if (state.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
-        this.invariants.onApply(host, node.raft, state.lastApplied, entries);
+        if (applier.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
+        this.invariants.onApply(host, node.raft, applier.lastApplied, entries);
         this.sim.oracle.apply(entries);
         // The cluster forgets the starts of a removed member. From then on src/transport refuses it, which this network does not.
         for (const lost of this.hosts) if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');

@@ -125,11 +125,11 @@ const mutations: readonly Mutation[] = [
     name: 'skips an entry that the others apply',
     violates: 'equal states',
     profile: { clients: 0, faultsMs: 2_000 },
-    mutate({ state, options }) {
+    mutate({ applier, options }) {
       if (options.name !== 'm1') return;
       const payload = Buffer.alloc(0);
       override(
-        state,
+        applier,
         'apply',
         (original) => (entries) =>
           original(entries.map((entry) => (entry.index === 2 ? { ...entry, payload } : entry))),

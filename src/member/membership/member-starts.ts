@@ -55,7 +55,7 @@ export class MemberStarts implements StartCheck {
   }
 
   latestOf(peer: bigint): Start | undefined {
-    return this.member.state.kv.member(peer)?.start;
+    return this.member.applier.kv.member(peer)?.start;
   }
 
   onIntroduction(peer: bigint, start: Start, knownStart: Start | undefined): boolean {

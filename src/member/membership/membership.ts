@@ -50,19 +50,19 @@ export class Membership {
 
   /** This member receives the log but does not vote. */
   get isLearner(): boolean {
-    const { memberId, state } = this.member;
-    return state.kv.member(memberId)?.isLearner === true;
+    const { memberId, applier } = this.member;
+    return applier.kv.member(memberId)?.isLearner === true;
   }
 
   /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean {
-    const { kv } = this.member.state;
+    const { kv } = this.member.applier;
     return kv.removedMembers.has(id) || kv.member(id) !== undefined;
   }
 
   /** Ids of removed members. They cannot be used again. */
   get removed(): ReadonlySet<bigint> {
-    return this.member.state.kv.removedMembers;
+    return this.member.applier.kv.removedMembers;
   }
 
   isRemoved(id: bigint): boolean {
@@ -230,10 +230,10 @@ class PeerAddresses {
   }
 
   #members(): Map<bigint, PeerAddress> {
-    const { node, state, memberId } = this.member;
+    const { node, applier, memberId } = this.member;
     const peers = new Map<bigint, PeerAddress>();
     for (const { id, peerURLs } of this.member.peersAndSelf()) peers.set(id, { id, peerURLs });
-    for (const { payload } of node.raft.log.changesAfter(state.lastApplied)) {
+    for (const { payload } of node.raft.log.changesAfter(applier.lastApplied)) {
       const change = decodeMemberChange(decodeCommand(payload).request);
       // A member keeps its old URLs until the update is committed. Otherwise it could not receive the entry.
       if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });

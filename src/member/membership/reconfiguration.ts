@@ -115,15 +115,15 @@ export class ReconfigurationQueue {
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
   #canAppend(): boolean {
-    const { node, state } = this.member;
+    const { node, applier } = this.member;
     const { raft } = node;
-    return changeRefusal(raft) === null && !state.isInstalling && raft.log.configurationIndex <= state.lastApplied;
+    return changeRefusal(raft) === null && !applier.isInstalling && raft.log.configurationIndex <= applier.lastApplied;
   }
 
   /** Null while it depends on members that may still answer `round`. */
   #attempt(request: ChangeRequest, round: number): ChangeAnswer | null {
     const { raft } = this.member.node;
-    const { kv } = this.member.state;
+    const { kv } = this.member.applier;
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (this.#applied.has(nameOf(request)) || (isRepeated && isAlreadyApplied(change, membership)))
@@ -148,10 +148,10 @@ export class ReconfigurationQueue {
 
   /** @param isAlive whether a peer that has the beginning of the log counts as healthy */
   #check(change: MemberChange, isAlive: (peer: Progress) => boolean): RefusalCode | null {
-    const { node, state, memberId } = this.member;
+    const { node, applier, memberId } = this.member;
     const { log, progress } = node.raft;
     const view: ClusterView = {
-      members: state.kv.members(),
+      members: applier.kv.members(),
       lastIndex: log.lastIndex,
       matchIndexOf: (id) => (id === memberId ? log.lastIndex : (progress.get(id)?.matchIndex ?? null)),
       isHealthy: (id) => {

@@ -31,7 +31,7 @@ export class Watcher {
     for (;;) {
       await sim.sleep(random.exponential(POLL_MS));
       const host = random.pick(sim.cluster.hosts);
-      if (host.status !== 'up' || !host.serving || host.serving.state.isInstalling) continue;
+      if (host.status !== 'up' || !host.serving || host.serving.applier.isInstalling) continue;
       await this.#follow(host, this.#open(host.serving));
       if (this.#state !== 'compacted' && random.chance(0.5)) continue;
       this.#request = this.#draw();
