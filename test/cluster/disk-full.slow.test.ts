@@ -134,15 +134,16 @@ onSmallDisk(
     await cluster.ready();
 
     // It frees the space of keys that were deleted while it was down.
-    for (let count = 0; count < 30; count++) await put(member, `large ${count}`);
+    for (let count = 0; count < 10; count++) await put(member, `large ${count}`);
     assert.equal(await member.terminate(), 0);
     await cluster.ready();
     await removeLarge(other);
     // Enough to start, and less than the reserve of 128 MiB below which a member frees space.
-    disk.fillUp(124 * MIB);
+    disk.fillUp(100 * MIB);
     member.start();
-    await member.until('frees space', () => disk.freeBytes >= 128 * MIB);
     await cluster.ready();
+    const sizeBytes = async () => Number((await callOnce(member.clientPort, methods.status, {}))['dbSize']);
+    await member.until('frees space', async () => (await sizeBytes()) < 2 * MIB);
     await assertMembersEqual(cluster);
   },
 );
