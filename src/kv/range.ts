@@ -147,7 +147,7 @@ class RangeRead {
       this.#add(key, history, history.positionAt(at));
     }
     this.#selected = []; // a transaction keeps its finished ranges, and their values would fill the memory
-    return encodeRangeBody(this.#kvs, this.#more, this.#indexCount ?? this.#scanCount);
+    return encodeRangeBody(this.#kvs.splice(0), this.#more, this.#indexCount ?? this.#scanCount);
   }
 
   *#scan(): Steps<void> {

@@ -157,10 +157,11 @@ export class RevisionStore {
     return this.#cache.get(main, sub) ?? this.#cache.add(main, sub, this.#load(main, sub));
   }
 
-  /** Like read(), but does not change the cache. For scans, which would otherwise replace all of it. */
+  /** Like read(), but does not change the cache, which a scan would replace completely. The caller may keep the result. */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    return this.#cache.get(main, sub) ?? this.#load(main, sub);
+    const cached = this.#cache.get(main, sub);
+    return cached ? Buffer.from(cached) : this.#load(main, sub);
   }
 
   /**

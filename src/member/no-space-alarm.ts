@@ -93,9 +93,10 @@ export class NoSpaceAlarm {
   /** Compacted history still uses space on disk until the store is defragmented. */
   async #reclaim(): Promise<void> {
     const { compaction, bytes } = this.member.applier.kv;
-    if (compaction.flushed <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
+    const { flushed } = compaction; // a later compaction may end during the defragmentation
+    if (flushed <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
     await this.defragment();
-    this.#reclaimedThrough = compaction.flushed;
+    this.#reclaimedThrough = flushed;
   }
 
   /**

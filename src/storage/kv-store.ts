@@ -26,8 +26,11 @@ export function tableKey(table: Table, key: Buffer): Buffer {
 }
 
 /** What a record adds to the sum of its table. In `revision` values never change, so the key is enough, and a removal needs no read. */
-function summandOf(table: Table, keyChecksum: number, value: Buffer): number {
-  return table === 'revision' ? keyChecksum : crc32(value, keyChecksum);
+function summandOf(table: Table, keyChecksum: number, value: Buffer | null): number {
+  const checksum = table === 'revision' || value === null ? keyChecksum : crc32(value, keyChecksum);
+  // A CRC is linear, so equal changes of many similar records could cancel each other out. Multiplications prevent that.
+  const mixed = Math.imul(checksum, 0x9e3779b1);
+  return Math.imul(mixed ^ (mixed >>> 15), 0x9e3779b1);
 }
 
 /** Reads records and verifies their checksums. All methods throw DamageError. */
@@ -127,7 +130,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
       if (table !== 'revision') {
         const replaced = this.read(prefixed);
         if (replaced) change -= summandOf(table, keyChecksum, replaced);
-      } else if (value === null) change -= keyChecksum;
+      } else if (value === null) change -= summandOf(table, keyChecksum, null);
       const at = TABLES.indexOf(table) * SUM_BYTES;
       sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);
       yield { key: prefixed, value: value && seal(value, keyChecksum) };

@@ -10,7 +10,7 @@ import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 const MEMBER_FILE = 'member.json';
 
 /** Format of the whole data directory. Rises when older versions cannot read it. */
-const FORMAT = 3;
+const FORMAT = 4;
 
 export interface MemberMarker {
   readonly memberId: bigint;

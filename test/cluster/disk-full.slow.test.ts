@@ -13,8 +13,7 @@ import { assertMembersEqual, Writers } from './writers.js';
 
 const MIB = 1024 * 1024;
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
-/** LevelDB cannot compress it. */
-const VALUE = randomBytes(MIB);
+const VALUE = Buffer.alloc(MIB, 'v');
 const LARGE = { key: 'large', range_end: 'largf' };
 
 /** A cluster whose first member has a small disk. The test is skipped where file systems may not be mounted. */
@@ -134,7 +133,7 @@ onSmallDisk(
     await cluster.ready();
 
     // It frees the space of keys that were deleted while it was down.
-    for (let count = 0; count < 10; count++) await put(member, `large ${count}`);
+    for (let count = 0; count < 10; count++) await put(member, `large ${count}`, randomBytes(MIB));
     assert.equal(await member.terminate(), 0);
     await cluster.ready();
     await removeLarge(other);

@@ -121,3 +121,12 @@ test('reports a revision that is missing in the store as damage', async () => {
   for (const key of driver.store.keys('revision')) driver.store.damage('revision', key, null);
   assert.throws(() => driver.machine.changes.at(3), { code: 'KV_DAMAGED_STORE' });
 });
+
+test('changes do not keep the large buffers of the cache in memory', async () => {
+  const driver = await sample();
+  await driver.machine.flush();
+  const { changes } = driver.machine;
+  const cached = changes.before('a', 3)!;
+  for (const { kv } of [...changes.at(2), ...changes.of('a', 2, 1, 0).changes])
+    assert.notEqual(kv.buffer, cached.buffer);
+});

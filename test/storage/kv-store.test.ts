@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { KvStore, KvWrite, Table } from '../../src/kv/ports.js';
+import { encodeRevision } from '../../src/kv/revision-chunks.js';
 import { DamageError, SnapshotStreamError } from '../../src/storage/errors.js';
 import { KvStoreOnDisk, TABLES, tableKey } from '../../src/storage/kv-store.js';
 import { snapshotChunks, SnapshotWriter } from '../../src/storage/snapshot.js';
@@ -68,6 +69,22 @@ test('detects any lost write before the last one, and completes no snapshot then
     await assert.rejects(withStore(contentOf), /missing or outdated/);
     await assert.rejects(withStore(chunksOf), DamageError);
   }
+});
+
+test('detects a lost write that changes many regular keys in the same way', async (t) => {
+  const disk = await temporaryDisk(t);
+  const store = await KvStoreOnDisk.open(disk, 'kv', { create: true });
+  const chunks = (count: number, value: Buffer | null) =>
+    Array.from({ length: 64 }, (_, i): KvWrite => ({
+      table: 'revision',
+      key: Buffer.concat([encodeRevision(2 + 16 * i, 0), Buffer.of(count)]),
+      value,
+    }));
+  await store.write(chunks(16, Buffer.of(1)));
+  const before = store.sums();
+  await store.write([...chunks(16, null), ...chunks(15, Buffer.of(1))]);
+  assert.notDeepEqual(store.sums(), before);
+  await store.close();
 });
 
 test('every read detects a value that is changed, cut off, or that of another key', async (t) => {
