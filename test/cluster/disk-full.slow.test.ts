@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -62,7 +61,6 @@ onSmallDisk(
   1,
   async (cluster, disk, member) => {
     await put(member, 'key', 'value');
-    disk.fillUp(230 * MIB); // to save time
     let written = 0;
     const fill = async () => {
       for (; written < 400; written++) await put(member, `large ${written}`);
@@ -133,7 +131,7 @@ onSmallDisk(
     await cluster.ready();
 
     // It frees the space of keys that were deleted while it was down.
-    for (let count = 0; count < 10; count++) await put(member, `large ${count}`, randomBytes(MIB));
+    for (let count = 0; count < 10; count++) await put(member, `large ${count}`);
     assert.equal(await member.terminate(), 0);
     await cluster.ready();
     await removeLarge(other);
