@@ -360,7 +360,8 @@ export class MemberProcess {
   }
 
   /** Resolves when the process has ended. */
-  ended(): Promise<Ending> {
+  async ended(): Promise<Ending> {
+    await this.until('ends', () => !this.isRunning);
     return this.#ended;
   }
 

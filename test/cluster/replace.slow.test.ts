@@ -40,6 +40,7 @@ async function replace(id: string, name: string): Promise<MemberProcess> {
     ]);
     fresh.push(member);
     member.start();
+    await running.said(/"step":"done"/).catch((error: unknown) => assert.fail(`${String(error)}\n${member.log}`));
     assert.equal(await running.ended, 0, running.stderr + member.log);
     assert.match(running.stdout, /\{"step":"done","id":"[0-9a-f]+","verdict":"cluster healthy: 3 of 3 members,/);
     return member;

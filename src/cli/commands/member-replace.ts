@@ -129,7 +129,8 @@ export const replaceMember: Command = {
         const add = () => client.call(ClusterService.MemberAdd, request).then(({ member }) => member);
         const { ID } = plan.joined ?? (await until('the new member was not added', add));
         const find = async () => {
-          const { members } = await client.call(ClusterService.MemberList, {});
+          // The member that answers may not have applied the addition yet.
+          const { members } = await client.call(ClusterService.MemberList, { linearizable: true });
           return { members, member: members.find((one) => one.ID === ID) };
         };
         if (plan.steps.includes('start')) {
@@ -145,7 +146,7 @@ export const replaceMember: Command = {
           await tell('promoted', ID, 'has caught up and is a voting member now');
         }
         await tell('done', ID, `has replaced ${shortHexId(failedId)}`, {
-          verdict: verdict(await viewMembers(globals)).line,
+          verdict: verdict(await viewMembers(globals, true)).line,
         });
       });
     } catch (thrown) {
