@@ -93,7 +93,7 @@ test('a rollback restores the previous state completely', () => {
 
 test('estimates the memory of the keys', async () => {
   const mvcc = empty();
-  const KEYS = 10_000;
+  const KEYS = 150_000; // so many that the garbage of earlier tests in this process does not matter
   const putAll = () => {
     for (let place = 0; place < KEYS; place++)
       put(mvcc, keyOf(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));
