@@ -238,7 +238,7 @@ function explain(text: string): string {
   if (/ENOTFOUND|EAI_AGAIN|Name resolution failed/.test(text)) return 'this host name is not known';
   if (/EHOSTUNREACH|ENETUNREACH/.test(text)) return 'no route to this host';
   // Errors of failed TLS handshakes are readable already.
-  if (/^Failed to connect|socket hang up|Connection closed/.test(text))
+  if (/^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/.test(text))
     return 'the peer closed the connection; it may want TLS (https://), or another certificate';
   if (text.includes('the peer does not use TLS')) return 'the peer does not use TLS; http:// does without';
   // Node's error when the first bytes are not HTTP/2.

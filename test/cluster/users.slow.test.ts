@@ -147,7 +147,8 @@ test('a request needs the permissions for all that it returns and changes', opti
 });
 
 test('clients log in again when their token was revoked', options, async (t) => {
-  const hosts = cluster.endpoints.map((endpoint) => `http://${endpoint}`);
+  // Another member may not have applied the change yet. It then returns an error after which this client does not log in.
+  const hosts = `http://127.0.0.1:${member.clientPort}`;
   const npm = new Etcd3({ hosts, auth: { username: 'alice', password: PASSWORDS.alice } });
   t.after(() => npm.close());
   for (const value of ['1', '2']) {
