@@ -45,8 +45,10 @@ const MIN_FREE_BYTES = 128 * 1024 * 1024;
  * is loaded while the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
-/** Part of the heap limit that keys cannot use: the space for new objects, and the program. */
-const OTHER_MEMORY_BYTES = 64 * 1024 * 1024;
+/** The part of the old generation that the program needs. */
+const PROGRAM_MIB = 16;
+/** Node.js 24 chooses a larger one, but that matters only beside a small `--max-old-space-size`. */
+const YOUNG_GENERATION_MIB = 48;
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
 export interface Server {
@@ -303,7 +305,7 @@ function memberOptions(
     ...(config.autoCompaction === null ? {} : { autoCompaction: config.autoCompaction }),
     comparison: config.comparison,
     leastFreeBytes: MIN_FREE_BYTES,
-    maxMemoryBytes: KEY_MEMORY_PART * (getHeapStatistics().heap_size_limit - OTHER_MEMORY_BYTES),
+    maxMemoryBytes: KEY_MEMORY_PART * (oldGenerationMib() - PROGRAM_MIB) * 2 ** 20,
     raft: {
       ...defaultRaftOptions,
       heartbeatIntervalMs: config.heartbeatIntervalMs,
@@ -394,4 +396,12 @@ function canRead(member: Member): Promise<boolean> {
     () => true,
     () => false,
   );
+}
+
+/** The limit of V8 for long-lived objects. V8 reports only its sum with the young generation. */
+function oldGenerationMib(): number {
+  const { NODE_OPTIONS } = process.env;
+  const options = [NODE_OPTIONS, ...process.execArgv].join(' ').replaceAll('_', '-');
+  const given = Number([...options.matchAll(/--max-old-space-size=(\d+)/g)].at(-1)?.[1]);
+  return Math.min(given || Infinity, getHeapStatistics().heap_size_limit / 2 ** 20 - YOUNG_GENERATION_MIB);
 }

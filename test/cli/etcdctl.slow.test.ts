@@ -46,7 +46,7 @@ class Side {
   }
 }
 
-/** Without what differs between two servers: IDs, addresses, times, sizes, hashes, and positions in the log. */
+/** Without what differs between two servers: IDs and their order, addresses, times, sizes, hashes, and positions in the log. */
 function masked(latin1: string): string {
   return Buffer.from(latin1, 'latin1')
     .toString()
@@ -54,6 +54,7 @@ function masked(latin1: string): string {
     .replaceAll(/─+/g, '-')
     .replaceAll(/^ETCD_/gm, 'RAFTKV_')
     .replaceAll(/127\.0\.0\.1:\d+|localhost:2380/g, 'ADDRESS')
+    .replaceAll(/(?<=INITIAL_CLUSTER=")[^"]+/g, (members) => members.split(',').sort().join())
     .replaceAll(/\b\d{15,20}\b|\b(?=[0-9a-f]*[1-9a-f])[0-9a-f]{13,16}\b/g, 'ID')
     .replaceAll(/((?:raft|db|ttl|hash)\w*"? ?: ?)\d+/gi, '$1N')
     .replaceAll(/("TTL" : )\d+(\n"GrantedTTL")/g, '$1N$2')

@@ -19,6 +19,12 @@ test('a sleep with an aborted signal ends at once', async () => {
   await new SystemClock().sleep(LONG_MS, AbortSignal.abort());
 });
 
+test('a sleep whose end has passed gives Node.js no negative delay, which would print a warning', async (t) => {
+  const { mock } = t.mock.method(globalThis, 'setTimeout');
+  await new SystemClock().sleep(-0.5);
+  assert.equal(mock.calls[0]?.arguments[1], 0);
+});
+
 test('a sleep longer than the limit of timers lasts its full time', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const REACH_MS = 2 ** 31 - 1;

@@ -86,7 +86,9 @@ test('ten thousand cancelled or disconnected streams leave no watches, handles o
     for (let round = 0; round < 10; round++) {
       const streams = Array.from({ length: 100 }, () => openRaw(session));
       for (const { create } of streams) create({ progress_notify: true });
-      await until('all watches are open', () => member.watches.size === 100);
+      // Node.js 24 gives up a connection on which many frames arrive for cancelled streams.
+      await until('all watches are confirmed', () => streams.every(({ responses }) => responses.length > 0));
+      assert.equal(member.watches.size, 100);
       if (round < 9) for (const { stream } of streams) stream.close(constants.NGHTTP2_CANCEL);
       else session.destroy();
       await until('no watch is left', () => member.watches.size === 0);
