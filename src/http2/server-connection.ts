@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
+import { RequestMap } from '../lib/request-map.js';
 import type { Call } from './call.js';
 import { PingPolicy } from './flood-guard.js';
 import {
@@ -58,7 +59,7 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   readonly #output: Output;
   readonly #control: ControlFrames;
   readonly #headers = new ReplyHeaders();
-  readonly #calls = new Map<number, Call>();
+  readonly #calls = new RequestMap<number, Call>();
   /** The highest stream id that the client has used. */
   #lastId = 0;
   /** Received bytes that the client may not replace by others yet. */
@@ -304,11 +305,11 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     let call: Call;
     if (single) {
       call = new UnaryCall(this, streamId, head, single.meter, single.handler);
-      this.#calls.set(streamId, call);
+      this.#calls.add(streamId, call);
     } else {
       const { meter, handler } = streaming as NonNullable<typeof streaming>;
       const stream = new StreamCall(this, streamId, head, meter);
-      this.#calls.set(streamId, (call = stream));
+      this.#calls.add(streamId, (call = stream));
       stream.start(handler);
     }
     if (isLast) call.receive(EMPTY, 0, 0, true);

@@ -1,6 +1,7 @@
 import { CommandKind } from '../kv/commands.js';
 import { KvError } from '../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../kv/results.js';
+import { RequestMap } from '../lib/request-map.js';
 import type { RaftNode } from '../raft/node.js';
 import type { ProposalOutcome } from '../raft/waiting-requests.js';
 import type { Done } from './api.js';
@@ -42,7 +43,7 @@ export class PendingProposals {
   failed = 0;
   #nextSequence = 1;
   /** In the order of their sequences, and so, with equal timeouts, of their deadlines. */
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new RequestMap<number, Pending>();
   #keptBytes = 0;
   /** Commands with a lower sequence may be part of an installed snapshot. */
   #unseenBefore = 0;
@@ -58,7 +59,7 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.set(sequence, { done, deadline, term, isAppended: false, sentTerm: 0, kept: null });
+    this.#pending.add(sequence, { done, deadline, term, isAppended: false, sentTerm: 0, kept: null });
     return sequence;
   }
 
@@ -71,7 +72,7 @@ export class PendingProposals {
   }
 
   has(sequence: number): boolean {
-    return this.#pending.has(sequence);
+    return this.#pending.get(sequence) !== undefined;
   }
 
   /** Ends a proposal whose outcome is known from elsewhere than its applied entry. */

@@ -1,6 +1,7 @@
 import { type CallStatus, Status } from '../http2/handlers.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../rpc/wire.js';
+import { RequestMap } from '../lib/request-map.js';
 import { encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 
@@ -46,7 +47,7 @@ export class PeerStream {
   #peer: StreamPeer | null = null;
   #isIntroduced = false;
   #lastNumber = 0;
-  readonly #open = new Map<number, OpenRequest>();
+  readonly #open = new RequestMap<number, OpenRequest>();
   readonly #sent = new Load();
   readonly #received = new Load();
   readonly #timer = setTimeout(() => this.close(SILENT), INTRODUCTION_MS).unref();
@@ -77,7 +78,7 @@ export class PeerStream {
     }
     return new Promise((resolve) => {
       const settle = (reply: object | null): void => resolve(reply as Rpcs[N]['reply'] | null);
-      this.#open.set(number, { name, sizeBytes: bytes.length, settle });
+      this.#open.add(number, { name, sizeBytes: bytes.length, settle });
       this.#send(bytes);
     });
   }
@@ -114,8 +115,10 @@ export class PeerStream {
     if (this.isOver) return;
     this.isOver = true;
     clearTimeout(this.#timer);
-    for (const request of this.#open.values()) request.settle(null);
-    this.#open.clear();
+    for (const [number, request] of this.#open) {
+      this.#open.delete(number);
+      request.settle(null);
+    }
     this.#peer?.onEnd(this, reason);
   }
 
