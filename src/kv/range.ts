@@ -11,7 +11,7 @@ import type { Mvcc } from './mvcc.js';
 import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
 import { sortInSteps, StepBudget, type Steps } from './steps.js';
 import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
-import { encodeRangeBody } from './wire/responses.js';
+import { encodeRangeBody, joinInSteps } from './wire/responses.js';
 
 const EMPTY_RANGE: Buffer = encodeRangeBody([], false, 0);
 const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
@@ -117,7 +117,11 @@ class RangeRead {
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
+  /** The response so far: encoded parts, and the keys after them. Many single keys would keep the garbage collector busy. */
+  readonly #parts: Buffer[] = [];
   readonly #kvs: Buffer[] = [];
+  #kvsBytes = 0;
+  #addedKeys = 0;
   #more = false;
 
   constructor(
@@ -147,7 +151,8 @@ class RangeRead {
       this.#add(key, history, history.positionAt(at));
     }
     this.#selected = []; // a transaction keeps its finished ranges, and their values would fill the memory
-    return encodeRangeBody(this.#kvs.splice(0), this.#more, this.#indexCount ?? this.#scanCount);
+    const last = encodeRangeBody(this.#kvs.splice(0), this.#more, this.#indexCount ?? this.#scanCount);
+    return this.#parts.length === 0 ? last : yield* joinInSteps([...this.#parts.splice(0), last]);
   }
 
   *#scan(): Steps<void> {
@@ -202,12 +207,18 @@ class RangeRead {
 
   /** Adds a key to the response, unless that has reached the limit of the request. */
   #add(key: Key, history: KeyHistory, position: number): void {
-    this.#more = this.request.limit > 0 && this.#kvs.length === this.request.limit;
+    this.#more = this.request.limit > 0 && this.#addedKeys === this.request.limit;
     if (this.#more) return;
     const kv = keyValueOf(this.mvcc, this.request, key, history, position);
     this.limit.spend(kv.length + FIELD_BYTES);
     this.budget.spend(kv.length);
+    if (this.#kvsBytes >= PART_BYTES) {
+      this.#parts.push(encodeRangeBody(this.#kvs.splice(0), false, 0));
+      this.#kvsBytes = 0;
+    }
     this.#kvs.push(kv);
+    this.#kvsBytes += kv.length;
+    this.#addedKeys++;
   }
 }
 

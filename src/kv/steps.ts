@@ -5,7 +5,7 @@
 export type Steps<T> = Generator<undefined, T, undefined>;
 
 /** The most bytes that one step reads or writes. */
-const STEP_BYTES = 4 * 1024 * 1024;
+export const STEP_BYTES = 4 * 1024 * 1024;
 
 /** Limits one step. */
 export class StepBudget {

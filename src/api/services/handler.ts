@@ -7,6 +7,7 @@ import {
   type UnaryContext,
   type UnaryHandler,
 } from '../../http2/handlers.js';
+import { responseWith } from '../../kv/wire/responses.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
@@ -114,7 +115,7 @@ export class ResponseEncoder {
     if (revision > 0) headerBytes += 1 + varintSize(revision);
     if (term > 0) headerBytes += 1 + varintSize(term);
     // Two ids, a revision and a term take at most 42 bytes, so the length takes one byte.
-    const response = Buffer.allocUnsafe(2 + headerBytes + body.length);
+    const response = responseWith(2 + headerBytes, body);
     response[0] = HEADER_TAG;
     response[1] = headerBytes;
     response.set(this.#ids, 2);
@@ -125,9 +126,8 @@ export class ResponseEncoder {
     }
     if (term > 0) {
       response[position] = TERM_TAG;
-      position = writeVarint(response, position + 1, term);
+      writeVarint(response, position + 1, term);
     }
-    response.set(body, position);
     return response;
   }
 }

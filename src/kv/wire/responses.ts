@@ -1,4 +1,5 @@
 import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
+import { STEP_BYTES, type Steps } from '../steps.js';
 
 /*
  * Encodes responses without their header. The header is field 1 and differs between members.
@@ -22,6 +23,37 @@ export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: nu
     writeVarint(body, position, count);
   }
   return body;
+}
+
+/** The largest header: its tag and length, two ids, a revision and a term. */
+const MAX_HEADER_BYTES = 44;
+/** Bodies that have MAX_HEADER_BYTES of unused memory before them. */
+const withHeaderRoom = new WeakSet<Uint8Array>();
+
+/** Joins the parts of a large body. In steps, because new memory takes about a millisecond per MiB. */
+export function* joinInSteps(parts: readonly Buffer[]): Steps<Buffer> {
+  const size = parts.reduce((sum, part) => sum + part.length, 0);
+  const body = Buffer.allocUnsafeSlow(MAX_HEADER_BYTES + size).subarray(MAX_HEADER_BYTES);
+  withHeaderRoom.add(body);
+  let position = 0;
+  let stepEnd = STEP_BYTES;
+  for (const part of parts) {
+    if (position >= stepEnd) {
+      yield;
+      stepEnd = position + STEP_BYTES;
+    }
+    position += part.copy(body, position);
+  }
+  return body;
+}
+
+/** A response whose first `headerBytes` the caller must fill, followed by `body`. Does not copy a result of joinInSteps(). */
+export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
+  const size = headerBytes + body.length;
+  if (withHeaderRoom.delete(body)) return Buffer.from(body.buffer, body.byteOffset - headerBytes, size);
+  const response = Buffer.allocUnsafe(size);
+  response.set(body, headerBytes);
+  return response;
 }
 
 /** PutResponse. */
