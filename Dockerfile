@@ -13,7 +13,7 @@ FROM node:24-bookworm-slim
 # MALLOC_ARENA_MAX, NODE_OPTIONS: see "Memory" in docs/operating.md
 ENV NODE_ENV=production \
     MALLOC_ARENA_MAX=1 \
-    NODE_OPTIONS=--max-semi-space-size=16 \
+    NODE_OPTIONS=--max-semi-space-size=8 \
     RAFTKV_DATA_DIR=/var/lib/raftkv \
     RAFTKV_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
     RAFTKV_LISTEN_PEER_URLS=http://0.0.0.0:2380

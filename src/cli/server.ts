@@ -1,4 +1,5 @@
 import { createRequire } from 'node:module';
+import { setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import type { Server } from '../server/server.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
@@ -107,6 +108,9 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     'starting member',
   );
   const { startServer } = await import('../server/server.js');
+  // Collect garbage when the heap has doubled, as Go does. V8 waits for four times its size on large machines (docs/decisions/0015).
+  // After the imports, because V8 ignores compiled code in a cache once a flag has changed.
+  setFlagsFromString('--heap-growing-percent=100');
   const left = new AbortController();
   const removed = new Promise<'removed'>((resolve) => {
     left.signal.addEventListener('abort', () => resolve('removed'), { once: true });

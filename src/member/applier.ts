@@ -123,12 +123,13 @@ export class Applier implements StateMachine {
 
   /** @returns bytes of the result; null: the command is large, and not applied completely yet */
   #beginOne(entry: Entry): number | null {
-    if (entry.payload.length === 0) {
+    const { payload } = entry;
+    if (payload.length === 0) {
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
       return 0;
     }
-    const command = decodeOrRefuse(entry.payload);
+    const command = decodeOrRefuse(payload);
     if (command instanceof KvError) {
       // Every member ignores it. If they stopped instead, they would stop at each start again.
       this.kv.applyNoop(entry.index, entry.term);

@@ -24,6 +24,21 @@ const CHANGE = 1;
 /** Bytes of a configuration before its ids. */
 const COUNTS_BYTES = 4;
 
+class EncodedEntry implements Entry {
+  constructor(
+    readonly index: LogIndex,
+    readonly term: Term,
+    readonly configuration: Configuration | null,
+    readonly record: Buffer,
+  ) {}
+
+  /** Not stored: a view takes 100 bytes, and the log keeps thousands of entries that nobody reads again. */
+  get payload(): Buffer {
+    const prefix = this.configuration ? encodeConfiguration(this.configuration) : NO_BYTES;
+    return this.record.subarray(RECORD_HEADER_BYTES + prefix.length);
+  }
+}
+
 export function makeEntry(
   index: LogIndex,
   term: Term,
@@ -39,7 +54,7 @@ export function makeEntry(
   record.set(prefix, RECORD_HEADER_BYTES);
   record.set(payload, RECORD_HEADER_BYTES + prefix.length);
   record.writeUInt32BE(crc32(record.subarray(8)), 4);
-  return { index, term, payload: record.subarray(RECORD_HEADER_BYTES + prefix.length), configuration, record };
+  return new EncodedEntry(index, term, configuration, record);
 }
 
 const NO_BYTES = Buffer.alloc(0);
@@ -103,21 +118,19 @@ export function decodeRecords(bytes: Buffer): Entry[] {
 function entryOf(record: Buffer, offset: number): Entry {
   const kind = record[KIND_OFFSET];
   const term = readUInt53BE(record, 16);
-  const content = record.subarray(RECORD_HEADER_BYTES);
-  if (kind !== CHANGE) return { index: readUInt53BE(record, 8), term, payload: content, configuration: null, record };
+  if (kind !== CHANGE) return new EncodedEntry(readUInt53BE(record, 8), term, null, record);
   const index = readUInt53BE(record, 8, CHANGE * 2 ** 24);
-  const { configuration, end } = decodeConfiguration(content, offset);
-  return { index, term, payload: content.subarray(end), configuration, record };
+  return new EncodedEntry(index, term, decodeConfiguration(record.subarray(RECORD_HEADER_BYTES), offset), record);
 }
 
-function decodeConfiguration(content: Buffer, offset: number): { configuration: Configuration; end: number } {
+function decodeConfiguration(content: Buffer, offset: number): Configuration {
   const voters = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(0);
   const learners = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(2);
   const end = COUNTS_BYTES + 8 * (voters + learners);
   if (end > content.length) throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
   const ids: MemberId[] = [];
   for (let at = COUNTS_BYTES; at < end; at += 8) ids.push(content.readBigUInt64BE(at));
-  return { configuration: { voters: ids.slice(0, voters), learners: ids.slice(voters) }, end };
+  return { voters: ids.slice(0, voters), learners: ids.slice(voters) };
 }
 
 function recordAt(bytes: Buffer, offset: number): Buffer {

@@ -55,7 +55,7 @@ if (values.help) {
 
 // As in config/systemd/raftkv.service and the image. They have no effect on etcd.
 process.env['MALLOC_ARENA_MAX'] ??= '1';
-process.env['NODE_OPTIONS'] ??= '--max-semi-space-size=16';
+process.env['NODE_OPTIONS'] ??= '--max-semi-space-size=8';
 
 const thorough: Timing = { warmUpMs: 1000, windowMs: 4000, turns: 8, settleMs: 10_000, leaderKills: 3 };
 const quick: Timing = { warmUpMs: 500, windowMs: 1000, turns: 2, settleMs: 1000, leaderKills: 1 };
