@@ -145,4 +145,5 @@ test('measureLocks and measureEmbedded return rates', async () => {
 test('measureKeys returns durations', async () => {
   const { figures } = await measureKeys({ name: 'raftkv', program: 'raftkv' }, 500, ['random']);
   assert.ok(figures.get('random: backup, ms')! > 0);
+  assert.ok(figures.get('random: slowest get during the backup, ms')! > 0);
 });

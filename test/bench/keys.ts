@@ -20,6 +20,7 @@ const QUOTA_BYTES = 8 * 2 ** 30;
 const TIMEOUT_MS = 600_000;
 /** Both programs have written everything to their databases by then. */
 const SETTLE_MS = 1000;
+const PROBE_INTERVAL_MS = 10;
 
 /** Keys like those of Kubernetes, in the order of their numbers. */
 function keyOf(number: number): string {
@@ -52,6 +53,8 @@ export async function measureKeys(contestant: Contestant, count: number, only: s
 
 async function measure(member: MemberProcess, numbers: Uint32Array, report: (name: string, value: number) => void) {
   const count = numbers.length;
+  const probed = async (name: string, run: () => Promise<unknown>) =>
+    report(`slowest get during ${name}, ms`, await slowestGetDuring(member, run));
   const timed = async (name: string, run: () => Promise<unknown>) => {
     const cpuMs = member.isRunning ? usageOf(member.pid).cpuMs : 0;
     report(`${name}, ms`, median(await durationsOf(1, run)));
@@ -59,7 +62,7 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   };
   await start(member);
   let connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  await timed(`fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers));
+  await probed('the fill', () => timed(`fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers)));
   await sleep(SETTLE_MS);
 
   const read = (times: number, keys: number) =>
@@ -69,8 +72,12 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   report('get, slowest of 500, ms', Math.max(...gets));
   report(`list ${PREFIX_KEYS} keys, p50 ms`, median(await read(200, PREFIX_KEYS)));
   const many = Math.min(count, LARGE_LIST_KEYS);
-  report(`list ${many} keys, slowest of 3, ms`, Math.max(...(await read(3, many))));
-  await timed('backup', async () => assert.ok((await backupBytes(member)) > count * VALUE_BYTES));
+  await probed('these lists', async () =>
+    report(`list ${many} keys, slowest of 3, ms`, Math.max(...(await read(3, many)))),
+  );
+  await probed('the backup', () =>
+    timed('backup', async () => assert.ok((await backupBytes(member)) > count * VALUE_BYTES)),
+  );
 
   connection.close();
   await member.terminate();
@@ -82,6 +89,19 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   const request = CompactionRequest.encode({ revision: 1 + (count + many) / TXN_PUTS, physical: true });
   await timed(`compact ${many} revisions`, () => send(connection, methods.compact.path, request));
   connection.close();
+}
+
+/** Shows long turns of the event loop and pauses for garbage collection, those of this process too. In milliseconds. */
+async function slowestGetDuring(member: MemberProcess, run: () => Promise<unknown>): Promise<number> {
+  const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
+  const get = () => send(connection, methods.range.path, RangeRequest.encode({ key: keyOf(0) }));
+  let isRunning = true;
+  let slowestMs = 0;
+  const probe = async () => {
+    for (; isRunning; await sleep(PROBE_INTERVAL_MS)) slowestMs = Math.max(slowestMs, ...(await durationsOf(1, get)));
+  };
+  await Promise.all([probe(), run().finally(() => (isRunning = false))]).finally(() => connection.close());
+  return slowestMs;
 }
 
 function shuffle(numbers: Uint32Array): void {

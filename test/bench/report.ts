@@ -13,24 +13,26 @@ export function median(values: readonly number[]): number {
 const number = (value: number, digits = 0) => (Number.isFinite(value) ? value.toFixed(digits) : '-');
 const latency = (ms: number) => number(ms, ms < 10 ? 2 : 1);
 
-/** The ratios to etcd 3.7 that raftkv aims for, by beginning of the name. */
-const TARGETS: readonly (readonly [string, string])[] = [
-  ['put, fresh cluster', 'at least 1.0'],
-  ['range, fresh cluster', 'at least 1.2'],
-  ['put c1m1', 'at least 1.3'],
-  ['put c10m100', 'at least 2.5'],
-  ['range c1m1', 'at least 1.8'],
-  ['range c10m100', 'at least 6'],
-  ['hand-overs', 'at least 1.2'],
-  ['memory of the leader', 'at most 2.0'],
-  ['idle memory', 'at most 2.0'],
-  ['idle CPU', 'at most 1.1'],
+/** What raftkv aims for, by the name of the row. Without a unit, it is the ratio to etcd 3.7. */
+const TARGETS: readonly (readonly [RegExp, string])[] = [
+  [/^put, fresh cluster/, 'at least 1.0'],
+  [/^range, fresh cluster/, 'at least 1.2'],
+  [/^put c1m1/, 'at least 1.3'],
+  [/^put c10m100/, 'at least 2.5'],
+  [/^range c1m1/, 'at least 1.8'],
+  [/^range c10m100/, 'at least 6'],
+  [/^hand-overs/, 'at least 1.2'],
+  [/^memory of the leader/, 'at most 2.0'],
+  [/^idle memory/, 'at most 2.0'],
+  [/^idle CPU/, 'at most 1.1'],
+  [/: (fill|list|backup|restart).*, (p50 )?ms$/, 'at most 1.0'],
+  [/: get, slowest/, 'at most 20 ms'],
 ];
 
 /** Only for comparisons with etcd. */
 function targetOf(name: string, programs: readonly string[]): string {
   if (programs[1] !== 'etcd') return '';
-  return TARGETS.find(([beginning]) => name.startsWith(beginning))?.[1] ?? '';
+  return TARGETS.find(([pattern]) => pattern.test(name))?.[1] ?? '';
 }
 
 /** Median and range of the ratio in each round. Results of different rounds are not comparable. */
