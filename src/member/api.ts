@@ -7,7 +7,7 @@ import type { Key } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { RangeRequest } from '../rpc/generated/etcdserverpb.js';
+import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { DiskSpaceStatus } from './disk-space.js';
 import type { Maintenance } from './maintenance.js';
@@ -51,15 +51,15 @@ export interface MemberApi {
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
    */
   propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>): void;
-  /** Executes an encoded RangeRequest. Linearizable unless the request is serializable. */
-  range(request: Uint8Array, call: CallContext, done: Done<KvResult>): void;
+  /** Executes a range. Linearizable unless the request is serializable. */
+  range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void;
   /**
    * Reads the first part of a range in key order, about 1 MiB. Linearizable unless the request is serializable. The caller reads the
    * next part from `nextKey` on, at the same revision.
    */
   rangePart(request: RangeRequest, call: CallContext): Promise<RangePart>;
-  /** Executes an encoded TxnRequest: as a read if it has no writes, else through the log. */
-  txn(request: Uint8Array, call: CallContext, done: Done<KvResult>): void;
+  /** Executes a transaction: as a read if it has no writes, else through the log. @param encoded the same request, for the log */
+  txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void;
   /**
    * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the history is also removed from this
    * member's store.

@@ -6,11 +6,12 @@ import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
-import { CompactionRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { Condition } from '../lib/condition.js';
-import { asError, type RaftkvError } from '../lib/errors.js';
+import { type RaftkvError } from '../lib/errors.js';
 import { RaftNode } from '../raft/node.js';
 import {
   type AuthApi,
@@ -316,30 +317,17 @@ export class Member implements MemberApi {
     return result;
   }
 
-  range(request: Uint8Array, call: CallContext, done: Done<KvResult>): void {
-    const decoded = this.#decode(() => RangeRequest.decode(request), done);
-    if (decoded) this.#queries.range(decoded, call, done);
+  range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void {
+    this.#queries.range(request, call, done);
   }
 
   rangePart(request: RangeRequest, call: CallContext): Promise<RangePart> {
     return promised((done) => this.#queries.rangePart(request, call, done));
   }
 
-  txn(request: Uint8Array, call: CallContext, done: Done<KvResult>): void {
-    const txn = this.#decode(() => TxnRequest.decode(request), done);
-    if (txn === undefined) return;
-    if (isReadOnlyTxn(txn)) this.#queries.txn(txn, call, done);
-    else this.propose(CommandKind.txn, request, call, done);
-  }
-
-  /** Returns undefined if the request is malformed, after calling `done` with the error. */
-  #decode<T>(decode: () => T, done: Done<KvResult>): T | undefined {
-    try {
-      return decode();
-    } catch (error) {
-      done(asError(error));
-      return undefined;
-    }
+  txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void {
+    if (isReadOnlyTxn(request)) this.#queries.txn(request, call, done);
+    else this.propose(CommandKind.txn, encoded, call, done);
   }
 
   linearizableRead(): Promise<void> {

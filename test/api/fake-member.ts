@@ -20,6 +20,7 @@ import {
 } from '../../src/member/api.js';
 import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
 import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
+import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
 export const MEMBER_ID = 0x8e9e_05c5_2164_694dn;
@@ -104,8 +105,8 @@ export class FakeMember implements MemberApi {
     settle(this.kvOutcome, done);
   }
 
-  range(request: Uint8Array, _call: CallContext, done: Done<KvResult>): void {
-    this.asked.push({ method: 'range', request: Buffer.from(request) });
+  range(request: RangeRequest, _call: CallContext, done: Done<KvResult>): void {
+    this.asked.push({ method: 'range', request: RangeRequest.encode(request) });
     settle(this.kvOutcome, done);
   }
 
@@ -113,7 +114,7 @@ export class FakeMember implements MemberApi {
     return Promise.reject(new Error('the fake member has no keys'));
   }
 
-  txn(request: Uint8Array, _call: CallContext, done: Done<KvResult>): void {
+  txn(_decoded: unknown, request: Uint8Array, _call: CallContext, done: Done<KvResult>): void {
     this.asked.push({ method: 'txn', request: Buffer.from(request) });
     settle(this.kvOutcome, done);
   }

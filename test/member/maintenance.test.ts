@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
 import type { Member } from '../../src/member/member.js';
 import { put, startLeader } from './support.js';
-import { CompactionRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { rangeOf } from '../kv/support.js';
 import { promised } from '../../src/member/api.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
 import { until } from '../until.js';
@@ -27,7 +28,7 @@ for (const { of, options } of limits) {
     await assert.rejects(fill, { code: 'KV_NO_SPACE' });
     await until('the alarm is raised', () => isAlarmed(member));
     await assert.rejects(put(member, 'other'), { code: 'KV_NO_SPACE' });
-    await promised((done) => member.range(RangeRequest.encode({ key: 'key' }), {}, done));
+    await promised((done) => member.range(rangeOf({ key: 'key' }), {}, done));
     // Old revisions use the space. After the compaction the member frees it and clears the alarm.
     await member.compact(CompactionRequest.encode({ revision: member.revision }));
     await until('the alarm is cleared', () => !isAlarmed(member));

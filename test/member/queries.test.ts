@@ -4,7 +4,7 @@ import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/reads.js'
 import type { Member } from '../../src/member/member.js';
 import type { FlowControl } from '../../src/member/api.js';
 import { put, startLeader } from './support.js';
-import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
 
 /** A caller whose free buffer space the test sets. */
@@ -27,7 +27,7 @@ class Caller implements FlowControl {
   }
 }
 
-const ALL = RangeRequest.encode({ key: 'k', rangeEnd: 'l', serializable: true });
+const ALL = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true });
 
 /** Reads all keys, and records the size of the response. */
 function ask(member: Member, caller: FlowControl, answers: (number | string)[]): void {

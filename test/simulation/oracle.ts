@@ -123,8 +123,8 @@ export class Oracle {
     const name = `a read at ${member.options.name} that began at revision ${oldest}, ${JSON.stringify(requests)},`;
     const success = ranges.map((value) => ({ request: { case: 'requestRange', value } }) as const);
     const outcome = await outcomeOf((done) => {
-      if (ranges.length === 1) member.range(api.RangeRequest.encode(first), {}, done);
-      else member.txn(api.TxnRequest.encode({ success }), {}, done);
+      if (ranges.length === 1) member.range(first, {}, done);
+      else member.txn({ compare: [], success, failure: [] }, api.TxnRequest.encode({ success }), {}, done);
     });
     if (outcome instanceof KvError) {
       const isCompacted =

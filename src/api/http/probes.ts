@@ -27,7 +27,7 @@ export type Probe = (query: URLSearchParams) => Promise<ProbeReply>;
 type Check = () => Promise<void>;
 
 /** A serializable read of a key that need not exist. */
-const LOCAL_READ = RangeRequest.encode({ key: 'health', serializable: true });
+const LOCAL_READ = RangeRequest.decode(RangeRequest.encode({ key: 'health', serializable: true }));
 
 /** The probes by path: etcd's /health, and /livez and /readyz as in etcd 3.7, with a path for each of their checks. */
 export function probes(member: MemberApi, logger: Logger, counts: HealthCounts): ReadonlyMap<string, Probe> {

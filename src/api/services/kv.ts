@@ -1,17 +1,17 @@
 import { checkDeleteRange, checkPut, checkRange, checkTxn } from '../../kv/checks.js';
 import { CommandKind } from '../../kv/commands.js';
-import {
-  CompactionRequest,
-  DeleteRangeRequest,
-  KVService,
-  PutRequest,
-  RangeRequest,
-  TxnRequest,
-} from '../../rpc/generated/etcdserverpb.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
+import type { Method } from '../../rpc/service.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Done, KvResult, MemberApi } from '../../member/api.js';
-import { type CallContext, DEADLINE_PASSED, type ServiceTable, type UnaryHandler } from '../../http2/handlers.js';
+import {
+  type CallContext,
+  DEADLINE_PASSED,
+  type ServiceTable,
+  type UnaryHandler,
+  type UnaryReply,
+} from '../../http2/handlers.js';
 import { statusOf } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { rangeStreamHandler } from './range-stream.js';
@@ -23,7 +23,7 @@ export const DEFAULT_MAX_TXN_OPS = 128;
  * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the result. Writes are logged as the encoded
  * request of the client, so the decoded request is only used for the checks.
  *
- * Hot path: the handlers take callbacks and are registered by path. `unary`, which other services use, needs a promise per call.
+ * Hot path: the handlers take callbacks. `unary`, which other services use, needs a promise per call.
  */
 export function kvService(
   member: MemberApi,
@@ -32,13 +32,15 @@ export function kvService(
   maxTxnOps = DEFAULT_MAX_TXN_OPS,
 ): ServiceTable {
   /** @param check throws a KvError if the request is invalid regardless of the store; then nothing is proposed */
-  const method =
-    (
-      check: (request: Buffer) => void,
-      execute: (request: Buffer, context: CallContext, done: Done<KvResult>) => void,
-    ): UnaryHandler =>
-    (request, context, reply) => {
+  const method = <Request>(
+    { path, request: type }: Method<Request, unknown>,
+    check: (request: Request) => void,
+    execute: (request: Request, encoded: Buffer, context: CallContext, done: Done<KvResult>) => void,
+  ): [string, UnaryHandler] => {
+    const handler: UnaryHandler = (encoded, context, reply) => {
+      let request: Request;
       try {
+        request = type.decode(encoded);
         check(request);
       } catch (thrown) {
         reply(statusOf(asError(thrown), logger));
@@ -49,43 +51,37 @@ export function kvService(
         reply(DEADLINE_PASSED);
         return;
       }
-      execute(request, context, (error, result) => {
-        if (result) reply(null, encoder.encode(result.revision, result.body));
-        else reply(statusOf(error ?? new Error('the member gave neither a result nor an error'), logger));
-      });
+      execute(request, encoded, context, responder(reply));
+    };
+    return [path, handler];
+  };
+
+  /** Does not refer to the request, which would then stay in memory until the outcome is known. */
+  const responder =
+    (reply: UnaryReply): Done<KvResult> =>
+    (error, result) => {
+      if (result) reply(null, encoder.encode(result.revision, result.body));
+      else reply(statusOf(error ?? new Error('the member gave neither a result nor an error'), logger));
     };
 
-  const propose = (kind: CommandKind) => (request: Buffer, context: CallContext, done: Done<KvResult>) =>
-    member.propose(kind, request, context, done);
+  const propose = (kind: CommandKind) => (_: unknown, encoded: Buffer, context: CallContext, done: Done<KvResult>) =>
+    member.propose(kind, encoded, context, done);
 
   return {
     unary: new Map([
-      [
-        KVService.Range.path,
-        method(
-          (request) => checkRange(RangeRequest.decode(request)),
-          (request, context, done) => member.range(request, context, done),
-        ),
-      ],
-      [KVService.Put.path, method((request) => checkPut(PutRequest.decode(request)), propose(CommandKind.put))],
-      [
-        KVService.DeleteRange.path,
-        method((request) => checkDeleteRange(DeleteRangeRequest.decode(request)), propose(CommandKind.deleteRange)),
-      ],
-      [
-        KVService.Txn.path,
-        method(
-          (request) => checkTxn(TxnRequest.decode(request), maxTxnOps),
-          (request, context, done) => member.txn(request, context, done),
-        ),
-      ],
-      [
-        KVService.Compact.path,
-        method(
-          (request) => void CompactionRequest.decode(request),
-          (request, context, done) => void member.compact(request, context).then((result) => done(null, result), done),
-        ),
-      ],
+      method(KVService.Range, checkRange, (request, _, context, done) => member.range(request, context, done)),
+      method(KVService.Put, checkPut, propose(CommandKind.put)),
+      method(KVService.DeleteRange, checkDeleteRange, propose(CommandKind.deleteRange)),
+      method(
+        KVService.Txn,
+        (request) => checkTxn(request, maxTxnOps),
+        (request, encoded, context, done) => member.txn(request, encoded, context, done),
+      ),
+      method(
+        KVService.Compact,
+        () => undefined,
+        (_, encoded, context, done) => void member.compact(encoded, context).then((result) => done(null, result), done),
+      ),
     ]),
     streams: new Map([[KVService.RangeStream.path, rangeStreamHandler(member, encoder, logger)]]),
   };

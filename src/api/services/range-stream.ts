@@ -3,9 +3,9 @@ import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
 import type { Logger } from '../../lib/logger.js';
 import { type KvResult, type MemberApi, promised } from '../../member/api.js';
+import type { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import {
   KVService,
-  RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
   RangeResponse,
@@ -67,7 +67,7 @@ function unsupported(what: string): StatusError {
 }
 
 function range(member: MemberApi, request: RangeRequest, call: CallContext): Promise<KvResult> {
-  return promised((done) => member.range(RangeRequest.encode(request), call, done));
+  return promised((done) => member.range(request, call, done));
 }
 
 async function countFrom(member: MemberApi, request: RangeRequest, call: CallContext): Promise<number> {

@@ -16,6 +16,7 @@ import {
   RangeResponse,
   RangeStreamResponse,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import { rangeOf } from '../../kv/support.js';
 import { put, startLeader, write } from '../../member/support.js';
 import { TestCall } from '../auth/support.js';
 
@@ -70,8 +71,8 @@ function stream(
   });
 }
 
-async function range(member: Member, request: Parameters<typeof RangeRequest.encode>[0]): Promise<RangeResponse> {
-  const result = await promised<{ body: Uint8Array }>((done) => member.range(RangeRequest.encode(request), {}, done));
+async function range(member: Member, request: Partial<RangeRequest>): Promise<RangeResponse> {
+  const result = await promised<{ body: Uint8Array }>((done) => member.range(rangeOf(request), {}, done));
   return RangeResponse.decode(Buffer.from(result.body));
 }
 
