@@ -1,5 +1,5 @@
 import { createRequire } from 'node:module';
-import { setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import type { Server } from '../server/server.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
@@ -108,9 +108,6 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     'starting member',
   );
   const { startServer } = await import('../server/server.js');
-  // Collect garbage when the heap has doubled, as Go does. V8 waits for four times its size on large machines (docs/decisions/0015).
-  // After the imports, because V8 ignores compiled code in a cache once a flag has changed.
-  setFlagsFromString('--heap-growing-percent=100');
   const left = new AbortController();
   const removed = new Promise<'removed'>((resolve) => {
     left.signal.addEventListener('abort', () => resolve('removed'), { once: true });
@@ -131,6 +128,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     logger.info({ signal: await stopSignal }, 'stopped before the member started');
     return OK;
   }
+  limitHeapGrowth();
   void server.ready.then(() => {
     const { term, leaderId } = server.member.status();
     logger.info(
@@ -186,6 +184,14 @@ function systemdNotifier(logger: Logger): () => void {
         'or start without NOTIFY_SOCKET (Type=exec in the unit)',
     );
   }
+}
+
+/**
+ * Makes V8 collect garbage when the heap has doubled, as Go does (docs/decisions/0015). With a heap limit of 2 GiB or more it would wait
+ * for four times the size. Called after the start, which creates little garbage and uses the compile cache: that depends on the flags.
+ */
+function limitHeapGrowth(): void {
+  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) setFlagsFromString('--heap-growing-percent=100');
 }
 
 function exitCodeOf(error: Error): number {

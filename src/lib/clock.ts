@@ -34,7 +34,7 @@ export class SystemClock implements Clock {
         if (leftMs <= MAX_TIMER_MS) timer = setTimeout(end, leftMs);
         else timer = setTimeout(() => wait(leftMs - MAX_TIMER_MS), MAX_TIMER_MS);
       };
-      wait(Math.max(0, ms)); // since version 22, Node.js warns of a negative delay
+      wait(Math.max(0, ms)); // Node.js 24 warns of a negative delay
       const removeListener = signal && onAbort(signal, end);
     });
   }

@@ -47,8 +47,8 @@ const MIN_FREE_BYTES = 128 * 1024 * 1024;
 const KEY_MEMORY_PART = 0.4;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
-/** Node.js 24 chooses a larger one, but that matters only beside a small `--max-old-space-size`. */
-const YOUNG_GENERATION_MIB = 48;
+/** The default of Node.js 20 and 22. That of Node.js 24 is larger, but small beside its default for the old generation. */
+const SEMI_SPACE_MIB = 16;
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
 export interface Server {
@@ -402,6 +402,7 @@ function canRead(member: Member): Promise<boolean> {
 function oldGenerationMib(): number {
   const { NODE_OPTIONS } = process.env;
   const options = [NODE_OPTIONS, ...process.execArgv].join(' ').replaceAll('_', '-');
-  const given = Number([...options.matchAll(/--max-old-space-size=(\d+)/g)].at(-1)?.[1]);
-  return Math.min(given || Infinity, getHeapStatistics().heap_size_limit / 2 ** 20 - YOUNG_GENERATION_MIB);
+  const given = (flag: string) => Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
+  const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
+  return given('max-old-space-size') || getHeapStatistics().heap_size_limit / 2 ** 20 - youngMib;
 }

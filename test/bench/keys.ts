@@ -91,10 +91,10 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   connection.close();
 }
 
-/** Shows long turns of the event loop and pauses for garbage collection, those of this process too. In milliseconds. */
+/** Serializable gets wait for no disk, so they show long turns of the event loop and garbage collection, also of this process. In ms. */
 async function slowestGetDuring(member: MemberProcess, run: () => Promise<unknown>): Promise<number> {
   const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  const get = () => send(connection, methods.range.path, RangeRequest.encode({ key: keyOf(0) }));
+  const get = () => send(connection, methods.range.path, RangeRequest.encode({ key: keyOf(0), serializable: true }));
   let isRunning = true;
   let slowestMs = 0;
   const probe = async () => {

@@ -4,7 +4,7 @@ import { methods } from '../wire/etcd-messages.js';
 import { CallError, callOnce, Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 
 const KEYS_PER_TXN = 1000;
-const HEAP = ['env', 'NODE_OPTIONS=--max-old-space-size=32'];
+const HEAP = '--max-old-space-size=32';
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
 test('refuses more keys before they exhaust the heap, and recovers', { timeout: TEST_TIMEOUT_MS }, async (t) => {
@@ -27,7 +27,7 @@ test('refuses more keys before they exhaust the heap, and recovers', { timeout: 
         })),
       }),
     );
-  member.start([], HEAP);
+  member.start([], ['env', `NODE_OPTIONS=${HEAP}`]);
   await cluster.ready();
 
   let error: string | null = null;
@@ -37,9 +37,9 @@ test('refuses more keys before they exhaust the heap, and recovers', { timeout: 
   assert.match((errors as string[]).join(), /alarm:NOSPACE.*memory almost full/);
   assert.match(member.log, /"reason":"memory".*raised alarm NOSPACE/);
 
-  // The same data fit into the memory after a restart, and the deletion of all of them, too.
+  // The same data fit into the memory after a restart, and the deletion of all of them, too. The young generation does not change the limit.
   await member.terminate();
-  member.start([], HEAP);
+  member.start([], ['env', `NODE_OPTIONS=--max-semi-space-size=8 ${HEAP}`]);
   await cluster.ready();
   assert.equal(await fill(0), NO_SPACE);
   const { header } = await call(methods.deleteRange, { key: 'key', range_end: 'kez' });

@@ -26,10 +26,10 @@ test('copies a large body in steps, and not again for its header', () => {
   assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
   const body = joining.next().value!;
 
-  const first = responseWith(44, body).fill('a', 0, 44);
+  const first = responseWith(26, body).fill('a', 0, 26);
   assert.ok(first.buffer === body.buffer);
   // Another response with the same body must not overwrite this header.
   const second = responseWith(4, body).fill('b', 0, 4);
-  assert.ok(first.equals(Buffer.concat([Buffer.alloc(44, 'a'), ...parts])));
+  assert.ok(first.equals(Buffer.concat([Buffer.alloc(26, 'a'), ...parts])));
   assert.ok(second.equals(Buffer.concat([Buffer.alloc(4, 'b'), ...parts])));
 });
