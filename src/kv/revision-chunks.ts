@@ -121,6 +121,12 @@ export class RevisionChunks {
     const position = this.#positionOf(main, sub);
     if (position < 0 || this.#keys[position + COUNT] === 0) return null;
     if (this.#last?.position !== position) this.#last = { position, chunk: this.#read(position) };
+    return this.findInLast(main, sub);
+  }
+
+  /** Like find(), but only in the chunk that was read last. */
+  findInLast(main: number, sub: number): Buffer | null {
+    if (this.#last === null) return null;
     const { chunk } = this.#last;
     for (let at = 0; at < chunk.length; at = endAt(chunk, at)) {
       if (subAt(chunk, at) === sub && mainAt(chunk, at) === main)
