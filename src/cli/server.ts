@@ -187,11 +187,11 @@ function systemdNotifier(logger: Logger): () => void {
 }
 
 /**
- * Makes V8 collect garbage when the heap has doubled, as Go does (docs/decisions/0015). With a heap limit of 2 GiB or more it would wait
- * for four times the size. Called after the start, which creates little garbage and uses the compile cache: that depends on the flags.
+ * Makes V8 collect garbage when the heap has 2.5 times its last size. With a heap limit of 2 GiB or more, it would wait for up to 4 times
+ * the size (docs/decisions/0015). Called after the start, because V8 ignores the compile cache once a flag has changed.
  */
 function limitHeapGrowth(): void {
-  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) setFlagsFromString('--heap-growing-percent=100');
+  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) setFlagsFromString('--heap-growing-percent=150');
 }
 
 function exitCodeOf(error: Error): number {
