@@ -187,8 +187,9 @@ function systemdNotifier(logger: Logger): () => void {
 }
 
 /**
- * Makes V8 collect garbage when the heap has 2.5 times its last size. With a heap limit of 2 GiB or more, it would wait for up to 4 times
- * the size (docs/decisions/0015). Called after the start, because V8 ignores the compile cache once a flag has changed.
+ * Makes V8 collect garbage when the heap has 2.5 times its size after the last full collection. With a heap limit of 2 GiB or more, it
+ * would wait for up to 4 times that size (docs/decisions/0015). Called after the start, because V8 ignores the compile cache once a flag
+ * has changed.
  */
 function limitHeapGrowth(): void {
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) setFlagsFromString('--heap-growing-percent=150');

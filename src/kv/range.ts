@@ -19,6 +19,9 @@ const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
 /** A key is found in the index, and then read. */
 const READS_PER_KEY = 2;
 
+/** A large range encodes the keys that it has collected when they reach this size. */
+const ENCODE_AFTER_BYTES = 1024 * 1024;
+
 /** A range or read-only transaction that is read in steps. The caller must call step() until it returns a result, or close(). */
 export interface SteppedRange {
   /** Reads at most `maxKeys` more keys. Null: call again. The result is returned once, and closes the range. @throws KvError */
@@ -212,7 +215,7 @@ class RangeRead {
     const kv = keyValueOf(this.mvcc, this.request, key, history, position);
     this.limit.spend(kv.length + FIELD_BYTES);
     this.budget.spend(kv.length);
-    if (this.#kvsBytes >= PART_BYTES) {
+    if (this.#kvsBytes >= ENCODE_AFTER_BYTES) {
       this.#parts.push(encodeRangeBody(this.#kvs.splice(0), false, 0));
       this.#kvsBytes = 0;
     }
@@ -270,7 +273,7 @@ function keyFromIndex(key: Key, history: KeyHistory, position: number, lease = 0
   return encodeKeyValue(key, history.create(position), history.main(position), version, EMPTY, lease);
 }
 
-/* The limits of one part of a range. A part is read in one turn of the event loop. */
+/* The limits of one part of a range, for KV.RangeStream. A part is read in one turn of the event loop. */
 
 /** Returned keys. */
 const PART_KEYS = 1_000;

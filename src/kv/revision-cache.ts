@@ -9,8 +9,8 @@ const HEAD_BYTES = 16;
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 
 /**
- * The records that were read from the store last. They are copied into a few large buffers: with an object for each, the garbage
- * collector would need more time than the cache saves.
+ * The latest records that have cost a read of the store: see RevisionStore.read. They are copied into a few large buffers: with an object
+ * for each, the garbage collector would need more time than the cache saves.
  */
 export class RevisionCache {
   readonly #segmentBytes: number;

@@ -154,12 +154,12 @@ export class RevisionStore {
   /** The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep it. @throws DamagedStoreError */
   read(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // Only what has cost a read of the store is cached. For the neighbours in its chunk, the copy would cost more than it saves.
+    // Only what has cost a read of the store is cached. Its neighbours in the chunk follow one by one, if they are read again.
     const known = this.#cache.get(main, sub) ?? this.#chunks.findInLast(main, sub);
     return known ?? this.#cache.add(main, sub, this.#load(main, sub));
   }
 
-  /** Like read(), but does not change the cache, which a scan would replace completely. The caller may keep the result. */
+  /** Like read(), but does not change the cache, which a hash or the history of a watch would replace completely. The caller may keep the result. */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
     const cached = this.#cache.get(main, sub);

@@ -41,13 +41,13 @@ const MAX_READY_WAIT_MS = 5_000;
 const MIN_FREE_BYTES = 128 * 1024 * 1024;
 
 /**
- * Keys and leases may need this part of the JavaScript heap. The deletion of all of them in one request needs as much again, and a snapshot
- * is loaded while the old keys are still in memory.
+ * Keys and leases may need this part of V8's old generation, less PROGRAM_MIB. The deletion of all of them in one request needs as much
+ * again, and a snapshot is loaded while the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
-/** The default of Node.js 20 and 22. That of Node.js 24 is larger, but small beside its default for the old generation. */
+/** The default of `--max-semi-space-size` in Node.js 20 and 22. That of Node.js 24 is larger, but small beside its default heap. */
 const SEMI_SPACE_MIB = 16;
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
@@ -398,11 +398,13 @@ function canRead(member: Member): Promise<boolean> {
   );
 }
 
-/** The limit of V8 for long-lived objects. V8 reports only its sum with the young generation. */
+/** The limit of V8 for long-lived objects. V8 reports only its sum with the young generation, which is three semi-spaces. */
 function oldGenerationMib(): number {
   const { NODE_OPTIONS } = process.env;
   const options = [NODE_OPTIONS, ...process.execArgv].join(' ').replaceAll('_', '-');
   const given = (flag: string) => Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
   const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
-  return given('max-old-space-size') || getHeapStatistics().heap_size_limit / 2 ** 20 - youngMib;
+  const limitMib = getHeapStatistics().heap_size_limit / 2 ** 20;
+  // An application may have changed NODE_OPTIONS since its start.
+  return Math.min(given('max-old-space-size') || limitMib - youngMib, limitMib);
 }

@@ -20,16 +20,18 @@ test('a range of several MiB returns each key once, and obeys limit and order', 
   }
 });
 
-test('copies a large body in steps, and not again for its header', () => {
-  const parts = Array.from({ length: 6 }, (_, place) => Buffer.alloc(STEP_BYTES / 2, place));
-  const joining = joinInSteps(parts);
-  assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
-  const body = joining.next().value!;
+for (const size of [26, 44]) {
+  test(`copies a large body in steps, and not again for a header of ${size} bytes`, () => {
+    const parts = Array.from({ length: 6 }, (_, place) => Buffer.alloc(STEP_BYTES / 2, place));
+    const joining = joinInSteps(parts);
+    assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
+    const body = joining.next().value!;
 
-  const first = responseWith(26, body).fill('a', 0, 26);
-  assert.ok(first.buffer === body.buffer);
-  // Another response with the same body must not overwrite this header.
-  const second = responseWith(4, body).fill('b', 0, 4);
-  assert.ok(first.equals(Buffer.concat([Buffer.alloc(26, 'a'), ...parts])));
-  assert.ok(second.equals(Buffer.concat([Buffer.alloc(4, 'b'), ...parts])));
-});
+    const first = responseWith(size, body).fill('a', 0, size);
+    assert.ok(first.buffer === body.buffer);
+    // Another response with the same body must not overwrite this header.
+    const second = responseWith(4, body).fill('b', 0, 4);
+    assert.ok(first.equals(Buffer.concat([Buffer.alloc(size, 'a'), ...parts])));
+    assert.ok(second.equals(Buffer.concat([Buffer.alloc(4, 'b'), ...parts])));
+  });
+}

@@ -116,3 +116,16 @@ test('the cache discards its oldest records without changing their views, and ta
     for (let sub = 1; sub < 300; sub++) assert.equal(cache.get(main, sub), undefined);
   }
 });
+
+test('a list reads each chunk once and caches one of its revisions, until the cache has all', async () => {
+  let driver = await Driver.start();
+  for (let key = 10; key < 42; key++) driver.put(`${key}`, 'value'); // two chunks
+  await driver.machine.flush();
+  driver = await driver.restart();
+  const reads = Array.from({ length: 17 }, () => {
+    const before = driver.store.gets;
+    driver.range({ key: '1', rangeEnd: '5' });
+    return driver.store.gets - before;
+  });
+  assert.deepEqual(reads, [...Array<number>(16).fill(2), 0]);
+});
