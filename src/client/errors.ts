@@ -72,8 +72,13 @@ export function aborted(endpoint: string, signal: AbortSignal | undefined, maybe
   return new ClientError('CLIENT_ABORTED', signal ? 'the call was aborted' : 'the client is closed', details);
 }
 
+/** The text of grpc-js for REFUSED_STREAM: the server has not processed the call, for example because it stops (RFC 9113, 8.7). */
+const STREAM_REFUSED = 'Stream refused by server';
+
 /** Errors that prove that a write was not executed, although their status does not. */
-const NOT_APPLIED = new RegExp(`^(?:${EtcdError.noLeader}|${EtcdError.notForLearners}|${EtcdError.unhealthyCluster})`);
+const NOT_APPLIED = new RegExp(
+  `^(?:${EtcdError.noLeader}|${EtcdError.notForLearners}|${EtcdError.unhealthyCluster}|${STREAM_REFUSED})`,
+);
 
 /** Definite rejections that etcd sends with status UNKNOWN. */
 const REJECTIONS = new Set<string>([

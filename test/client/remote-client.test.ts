@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { constants, createServer } from 'node:http2';
+import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import { checkHealth, RemoteClient } from '../../src/client/remote-client.js';
@@ -27,6 +30,16 @@ test('sends writes to the reachable endpoints, and omits an absent range end', a
   await client.get('k', { rangeEnd: 'l' });
   // etcd 3.4 treats an empty range end as no upper bound.
   assert.deepEqual(ends, [undefined, undefined, Buffer.from('l')]);
+});
+
+test('a write whose stream the server refuses was not applied, and may be repeated', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1');
+  server.on('stream', (stream) => stream.on('error', () => undefined).close(constants.NGHTTP2_REFUSED_STREAM));
+  await once(server, 'listening');
+  const client = new RemoteClient({ endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`] });
+  t.after(() => client.close());
+  t.after(() => void server.close());
+  await assert.rejects(client.put('k', 'v'), { code: 'CLIENT_UNAVAILABLE', maybeApplied: false, retryable: true });
 });
 
 test('names every endpoint and its error if none can be connected', async (t) => {
