@@ -107,7 +107,7 @@ test(
     });
     assert.equal(await restored.ended(), RUNS_NO_MORE);
     assert.match(restored.log, /MEMBER_DATA_COPIED/);
-    assert.match(witness.log, /refused a member, because a later start of it is known/);
+    await witness.logs(/refused a member, because a later start of it is known/);
 
     leader.start();
     await cluster.memberReady(witness);

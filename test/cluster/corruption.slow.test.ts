@@ -120,5 +120,5 @@ test('--initial-corrupt-check lets a correct member start', raftkvOnly, async ()
   assert.equal(await sound.terminate(), 0);
   sound.start(['--initial-corrupt-check']);
   await cluster.memberReady(sound);
-  assert.match(sound.log, /initial corruption checking passed; no corruption/);
+  await sound.logs(/initial corruption checking passed; no corruption/);
 });

@@ -61,7 +61,7 @@ test('two of three members stop at damaged data, and receive snapshots after a r
   await cluster.ready();
   for (const member of damaged) {
     assert.equal(await read(member, 'key'), valueOf('key'));
-    assert.match(member.log, /the data of this member are damaged[^\n]*waiting for a snapshot/);
+    await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
   }
 });
 

@@ -1,4 +1,3 @@
-import assert from 'node:assert/strict';
 import { cpSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
@@ -49,7 +48,7 @@ test('a follower whose disk lost acknowledged log entries recovers them, and cou
   await third.kill();
   await put('written by the leader and the member that had lost entries');
 
-  assert.match(leader.log, /the disk of a peer has lost log entries that it had acknowledged/);
+  await leader.logs(/the disk of a peer has lost log entries that it had acknowledged/);
   third.start();
   await cluster.ready();
   await assertMembersEqual(cluster);

@@ -35,7 +35,7 @@ test('refuses more keys before they exhaust the heap, and recovers', { timeout: 
   assert.equal(error, NO_SPACE);
   const { errors } = await call(methods.status, {});
   assert.match((errors as string[]).join(), /alarm:NOSPACE.*memory almost full/);
-  assert.match(member.log, /"reason":"memory".*raised alarm NOSPACE/);
+  await member.logs(/"reason":"memory".*raised alarm NOSPACE/);
 
   // The same data fit into the memory after a restart, and the deletion of all of them, too. The young generation does not change the limit.
   await member.terminate();

@@ -47,7 +47,7 @@ test('a member with data starts with any options for a first start, and logs the
     member.start(args);
     await cluster.memberReady(member);
     assert.equal(await idOf(member), id);
-    for (const text of logged) assert.ok(member.log.includes(text), `${text} is not in:\n${member.log}`);
+    for (const text of logged) await member.until(`logs ${text}`, () => member.log.includes(text));
   }
 });
 
