@@ -18,7 +18,6 @@ export class Compaction {
   /** Where the scan continues; null: no scan is running. */
   #next: Key | null = null;
   #flushed: number;
-  readonly #waiters: { readonly revision: number; readonly callback: () => void }[] = [];
 
   constructor(mvcc: Mvcc, finished: number) {
     this.#mvcc = mvcc;
@@ -39,16 +38,9 @@ export class Compaction {
     return this.#flushed;
   }
 
-  /** Calls back when the compaction at `revision` is complete in the store: immediately, or at the end of a flush. */
-  whenFlushed(revision: number, callback: () => void): void {
-    if (revision <= this.#flushed) callback();
-    else this.#waiters.push({ revision, callback });
-  }
-
   /** Called after a flush, with the value that `finished` had at its start. */
   onFlushed(finished: number): void {
     this.#flushed = Math.max(this.#flushed, finished);
-    for (const { revision, callback } of this.#waiters.splice(0)) this.whenFlushed(revision, callback);
   }
 
   /** Scans up to `maxKeys` keys, and removes up to as many changes. Does nothing while an open read needs them. */

@@ -309,7 +309,7 @@ export class KvStateMachine {
     return this.#compaction.hasWork;
   }
 
-  get compaction(): Pick<Compaction, 'hasWork' | 'finished' | 'flushed' | 'whenFlushed'> {
+  get compaction(): Pick<Compaction, 'hasWork' | 'finished' | 'flushed'> {
     return this.#compaction;
   }
 

@@ -1,7 +1,6 @@
 import { type Alarm, type AlarmRequest, encodeAlarmCommand, noSpace } from '../kv/alarms.js';
 import { TRUSTED } from '../kv/auth/permissions.js';
 import { CommandKind } from '../kv/commands.js';
-import type { KvError } from '../kv/errors.js';
 import type { KvResult } from '../kv/results.js';
 import type { PeerClient } from '../raft/ports.js';
 import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
@@ -24,7 +23,7 @@ export class Maintenance {
   readonly meters = new MaintenanceMeters();
   readonly disk: DiskSpace;
   readonly corruption: CorruptionChecker;
-  readonly #noSpaceAlarm: NoSpaceAlarm;
+  readonly noSpaceAlarm: NoSpaceAlarm;
   readonly #compactor: AutoCompactor | null;
   #defragmentation: Promise<void> | null = null;
 
@@ -35,7 +34,7 @@ export class Maintenance {
   ) {
     this.disk = new DiskSpace(member, peerClient);
     this.corruption = new CorruptionChecker(member, peerClient);
-    this.#noSpaceAlarm = new NoSpaceAlarm(member, this.disk, () => this.#defragmentOnce());
+    this.noSpaceAlarm = new NoSpaceAlarm(member, this.disk, () => this.#defragmentOnce());
     const { autoCompaction } = member.options;
     this.#compactor = autoCompaction === undefined ? null : new AutoCompactor(member, autoCompaction);
   }
@@ -88,11 +87,6 @@ export class Maintenance {
     await this.member.measure();
   }
 
-  /** The error if a write must be rejected because of too little space, otherwise null. */
-  reserveSpace(kind: CommandKind, request: Uint8Array): KvError | null {
-    return this.#noSpaceAlarm.reserveSpace(kind, request);
-  }
-
   /** Runs until the member stops. */
   async run(): Promise<void> {
     while (!this.member.isStopped) {
@@ -101,7 +95,7 @@ export class Maintenance {
       this.#compactor?.step();
       this.corruption.step();
       await this.disk.step();
-      await this.#noSpaceAlarm.step();
+      await this.noSpaceAlarm.step();
     }
   }
 }
@@ -171,15 +165,14 @@ function intervalMs(retentionMs: number): number {
   return Math.max(Math.min(retentionMs, HOUR_MS) / 10, retentionMs / MAX_SAMPLES);
 }
 
-/** Resolves when the compaction at `revision` has removed the old revisions from the disk. */
-export function untilCompacted(member: Member, revision: number): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const deadline = member.clock.now() + member.timeoutMs;
-    const onTimeout = () =>
-      reject(new MemberError('MEMBER_TIMEOUT', 'the history is compacted, but not yet removed from the store'));
-    member.waiters.add({ index: Infinity, deadline, resume: onTimeout });
-    member.applier.kv.compaction.whenFlushed(revision, resolve);
-  });
+/** Resolves when the compaction at `revision` has removed the old revisions from the disk. As in etcd, this has no timeout. */
+export async function untilCompacted(member: Member, revision: number): Promise<void> {
+  while (member.applier.kv.compaction.flushed < revision) {
+    if (member.isStopped) {
+      throw new MemberError('MEMBER_STOPPED', 'the history is compacted, but the member stopped before it was removed');
+    }
+    await member.clock.sleep(FLUSH_POLL_MS);
+  }
 }
 
 const FLUSH_POLL_MS = 100;

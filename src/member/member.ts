@@ -280,11 +280,14 @@ export class Member implements MemberApi {
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
     const refusal =
       writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
-      this.maintenance.reserveSpace(kind, request) ??
+      this.maintenance.noSpaceAlarm.reserveSpace(kind, request) ??
       capabilityRefusal(kind, this.applier.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
-      this.ports.clock.defer(() => done(refusal));
+      const refuse = () => this.ports.clock.defer(() => done(refusal));
+      // As in etcd, a client that receives this error finds the alarm that its write has raised.
+      if (refusal.code === 'KV_NO_SPACE') this.maintenance.noSpaceAlarm.afterChange(refuse);
+      else refuse();
       return;
     }
     const now = this.ports.clock.now();

@@ -33,7 +33,8 @@ export function bytesToDefragment(bytesInUse: number): number {
  * space. The alarm is replicated, so that all members reject the same writes.
  */
 export class NoSpaceAlarm {
-  #isChanging = false;
+  /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
+  #waiting: (() => void)[] | null = null;
   /** The last compaction whose space was returned by a defragmentation. */
   #reclaimedThrough = -1;
   /** Size of the writes that were accepted since the free space was measured. */
@@ -56,6 +57,12 @@ export class NoSpaceAlarm {
     // A single write that does not fit is no reason for an alarm.
     this.#raiseAbove(CLEAR_BELOW);
     return noSpace();
+  }
+
+  /** Calls back at once, or when the change of the alarm that is in progress has been applied or has failed. */
+  afterChange(callback: () => void): void {
+    if (this.#waiting === null) callback();
+    else this.#waiting.push(callback);
   }
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */
@@ -115,8 +122,8 @@ export class NoSpaceAlarm {
 
   /** Without a leader within an election timeout the change is dropped, since its reason may have passed by then. */
   #set(action: number, why: { readonly reason?: string } = {}, memberId = this.member.memberId): void {
-    if (this.#isChanging) return;
-    this.#isChanging = true;
+    if (this.#waiting !== null) return;
+    const waiting: (() => void)[] = (this.#waiting = []);
     const { member } = this;
     const { logger, dbSizeBytes, freeBytes, options, applier } = member;
     const { quotaBytes, maxMemoryBytes } = options;
@@ -125,10 +132,11 @@ export class NoSpaceAlarm {
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
     const call = { caller: TRUSTED, remainingMs: member.electionTimeoutMs };
     member.propose(CommandKind.alarm, command, call, (error) => {
-      this.#isChanging = false;
+      this.#waiting = null;
       if (error) logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');
       else if (action === AlarmAction.activate) logger.warn(fields, 'raised alarm NOSPACE, writes are refused');
       else logger.info(fields, 'cleared alarm NOSPACE');
+      for (const callback of waiting) callback();
     });
   }
 }

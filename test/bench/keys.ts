@@ -16,8 +16,6 @@ const TXN_PUTS = 100;
 const TXNS_IN_FLIGHT = 8;
 const PREFIX_KEYS = 500;
 const LARGE_LIST_KEYS = 100_000;
-/** With many more keys, raftkv reports a timeout before a physical compaction has visited all of them. */
-const MAX_COMPACTED_KEYS = 2_000_000;
 const QUOTA_BYTES = 8 * 2 ** 30;
 const TIMEOUT_MS = 600_000;
 /** Both programs have written everything to their databases by then. */
@@ -86,7 +84,6 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   await timed('restart until it serves', () => start(member));
   report('memory after the restart, MiB', usageOf(member.pid).residentBytes / 2 ** 20);
 
-  if (count > MAX_COMPACTED_KEYS) return;
   connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
   await fill(connection, numbers.subarray(0, many));
   const request = CompactionRequest.encode({ revision: 1 + (count + many) / TXN_PUTS, physical: true });

@@ -145,24 +145,19 @@ test('compaction does not wait for a closed range', async () => {
   assert.equal(driver.machine.compactionStep(100), false);
 });
 
-test('whenFlushed calls back when the removals are in the store', async () => {
+test('a compaction counts as flushed when its removals are in the store', async () => {
   const driver = await Driver.start();
   const { machine } = driver;
-  const heard: string[] = [];
   driver.put('a', '1');
   driver.put('a', '2');
   compact(driver, 2);
-  machine.compaction.whenFlushed(2, () => heard.push('2'));
   compact(driver, 3);
-  machine.compaction.whenFlushed(3, () => heard.push('3'));
   machine.compactionStep(1);
   await machine.flush();
   driver.finishCompaction();
-  assert.equal(heard.length, 0);
+  assert.equal(machine.compaction.flushed, -1);
   await machine.flush();
-  assert.equal(heard.join(), '2,3');
-  machine.compaction.whenFlushed(3, () => heard.push('at once'));
-  assert.equal(heard.join(), '2,3,at once');
+  assert.equal(machine.compaction.flushed, 3);
 });
 
 test('the hash of an empty store is the same as in etcd', async () => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
 import type { Member } from '../../src/member/member.js';
-import { put, startLeader } from './support.js';
+import { LONG_MS, put, startLeader } from './support.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { rangeOf } from '../kv/support.js';
 import { promised } from '../../src/member/api.js';
@@ -26,7 +26,7 @@ for (const { of, options } of limits) {
       for (let count = 0; count < 300; count++) await put(member, 'key', VALUE);
     };
     await assert.rejects(fill, { code: 'KV_NO_SPACE' });
-    await until('the alarm is raised', () => isAlarmed(member));
+    assert.ok(isAlarmed(member), 'the alarm is raised before the write fails');
     await assert.rejects(put(member, 'other'), { code: 'KV_NO_SPACE' });
     await promised((done) => member.range(rangeOf({ key: 'key' }), {}, done));
     // Old revisions use the space. After the compaction the member frees it and clears the alarm.
@@ -106,8 +106,32 @@ test('revision auto compaction keeps the configured number of revisions', async 
   await until('the history is compacted', () => member.meters().compactRevision === member.revision - 3);
 });
 
-test('a physical compaction of a hundred steps ends before its timeout', async (t) => {
-  const { member } = await startLeader(t, { tuning: { compactionStepKeys: 1 } });
+/** A member that has applied a physical compaction of a hundred steps, and not finished it yet. */
+async function startCompacting(t: TestContext) {
+  const { member, clock } = await startLeader(t, { tuning: { compactionStepKeys: 1 } });
   await Promise.all(Array.from({ length: 100 }, () => put(member, 'key')));
-  await member.compact(CompactionRequest.encode({ revision: member.revision, physical: true }));
+  const compacted = member.compact(CompactionRequest.encode({ revision: member.revision, physical: true }));
+  await new Promise((done) =>
+    member.waiters.add({ index: member.applier.lastApplied + 1, deadline: Infinity, resume: done }),
+  );
+  return { member, clock, compacted };
+}
+
+test('a compaction pauses only briefly between its steps', async (t) => {
+  const { member, clock, compacted } = await startCompacting(t);
+  const startedAt = clock.now();
+  await compacted;
+  assert.ok(clock.now() - startedAt < member.timeoutMs);
+});
+
+test('a physical compaction may take longer than the timeout of requests', async (t) => {
+  const { member, clock, compacted } = await startCompacting(t);
+  clock.jump(LONG_MS);
+  await compacted;
+  assert.equal(member.meters().kv.compacted, 99);
+});
+
+test('a physical compaction fails when the member stops', async (t) => {
+  const { member, compacted } = await startCompacting(t);
+  await Promise.all([assert.rejects(compacted, { code: 'MEMBER_STOPPED' }), member.stop()]);
 });
