@@ -17,6 +17,8 @@ const CLEAR_BELOW = 0.9;
 const COPIES = 3;
 /** The leader clears the alarm of a member that has not responded for this many election timeouts. */
 const TIMEOUTS_UNTIL_DOWN = 10;
+/** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
+const MAX_WAITING_WRITES = 16;
 const MIB = 1024 * 1024;
 
 /**
@@ -59,10 +61,14 @@ export class NoSpaceAlarm {
     return noSpace();
   }
 
-  /** Calls back at once, or when the change of the alarm that is in progress has been applied or has failed. */
+  /**
+   * Calls back when the current change of the alarm is applied or has failed. Calls back at once if there is no change, no leader to apply
+   * it, or too many callbacks wait already.
+   */
   afterChange(callback: () => void): void {
-    if (this.#waiting === null) callback();
-    else this.#waiting.push(callback);
+    const hasLeader = this.member.node.raft.leaderId !== null;
+    if (hasLeader && this.#waiting !== null && this.#waiting.length < MAX_WAITING_WRITES) this.#waiting.push(callback);
+    else callback();
   }
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */

@@ -205,7 +205,7 @@ test('--backup-dir writes backups under load, keeps the latest, and continues af
   // A restart does not change the interval.
   member.start(['--backup-dir', folder, '--backup-interval=1h']);
   await cluster.ready();
-  assert.ok((await metric('_latest_timestamp_seconds')) > 0);
+  await member.until('finds its backups', async () => (await metric('_latest_timestamp_seconds')) > 0);
   assert.equal(await member.terminate(), 0);
   assert.deepEqual(readdirSync(folder).sort(), files);
 });

@@ -101,8 +101,9 @@ onSmallDisk(
       assert.equal(await member.ended(), 1);
       assert.match(member.log, /cannot be written/);
     }
+    await member.kill();
     disk.makeRoom();
-    if (!member.isRunning) member.start();
+    member.start();
     await cluster.ready();
     const { count } = await callOnce(member.clientPort, methods.range, { ...LARGE, count_only: true });
     assert.ok(Number(count) > acknowledged, `${Number(count)} of ${acknowledged + 1} are there`);

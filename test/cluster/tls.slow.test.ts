@@ -150,6 +150,7 @@ test('every member accepts a signed token, but one with only the public key issu
   await callOnce(member.clientPort, auth.userAdd, login);
   await callOnce(member.clientPort, auth.userGrantRole, { user: 'root', role: 'root' });
   await callOnce(member.clientPort, auth.enable, {});
+  await cluster.ready(); // all members have applied it
   await assert.rejects(callOnce(verifier.clientPort, auth.authenticate, login), /verify-only key/);
   const { token } = (await callOnce(member.clientPort, auth.authenticate, login)) as { token: string };
   assert.match(token, /^eyJ/);

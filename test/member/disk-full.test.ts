@@ -6,6 +6,7 @@ import type { Member } from '../../src/member/member.js';
 import { put, startLeader, write } from './support.js';
 import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
 
 const MIB = 1024 * 1024;
@@ -31,6 +32,22 @@ test('rejects puts while the disk is almost full, but serves reads and deletions
   await put(member, 'key');
   await member.stop();
   assert.deepEqual(failures, []);
+});
+
+test('only a few rejected writes wait until the alarm is raised', async (t) => {
+  const { member, disk } = await startLeader(t, { leastFreeBytes: 64 * MIB });
+  disk.writes = 'wait';
+  disk.freeBytes = 63 * MIB;
+  await until('the disk is low', () => member.maintenance.disk.isLow && member.maintenance.disk.isNeeded);
+  let waiting = 100;
+  const puts = Array.from({ length: waiting }, () => put(member, 'key').finally(() => waiting--));
+  const rejected = Promise.all(puts.map((one) => assert.rejects(one, { code: 'KV_NO_SPACE' })));
+  await settle();
+  const waited = waiting;
+  disk.writes = 'succeed';
+  await rejected;
+  assert.equal(waited, 16);
+  assert.ok(isAlarmed(member));
 });
 
 test('rejects writes that could fill the disk before its free space is measured again', async (t) => {

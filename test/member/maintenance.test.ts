@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
 import type { Member } from '../../src/member/member.js';
-import { LONG_MS, put, startLeader } from './support.js';
+import { LONG_MS, memberHome, peers, put, startLeader } from './support.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { rangeOf } from '../kv/support.js';
 import { promised } from '../../src/member/api.js';
@@ -43,6 +43,14 @@ test('rejects a value that does not fit into the quota, without an alarm', async
   await assert.rejects(put(member, 'key', Buffer.alloc(1024 * 1024, 'v')), { code: 'KV_NO_SPACE' });
   await put(member, 'key');
   assert.equal(isAlarmed(member), false);
+});
+
+test('a rejected write does not wait for the alarm while there is no leader', async (t) => {
+  const home = await memberHome(t, [1n, 2n, 3n]);
+  const { member, clock } = await home.start(peers(), { maxMemoryBytes: 0 });
+  const startedAt = clock.now();
+  await assert.rejects(put(member, 'key'), { code: 'KV_NO_SPACE' });
+  assert.ok(clock.now() - startedAt < member.electionTimeoutMs);
 });
 
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
