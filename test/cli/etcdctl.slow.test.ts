@@ -55,6 +55,7 @@ function masked(latin1: string): string {
     .replaceAll(/^ETCD_/gm, 'RAFTKV_')
     .replaceAll(/127\.0\.0\.1:\d+|localhost:2380/g, 'ADDRESS')
     .replaceAll(/(?<=INITIAL_CLUSTER=")[^"]+/g, (members) => members.split(',').sort().join())
+    .replaceAll(/(?<=Member |cluster )[ 0-9a-f]{16}\b/g, 'ID') // short IDs are padded with spaces
     .replaceAll(/\b\d{15,20}\b|\b(?=[0-9a-f]*[1-9a-f])[0-9a-f]{13,16}\b/g, 'ID')
     .replaceAll(/((?:raft|db|ttl|hash)\w*"? ?: ?)\d+/gi, '$1N')
     .replaceAll(/("TTL" : )\d+(\n"GrantedTTL")/g, '$1N$2')

@@ -295,6 +295,8 @@ export function clientContract(
       assert.equal((await client.get(key)).kvs[0]?.lease, id);
       assert.equal((await client.leaseKeepAlive(id)).ID, id);
       await client.leaseRevoke(id);
+      // Unlike a renewal, this request waits until the leader has applied the revocation too.
+      assert.equal((await client.call(LeaseService.LeaseTimeToLive, { ID: id })).TTL, -1);
       assert.equal((await client.leaseKeepAlive(id)).TTL, 0);
       const gone = await failure(client.put(key, 'v', { lease: id }), 'CLIENT_REJECTED');
       assert.equal(gone.message, 'etcdserver: requested lease not found');
