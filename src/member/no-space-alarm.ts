@@ -23,7 +23,7 @@ const MIB = 1024 * 1024;
 
 /**
  * Free space that defragmentation needs. It copies the data in parts and temporarily needs up to 60 MiB, whatever the size of the store
- * (LevelDatabase.compact).
+ * (LevelDatabase.compact). Concurrent reads can double that.
  */
 export function bytesToDefragment(bytesInUse: number): number {
   return Math.min(16 * MIB + bytesInUse, 96 * MIB);

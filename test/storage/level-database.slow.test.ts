@@ -68,21 +68,28 @@ test('space is given back with little room to spare, and nothing but what was re
     .map((number) => ({ ...put(keyOf(number), ''), value: null }));
   await database.write(removals);
 
+  const last = keyOf(3_998);
+  const compactWhileWriting = async (afterWrite: (written: string) => Promise<void> | void) => {
+    let isDone = false;
+    const compaction = database.compact().then(() => (isDone = true));
+    for (let count = 0; !isDone; count++) {
+      await database.write([put(last, `later ${count}`)]);
+      await afterWrite(`later ${count}`);
+    }
+    await compaction;
+  };
+
   const before = await directory.disk.sizeOf('some');
   let most = before;
-  let isDone = false;
-  const compaction = database.compact().then(() => (isDone = true));
-  // Whoever writes meanwhile is not undone.
-  const last = keyOf(3_998);
-  for (let count = 0; !isDone; count++) {
-    await database.write([put(last, `later ${count}`)]);
-    assert.equal(database.get(Buffer.from(last))?.toString(), `later ${count}`);
+  // Without reads: one that is running at the end of a merge keeps the old files until the end of the next merge.
+  await compactWhileWriting(async () => {
     most = Math.max(most, await directory.disk.sizeOf('some'));
-  }
-  await compaction;
+  });
   const after = await directory.disk.sizeOf('some');
   assert.ok(after < 0.75 * before, `${after} of ${before} bytes are left`);
   assert.ok(most - before < 100 * MIB, `${most - before} bytes more were needed`);
+  // Whoever writes meanwhile is not undone.
+  await compactWhileWriting((written) => assert.equal(database.get(Buffer.from(last))?.toString(), written));
   const found: string[] = [];
   const view = database.snapshot();
   for await (const page of view.pages({ gte: Buffer.of(0), lt: Buffer.of(255) }))
