@@ -285,7 +285,7 @@ export class Member implements MemberApi {
     if (refusal) {
       this.#refusedWrites++;
       const refuse = () => this.ports.clock.defer(() => done(refusal));
-      // As in etcd, a client that receives this error finds the alarm that its write has raised.
+      // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange for the exceptions.
       if (refusal.code === 'KV_NO_SPACE') this.maintenance.noSpaceAlarm.afterChange(refuse);
       else refuse();
       return;
