@@ -2,7 +2,7 @@ import { asError } from '../lib/errors.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
-import { type KvError, notCapable } from './errors.js';
+import { asKvError, type KvError, notCapable } from './errors.js';
 
 /**
  * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A new kind takes any free number below
@@ -126,6 +126,17 @@ export function decodeCommand(payload: Buffer): Command {
     request: payload.subarray(named?.end ?? COMMAND_HEADER_BYTES),
     caller: named?.caller ?? ((first & TRUSTED_BIT) === 0 ? null : TRUSTED),
   };
+}
+
+/** What a command `publishMember` publishes. Null for every other payload, also a malformed one. */
+export function publicationOf(payload: Buffer): Member | null {
+  if (((payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT)) !== CommandKind.publishMember) return null;
+  try {
+    return Member.decode(decodeCommand(payload).request);
+  } catch (error) {
+    if (asKvError(error) === null) throw error;
+    return null;
+  }
 }
 
 function decodeCredentials(payload: Buffer): { readonly caller: Credentials; readonly end: number } {

@@ -50,6 +50,8 @@ export class KvStateMachine {
   readonly #alarms: AlarmTable;
   #appliedIndex: number;
   #appliedTerm: number;
+  /** The applied index in the store. */
+  #flushedIndex: number;
   readonly #onDamage: (error: Error) => Error;
   /** The current step of the command that is being applied. */
   readonly #budget = new StepBudget(0);
@@ -93,7 +95,7 @@ export class KvStateMachine {
     this.#members = tables.members;
     this.#auth = tables.auth;
     this.#alarms = tables.alarms;
-    this.#appliedIndex = state.appliedIndex;
+    this.#appliedIndex = this.#flushedIndex = state.appliedIndex;
     this.#appliedTerm = state.appliedTerm;
   }
 
@@ -136,7 +138,12 @@ export class KvStateMachine {
     return this.#mvcc.counts;
   }
 
-  /** Bytes of changes that are not in the store yet. The caller limits them by calling flush(). */
+  /** Whether the store lacks an applied entry, whatever it has changed, or a step of a compaction. */
+  get hasChanges(): boolean {
+    return this.#appliedIndex > this.#flushedIndex || this.pendingBytes > 0;
+  }
+
+  /** Bytes of unflushed changes in the tables that can be large. The caller limits them with flush(). */
   get pendingBytes(): number {
     return this.#mvcc.records.pendingBytes + this.#mvcc.leases.pendingBytes + this.#auth.pendingBytes;
   }
@@ -336,6 +343,7 @@ export class KvStateMachine {
       this.#failure ??= asError(error);
       throw this.#onDamage(asError(error));
     }
+    this.#flushedIndex = state.appliedIndex;
     this.#mvcc.records.flushed(batch);
     this.#compaction.onFlushed(state.finishedCompactRevision);
   }

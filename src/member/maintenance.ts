@@ -204,8 +204,8 @@ export async function runFlusher(member: Member): Promise<void> {
     if (member.isStopped) return;
     if (member.applier.isInstalling) continue;
     hasHistoryLeft = compactionStep(member);
-    const { pendingBytes, compaction } = member.applier.kv;
-    const isDue = pendingBytes > 0 && clock.now() - flushedAt >= flushIntervalMs;
+    const { hasChanges, pendingBytes, compaction } = member.applier.kv;
+    const isDue = hasChanges && clock.now() - flushedAt >= flushIntervalMs;
     // A compaction that removes nothing is also flushed, since its callers wait for that.
     const isCompacted = compaction.finished > compaction.flushed;
     if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacted) continue;

@@ -173,11 +173,13 @@ export class Member implements MemberApi {
     this.starts.onMembers();
   }
 
-  /** A member needs the addresses of its peers also when its key space is damaged. */
+  /** A member needs the addresses and starts of its peers also when its key space is damaged. */
   #saveKnownMembers(): void {
     const { raftStore } = this.disk;
     const members = this.peersAndSelf();
-    if (membersText(members) === membersText(raftStore.knownMembers)) return;
+    const known = raftStore.knownMembers;
+    const hasSameStarts = members.every(({ start }, place) => start?.id === known[place]?.start?.id);
+    if (hasSameStarts && membersText(members) === membersText(known)) return;
     raftStore.saveKnownMembers(members).catch((error: unknown) => this.node.raft.fail(error));
   }
 

@@ -33,7 +33,9 @@ export interface StartRecord {
   readonly isRefused: boolean;
 }
 
-export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs' | 'isLearner'>;
+export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs' | 'isLearner'> & {
+  readonly start?: Member['start'];
+};
 
 type RareState = Omit<LogState, 'lastIndex' | 'writes' | 'chunkSum'>;
 

@@ -87,7 +87,7 @@ test(
     restored.start();
     await cluster.memberReady(restored);
     await cluster.memberReady(witness); // has applied the new start
-    await witness.terminate(); // writes everything that it has applied to disk
+    await witness.kill();
     await put('new'); // on the disks of the leader and of the restored member
     await Promise.all([leader.kill(), restored.kill()]);
 

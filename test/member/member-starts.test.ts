@@ -1,15 +1,19 @@
 import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { CommandKind } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { isPublished } from '../../src/member/background-tasks.js';
 import { MemberStarts } from '../../src/member/membership/member-starts.js';
+import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance.js';
+import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
-import { memberHome, startLeader } from './support.js';
+import { agreeingPeers, memberHome, peers, type Started, startLeader, write } from './support.js';
 import { until } from '../until.js';
 
 const PEER: Start = { number: 1, id: 5n };
@@ -158,4 +162,58 @@ test('a member takes part in consensus when its peers have answered, or cannot b
   asked.get(3n)?.(null);
   await until('it takes part', () => raft.isParticipating);
   await until('it votes', () => vote?.voteGranted === true);
+});
+
+const THREE = [1n, 2n, 3n];
+const LATER: Start = { number: 2, id: 6n };
+const PUBLICATION = Member.encode({ id: 2n, name: 'm2', start: LATER });
+
+/** Stops a member without its last flush. */
+async function crash({ member, disk }: Started): Promise<void> {
+  disk.writes = 'fail';
+  await assert.rejects(member.stop(), /EIO/);
+}
+
+function assertKnowsLaterStart({ member }: Started): void {
+  assert.equal(member.starts.onIntroduction(2n, PEER, undefined), false);
+  assert.equal(member.starts.onIntroduction(2n, LATER, undefined), true);
+}
+
+test('flushes applied entries that change no key', async (t) => {
+  const started = await startLeader(t, {}, {}, THREE);
+  await write(started.member, CommandKind.publishMember, PUBLICATION);
+  const { appliedIndex } = started.member.applier.kv;
+  await started.clock.sleep(3 * FLUSH_INTERVAL_MS);
+  await crash(started);
+  assert.equal((await started.home.start()).member.applier.kv.appliedIndex, appliedIndex);
+});
+
+test('knows the start of a peer that is only in its log, also after a crash', async (t) => {
+  let transport = agreeingPeers;
+  const home = await memberHome(t, THREE);
+  const started = await home.start(
+    peers({ ...agreeingPeers, appendEntries: (...args) => transport.appendEntries(...args) }),
+  );
+  const { member } = started;
+  await until('the start is published', () => isPublished(member));
+  transport = peers();
+  const { raft } = member.node;
+  const index = raft.log.lastIndex + 1;
+  member.propose(CommandKind.publishMember, PUBLICATION, {}, () => undefined);
+  await until('the entry is in the log', () => raft.log.lastIndex >= index);
+  await raft.disk.untilSaved(index);
+  assertKnowsLaterStart(started);
+  await crash(started);
+  assertKnowsLaterStart(await home.start());
+});
+
+test('knows the start of a peer after the loss of its key space', async (t) => {
+  const raft = { ...defaultMemberOptions.raft, snapshotCount: 1, snapshotCatchupEntries: 0 };
+  const { member, home } = await startLeader(t, { raft }, {}, THREE);
+  await write(member, CommandKind.publishMember, PUBLICATION);
+  const { log } = member.node.raft;
+  await until('the log is compacted', () => log.marker.index === log.lastIndex);
+  await member.stop();
+  rmSync(join(home.path, 'kv-0'), { recursive: true });
+  assertKnowsLaterStart(await home.start());
 });

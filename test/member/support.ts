@@ -107,6 +107,7 @@ export async function memberHome(t: TestContext, ids: readonly bigint[]) {
   });
   const directory = await openDataDirectory(await temporaryDirectory(t));
   return {
+    path: directory.disk.path,
     async start(
       transport = peers(),
       more: Partial<MemberOptions> = {},

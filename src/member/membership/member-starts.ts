@@ -1,3 +1,4 @@
+import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
@@ -54,8 +55,22 @@ export class MemberStarts implements StartCheck {
     raft.participate();
   }
 
+  /**
+   * Entries that are not applied count too: after a crash, those that the key space has not stored
+   * are applied again only when there is a leader, and this check decides who may elect it. They need
+   * not be committed, because the directory of a member records a start before it is published.
+   */
   latestOf(peer: bigint): Start | undefined {
-    return this.member.applier.kv.member(peer)?.start;
+    const { log } = this.member.node.raft;
+    let latest = this.member.peersAndSelf().find(({ id }) => id === peer)?.start;
+    const first = Math.max(log.firstIndex, this.member.applier.lastApplied + 1);
+    for (let index = first; index <= log.lastIndex; index++) {
+      const published = publicationOf(log.at(index).payload);
+      if (published?.id === peer && published.start && !isSuperseded(published.start, latest)) {
+        latest = published.start;
+      }
+    }
+    return latest;
   }
 
   onIntroduction(peer: bigint, start: Start, knownStart: Start | undefined): boolean {
