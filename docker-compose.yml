@@ -1,4 +1,5 @@
-# Three members on one machine, each with its own volume. Client endpoints: localhost:2379, :22379 and :32379.
+# Three members on one machine, each with its own volume. Client endpoints: 127.0.0.1:2379, :22379 and :32379.
+# The cluster has no users, so all ports are published to this machine only.
 #
 #   docker compose up --build --wait        (docker-compose 1.x: up --build -d)
 #   docker compose exec raftkv1 raftkv status
@@ -43,7 +44,7 @@ services:
       RAFTKV_NAME: raftkv1
       RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv1:2380
       RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv1:2379
-    ports: ['2379:2379']
+    ports: ['127.0.0.1:2379:2379']
     volumes: ['raftkv1:/var/lib/raftkv', 'secret:/run/raftkv']
 
   raftkv2:
@@ -54,7 +55,7 @@ services:
       RAFTKV_NAME: raftkv2
       RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv2:2380
       RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv2:2379
-    ports: ['22379:2379']
+    ports: ['127.0.0.1:22379:2379']
     volumes: ['raftkv2:/var/lib/raftkv', 'secret:/run/raftkv']
 
   raftkv3:
@@ -65,7 +66,7 @@ services:
       RAFTKV_NAME: raftkv3
       RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv3:2380
       RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv3:2379
-    ports: ['32379:2379']
+    ports: ['127.0.0.1:32379:2379']
     volumes: ['raftkv3:/var/lib/raftkv', 'secret:/run/raftkv']
 
   prometheus:

@@ -139,7 +139,10 @@ test('the dashboard and the alerts use only metrics that a member has', async ()
 
 interface Composition {
   readonly services: Readonly<
-    Record<string, { readonly profiles?: readonly string[]; readonly volumes: readonly string[] }>
+    Record<
+      string,
+      { readonly profiles?: readonly string[]; readonly volumes: readonly string[]; readonly ports: readonly string[] }
+    >
   >;
 }
 
@@ -157,4 +160,9 @@ test('the compose file starts the members without a profile and mounts only file
     scraped[0]?.static_configs[0]?.targets,
     plain.map((name) => `${name}:2379`),
   );
+});
+
+test('the compose file publishes its ports to this machine only', () => {
+  const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), { merge: true }) as Composition;
+  for (const port of Object.values(services).flatMap(({ ports }) => ports)) assert.match(port, /^127\.0\.0\.1:/);
 });
