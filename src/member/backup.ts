@@ -7,7 +7,7 @@ import { decodeChunk, REVISION_BYTES } from '../kv/revision-chunks.js';
 import { deletedKeyOf } from '../kv/wire/key-value.js';
 import { BackupLease } from '../rpc/generated/raftkv.store.js';
 import { withHash } from '../storage/backup-files.js';
-import { bboltChunks, type Bucket, type Pair } from '../storage/bbolt.js';
+import { bboltBytes, bboltChunks, type Bucket, type Pair } from '../storage/bbolt.js';
 import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
 
 /** The key space at one moment. */
@@ -45,6 +45,11 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
   };
   for (const name of ['alarm', 'cluster', 'members', 'members_removed']) buckets[name] = bucketOf([]);
   yield* withHash(bboltChunks(buckets));
+}
+
+/** The size of a backup without the SHA-256 at its end. */
+export function databaseBytesOf(firstChunk: Buffer): number {
+  return bboltBytes(firstChunk);
 }
 
 async function* changePairs(view: View, state: StateRecord): AsyncIterable<Iterable<Pair>> {

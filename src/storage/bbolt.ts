@@ -295,6 +295,13 @@ export async function* bboltChunks(buckets: Readonly<Record<string, Bucket>>): A
   yield encodePage(root, 'buckets', named);
 }
 
+/** The size of a file of bboltChunks, which its first chunk states. */
+export function bboltBytes(firstChunk: Buffer): number {
+  const meta = metaOf(firstChunk.subarray(PAGE_HEAD_BYTES));
+  if (meta === null) throw damaged('it does not begin with a meta page');
+  return meta.pageCount * meta.pageBytes;
+}
+
 function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): { leafBytes: number; maxPages: number } {
   const bytes = maxPairs * ELEMENT_BYTES + maxBytes;
   const leafBytes = Math.max(MIN_LEAF_BYTES, bytes / MAX_LEAVES);

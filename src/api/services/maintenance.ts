@@ -1,5 +1,6 @@
 import type { Logger } from '../../lib/logger.js';
 import type { Backup, MemberApi } from '../../member/api.js';
+import { databaseBytesOf } from '../../member/backup.js';
 import { MemberError } from '../../member/errors.js';
 import {
   type DowngradeRequest,
@@ -172,13 +173,19 @@ export function snapshotHandler(member: Pick<MemberApi, 'openBackup' | 'status'>
   });
 }
 
-/** Closes the backup, whatever happens. */
+/**
+ * As in etcd, `remaining_bytes` counts the database only: it is 0 in its last response, and in the
+ * one with the SHA-256 that follows. Closes the backup, whatever happens.
+ */
 async function sendBackup(backup: Backup, version: string, send: SendResponse): Promise<void> {
   try {
-    for (let bytes = await backup.nextChunk(); bytes !== null; bytes = await backup.nextChunk()) {
+    let bytes = await backup.nextChunk();
+    let remainingBytes = bytes === null ? 0 : databaseBytesOf(bytes);
+    for (; bytes !== null; bytes = await backup.nextChunk()) {
       for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
         const blob = bytes.subarray(at, at + CHUNK_BYTES);
-        if (!(await send(SnapshotResponse.encode({ blob, version })))) return;
+        remainingBytes = Math.max(0, remainingBytes - blob.length);
+        if (!(await send(SnapshotResponse.encode({ remainingBytes, blob, version })))) return;
       }
     }
   } finally {

@@ -5,6 +5,8 @@ import type { CallContext } from '../../../src/http2/handlers.js';
 import { snapshotHandler } from '../../../src/api/services/maintenance.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { SnapshotResponse } from '../../../src/rpc/generated/etcdserverpb.js';
+import { withHash } from '../../../src/storage/backup-files.js';
+import { bboltChunks } from '../../../src/storage/bbolt.js';
 import { until } from '../../until.js';
 import { FakeMember } from '../fake-member.js';
 import { FakeStream } from './watch-support.js';
@@ -17,9 +19,18 @@ function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger)
   return { stream, listener };
 }
 
-test('sends chunks of up to 256 KiB', async () => {
+/** The meta pages, a leaf with a value of this size, free pages, the root and the SHA-256. */
+async function backupWith(valueBytes: number): Promise<Buffer[]> {
+  const pair = [Buffer.from('k'), Buffer.alloc(valueBytes, 1)] as const;
+  const key = { maxPairs: 1, maxBytes: 1 + valueBytes, maxKeyBytes: 1, pages: [[pair]] };
+  const chunks: Buffer[] = [];
+  for await (const chunk of withHash(bboltChunks({ key }))) chunks.push(chunk);
+  return chunks;
+}
+
+test('sends chunks of up to 256 KiB, and counts down the bytes of the database', async () => {
   const member = new FakeMember();
-  member.backupChunks = [Buffer.alloc(700_000, 1), Buffer.from('end')];
+  member.backupChunks = await backupWith(700_000);
   const { stream } = ask(member);
   await until('the stream has ended', () => stream.ended !== undefined);
   assert.equal(stream.ended, null);
@@ -27,11 +38,16 @@ test('sends chunks of up to 256 KiB', async () => {
   assert.ok(blobs.every((blob) => blob.length <= 256 * 1024));
   assert.deepEqual(Buffer.concat(blobs), Buffer.concat(member.backupChunks));
   assert.equal(member.closedBackups, 1);
+  const database = blobs.slice(0, -1);
+  assert.deepEqual(
+    stream.sent.map((message) => SnapshotResponse.decode(message).remainingBytes),
+    [...database.map((_, at) => Buffer.concat(database.slice(at + 1)).length), 0],
+  );
 });
 
 test('waits for a slow client, and closes the backup when the client cancels', async () => {
   const member = new FakeMember();
-  member.backupChunks = [Buffer.alloc(100_000), Buffer.alloc(100_000)];
+  member.backupChunks = await backupWith(100_000);
   const stream = new FakeStream();
   stream.isRead = false;
   const { listener } = ask(member, undefined, stream);
@@ -48,7 +64,7 @@ test('waits for a slow client, and closes the backup when the client cancels', a
 
 test('permits eight concurrent snapshots', async () => {
   const member = new FakeMember();
-  member.backupChunks = [Buffer.alloc(1)];
+  member.backupChunks = await backupWith(1);
   const handler = snapshotHandler(member, silentLogger);
   const full = Array.from({ length: 8 }, () => {
     const stream = new FakeStream();
