@@ -1,4 +1,4 @@
-import { type Alarm, type AlarmRequest, encodeAlarmCommand, noSpace } from '../kv/alarms.js';
+import { type Alarm, type AlarmRequest, AlarmType, encodeAlarmCommand, noSpace } from '../kv/alarms.js';
 import { TRUSTED } from '../kv/auth/permissions.js';
 import { CommandKind } from '../kv/commands.js';
 import type { KvResult } from '../kv/results.js';
@@ -58,6 +58,10 @@ export class Maintenance {
   /** Active alarms, as this member has applied them. @param type an AlarmType; 0 or absent: all types */
   alarms(type?: number): readonly Alarm[] {
     return this.member.applier.kv.alarms.list(type);
+  }
+
+  get hasCorruptAlarm(): boolean {
+    return this.member.applier.kv.alarms.has(AlarmType.corrupt);
   }
 
   /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */

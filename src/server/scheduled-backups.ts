@@ -3,6 +3,7 @@ import type { BackupPlan } from '../config/server-config.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
+import { onAbort } from '../lib/on-abort.js';
 import type { Member } from '../member/member.js';
 import { verifyBackup } from '../member/etcd-backup.js';
 import { BackupDirectory } from '../storage/backup-files.js';
@@ -33,12 +34,12 @@ export class ScheduledBackups {
   #running: Promise<boolean> | null = null;
 
   constructor(
-    private readonly member: Pick<Member, 'openBackup' | 'applier'>,
+    private readonly member: Pick<Member, 'clusterId' | 'linearizableRead' | 'openBackup' | 'applier' | 'maintenance'>,
     name: string,
     private readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
   ) {
-    this.#directory = new BackupDirectory(plan.directory, name);
+    this.#directory = new BackupDirectory(plan.directory, name, member.clusterId);
   }
 
   start(): void {
@@ -91,6 +92,7 @@ export class ScheduledBackups {
     const begunAt = clock.now();
     const time = this.ports.wallClock();
     try {
+      await this.#requireCurrentData();
       const part = await this.#directory.write(this.#chunks(), this.member.applier.kv.bytes);
       const revision = await verifyBackup(part);
       const { size: sizeBytes } = await stat(part);
@@ -108,6 +110,24 @@ export class ScheduledBackups {
       this.counts.failed++;
       logger.error({ err: asError(thrown), directory: this.#directory.path }, 'backup failed, retrying later');
       return false;
+    }
+  }
+
+  /**
+   * A member without a leader may have old data or none, and its backups would replace good ones.
+   * So would those of a member whose data differ from the others'.
+   */
+  async #requireCurrentData(): Promise<void> {
+    await new Promise<void>((resolve, reject) => {
+      // A stop does not wait for the timeout of the read.
+      const forget = onAbort(this.#stopping.signal, () => reject(new Error('the member is stopping')));
+      const onFailure = (cause: unknown) => {
+        reject(new Error('no leader has confirmed that this member is up to date; see `raftkv status`', { cause }));
+      };
+      void this.member.linearizableRead().then(resolve, onFailure).finally(forget);
+    });
+    if (this.member.maintenance.hasCorruptAlarm) {
+      throw new Error('the alarm CORRUPT is active; see docs/operating.md, "Members that differ"');
     }
   }
 

@@ -4,6 +4,7 @@ import { open, readdir, rename, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
+import { hexId } from '../lib/ids.js';
 import { NoRoomError, SnapshotStreamError } from './errors.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from './files.js';
 
@@ -16,22 +17,31 @@ export interface BackupMoment {
   readonly revision: number;
 }
 
+interface Owner {
+  readonly member: string;
+  readonly cluster: string;
+}
+
 export interface StoredBackup extends BackupMoment {
   readonly path: string;
 }
 
 /**
- * The backups of one member, named `<member>-<time>-r<revision>.db`. A file gets this name when it is complete and on disk. Several members can
- * use the same directory.
+ * The backups of one member of one cluster, named `<member>-<time>-c<cluster>-r<revision>.db`. A
+ * file gets this name when it is complete and on disk. Other members and clusters can use the same
+ * directory: their files are neither listed nor removed.
  */
 export class BackupDirectory {
   readonly #part: string;
+  readonly #owner: Owner;
 
   constructor(
     readonly path: string,
-    private readonly member: string,
+    member: string,
+    clusterId: bigint,
   ) {
-    this.#part = join(path, member + PARTIAL);
+    this.#owner = { member, cluster: hexId(clusterId) };
+    this.#part = join(path, `${member}-c${this.#owner.cluster}${PARTIAL}`);
   }
 
   /**
@@ -61,7 +71,7 @@ export class BackupDirectory {
 
   /** Gives the written file its final name, durably. */
   async keep(moment: BackupMoment): Promise<StoredBackup> {
-    const path = join(this.path, nameOf(this.member, moment));
+    const path = join(this.path, nameOf(this.#owner, moment));
     await rename(this.#part, path);
     await syncFile(this.path);
     return { ...moment, path };
@@ -76,16 +86,25 @@ export class BackupDirectory {
   async list(): Promise<StoredBackup[]> {
     const names = (await readdir(this.path).catch(nullIfMissing)) ?? [];
     const found = names.flatMap((name) => {
-      const moment = momentOf(this.member, name);
+      const moment = momentOf(this.#owner, name);
       return moment === null ? [] : [{ ...moment, path: join(this.path, name) }];
     });
     return found.sort((a, b) => a.time - b.time || a.revision - b.revision);
   }
 
-  /** Removes all but the latest `count` backups. Never removes `kept`, even if the clock was changed. @returns the removed files */
+  /**
+   * Keeps the latest `count` backups, and the `count` with the highest revisions. These are the same
+   * unless the cluster has lost data. Never removes `kept`, even if the clock was changed, nor a
+   * backup with a higher revision.
+   *
+   * @returns the removed files
+   */
   async prune(count: number, kept: StoredBackup): Promise<string[]> {
     const others = (await this.list()).filter(({ path }) => path !== kept.path);
-    const gone = others.slice(0, Math.max(0, others.length + 1 - count));
+    const byTime = [...others, kept];
+    const byRevision = byTime.toSorted((a, b) => a.revision - b.revision);
+    const staying = new Set([...byTime.slice(-count), ...byRevision.slice(-count)]);
+    const gone = others.filter((backup) => !staying.has(backup) && backup.revision <= kept.revision);
     for (const { path } of gone) await removeDurably(path);
     return gone.map(({ path }) => basename(path));
   }
@@ -97,17 +116,19 @@ export class BackupDirectory {
   }
 }
 
-/** Such as `n1-20261128T101500Z-r1234.db`. */
-function nameOf(member: string, { time, revision }: BackupMoment): string {
+/** Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-r1234.db`. */
+function nameOf({ member, cluster }: Owner, { time, revision }: BackupMoment): string {
   const stamp = new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
-  return `${member}-${stamp}-r${revision}.db`;
+  return `${member}-${stamp}-c${cluster}-r${revision}.db`;
 }
 
-function momentOf(member: string, name: string): BackupMoment | null {
+const AFTER_MEMBER = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-c([0-9a-f]+)-r(\d{1,16})\.db$/;
+
+function momentOf({ member, cluster }: Owner, name: string): BackupMoment | null {
   if (!name.startsWith(`${member}-`)) return null;
-  const found = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-r(\d{1,16})\.db$/.exec(name.slice(member.length + 1));
-  if (found === null) return null;
-  const [year, month, day, hour, minute, second, revision] = found.slice(1).map(Number);
+  const found = AFTER_MEMBER.exec(name.slice(member.length + 1));
+  if (found?.[7] !== cluster) return null;
+  const [year, month, day, hour, minute, second, , revision] = found.slice(1).map(Number);
   return {
     time: Date.UTC(year as number, (month as number) - 1, day, hour, minute, second),
     revision: revision as number,

@@ -198,7 +198,7 @@ test('--backup-dir writes backups under load, keeps the latest, and continues af
 
   const files = readdirSync(folder).sort();
   assert.equal(files.length, 2, files.join());
-  assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-r\d+\.db$/);
+  assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-c[0-9a-f]+-r\d+\.db$/);
   const restored = await restore(t, 'raftkv', join(folder, files[1] as string), 1);
   assert.equal((await contentOf(first(restored))).length, writers.acknowledged.size);
 
@@ -208,4 +208,43 @@ test('--backup-dir writes backups under load, keeps the latest, and continues af
   await member.until('finds its backups', async () => (await metric('_latest_timestamp_seconds')) > 0);
   assert.equal(await member.terminate(), 0);
   assert.deepEqual(readdirSync(folder).sort(), files);
+});
+
+test('a member that has lost its data, or its cluster, keeps the good backups', options, async (t) => {
+  const cluster = await Cluster.prepare({ program: 'raftkv', members: 1 });
+  t.after(() => cluster.destroy());
+  const member = first(cluster);
+  const folder = join(cluster.directory, 'backups');
+  const schedule = ['--backup-dir', folder, '--backup-interval=1s', '--backup-retention=1'];
+  const backups = () => (existsSync(folder) ? readdirSync(folder) : []).filter((name) => name.endsWith('.db'));
+  member.start(schedule);
+  await cluster.ready();
+  await callOnce(member.clientPort, methods.put, { key: 'precious' });
+  await member.until('has a backup of the key', () => backups().some((name) => name.endsWith('-r2.db')));
+  await member.terminate();
+  const good = backups();
+
+  // The same cluster ID, and a lower revision.
+  rmSync(member.dataDir, { recursive: true });
+  member.start(schedule);
+  await member.until('has an empty backup', () => backups().some((name) => name.endsWith('-r1.db')));
+  await member.terminate();
+  const all = backups();
+  assert.deepEqual(all.slice(0, good.length), good);
+
+  // A member that never had a leader.
+  const other = await Cluster.prepare({ program: 'raftkv', members: 3 });
+  t.after(() => other.destroy());
+  first(other).start([...schedule, '--election-timeout=200', '--heartbeat-interval=20']);
+  await first(other).logs(/backup failed|wrote backup/);
+  assert.match(first(other).log, /no leader has confirmed that this member is up to date/);
+  assert.deepEqual(backups(), all);
+
+  // Another cluster with a higher revision.
+  other.member('m2').start();
+  await other.memberReady(first(other));
+  for (const key of ['a', 'b']) await callOnce(first(other).clientPort, methods.put, { key });
+  await first(other).until('has a backup', () => backups().some((name) => name.endsWith('-r3.db')));
+  await first(other).terminate();
+  assert.deepEqual(backups().slice(0, all.length), all);
 });
