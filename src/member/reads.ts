@@ -5,6 +5,7 @@ import type { KvStateMachine } from '../kv/state-machine.js';
 import { isSerializableTxn } from '../kv/txn.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
+import { Queue } from '../lib/queue.js';
 import type { RaftNode } from '../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { CallContext, Done, FlowControl } from './api.js';
@@ -83,14 +84,21 @@ const UNLIMITED: FlowControl = {
 
 /** Executes reads on what this member has applied: large ones in steps, and no faster than clients receive the responses. */
 export class Queries {
-  readonly #long = new LongReads();
+  readonly #long: LongReads;
+  /** Reads of one key do not wait behind those of ranges. */
+  readonly #keyTurns: ReadTurns;
+  readonly #rangeTurns: ReadTurns;
 
   constructor(
     private readonly applier: Applier,
     private readonly barrier: ReadBarrier,
     private readonly clock: Clock,
     private readonly durations: RequestDurations,
-  ) {}
+  ) {
+    this.#long = new LongReads(clock);
+    this.#keyTurns = new ReadTurns(clock);
+    this.#rangeTurns = new ReadTurns(clock);
+  }
 
   /** Permissions are checked when the read begins. */
   range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void {
@@ -98,7 +106,8 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkRead(request);
       return kv.openRange(request);
     };
-    this.#confirmed(request.serializable, call, this.durations.timed('Range', done), open);
+    const turns = request.rangeEnd === '' ? this.#keyTurns : this.#rangeTurns;
+    this.#confirmed(request.serializable, call, turns, this.durations.timed('Range', done), open);
   }
 
   /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
@@ -111,8 +120,9 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    if (request.serializable) this.clock.defer(() => this.applier.read(read));
-    else this.barrier.pass((error) => (error ? done(error) : this.applier.read(read)));
+    const begin = (): void => this.#rangeTurns.run(() => this.applier.read(read));
+    if (request.serializable) this.clock.defer(begin);
+    else this.barrier.pass((error) => (error ? done(error) : begin()));
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */
@@ -121,34 +131,38 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
     };
-    this.#confirmed(isSerializableTxn(txn), call, this.durations.timed('ReadonlyTxn', done), open);
+    this.#confirmed(isSerializableTxn(txn), call, this.#rangeTurns, this.durations.timed('ReadonlyTxn', done), open);
   }
 
-  #confirmed(isSerializable: boolean, call: CallContext, done: Done<KvResult>, open: OpenRead): void {
+  #confirmed(isSerializable: boolean, call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
-    if (isSerializable) return this.#begin(flow, done, open);
+    if (isSerializable) return this.#begin(flow, turns, done, open);
     const onConfirmed = (error: Error | null): void => {
       call.onStep?.('Receive read index');
       if (error) done(error);
-      else this.#begin(flow, done, open);
+      else this.#begin(flow, turns, done, open);
     };
     this.barrier.pass(onConfirmed);
   }
 
-  /** Takes the first step. Most reads need no other. Discards the result when there is no room for it. */
-  #begin(flow: FlowControl, done: Done<KvResult>, open: OpenRead): void {
+  #begin(flow: FlowControl, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+    turns.run(() => this.#firstStep(flow, turns, done, open));
+  }
+
+  /** Most reads need no other step. Discards the result when there is no room for it. */
+  #firstStep(flow: FlowControl, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
     if (flow.isCancelled) return;
-    if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(flow, done, open));
+    if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(flow, turns, done, open));
     this.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
       if (result && flow.hasRoom(result.body.length)) return done(null, result);
       if (!result && this.#long.hasPlace && flow.hasRoom(Infinity)) {
-        return this.#long.enter((leave) => stepThrough(read, this.clock, flow, done, leave));
+        return this.#long.enter(flow, (leave) => stepThrough(read, this.clock, flow, done, leave));
       }
       read.close();
-      if (result) flow.whenRoom(() => this.#begin(flow, done, open));
+      if (result) flow.whenRoom(() => this.#begin(flow, turns, done, open));
       else this.#beginLong(flow, done, open);
     });
   }
@@ -156,8 +170,12 @@ export class Queries {
   /** Starts a read that needs several steps, once few others are under way and their results have been received. */
   #beginLong(flow: FlowControl, done: Done<KvResult>, open: OpenRead): void {
     if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(flow, done, open));
-    this.#long.enter((leave) => {
+    this.#long.enter(flow, (leave) => {
       if (flow.isCancelled) return leave();
+      if (!flow.hasRoom(Infinity)) {
+        leave();
+        return this.#beginLong(flow, done, open);
+      }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
         if (read) stepThrough(read, this.clock, flow, done, leave);
@@ -218,24 +236,69 @@ export const MAX_LONG_READS = 4;
 /** Limits the number of long reads that run at the same time. The others wait in a queue. */
 export class LongReads {
   #open = 0;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new Queue<{ readonly flow: Caller; readonly begin: (leave: () => void) => void }>();
+
+  constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
   get hasPlace(): boolean {
     return this.#open < MAX_LONG_READS;
   }
 
-  /** Calls `begin` when a slot is free. `leave` frees it again and must be called once. */
-  enter(begin: (leave: () => void) => void): void {
-    const start = (): void => {
-      this.#open++;
-      begin(() => this.#leave());
-    };
-    if (this.hasPlace) start();
-    else this.#waiting.push(start);
+  /**
+   * Calls `begin` when a slot is free, unless the call was cancelled while it waited. `leave` frees
+   * the slot again and must be called once.
+   */
+  enter(flow: Caller, begin: (leave: () => void) => void): void {
+    if (!this.hasPlace) return this.#waiting.push({ flow, begin });
+    this.#open++;
+    begin(() => this.#leave());
   }
 
+  /** The next read begins in a later turn: it may end at once, and so may all others that wait. */
   #leave(): void {
-    this.#open--;
-    this.#waiting.shift()?.();
+    while (this.#waiting.first?.flow.isCancelled === true) this.#waiting.shift();
+    const next = this.#waiting.shift();
+    if (next === undefined) this.#open--;
+    else this.clock.defer(() => next.begin(() => this.#leave()));
+  }
+}
+
+type Caller = Pick<FlowControl, 'isCancelled'>;
+
+/** How long reads of one kind run before the event loop gets a turn, in ms. */
+export const MAX_READ_TURN_MS = 10;
+
+/**
+ * Spreads reads over turns of the event loop. Thousands can arrive together, or be confirmed by one
+ * heartbeat. The time is summed up over turns, so that a short read costs no timer.
+ */
+class ReadTurns {
+  #spentMs = 0;
+  readonly #waiting = new Queue<() => void>();
+  #isScheduled = false;
+
+  constructor(private readonly clock: Clock) {}
+
+  /** Calls `read` now, or in a later turn after all earlier reads. */
+  run(read: () => void): void {
+    if (!this.#isScheduled && this.#spentMs < MAX_READ_TURN_MS) return this.#timed(read);
+    this.#waiting.push(read);
+    if (!this.#isScheduled) this.#schedule();
+  }
+
+  #timed(read: () => void): void {
+    const begunAt = this.clock.now();
+    read();
+    this.#spentMs += this.clock.now() - begunAt;
+  }
+
+  #schedule(): void {
+    this.#isScheduled = true;
+    this.clock.defer(() => {
+      this.#spentMs = 0;
+      while (this.#waiting.length > 0 && this.#spentMs < MAX_READ_TURN_MS) this.#timed(this.#waiting.shift()!);
+      if (this.#waiting.length > 0) this.#schedule();
+      else this.#isScheduled = false;
+    });
   }
 }

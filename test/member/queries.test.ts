@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/reads.js';
+import { LongReads, MAX_LONG_READS, MAX_READ_TURN_MS, STEP_KEYS } from '../../src/member/reads.js';
 import type { Member } from '../../src/member/member.js';
 import type { FlowControl } from '../../src/member/api.js';
 import { put, startLeader } from './support.js';
@@ -89,11 +89,11 @@ test('limits the number of concurrent long reads, and answers all of them', asyn
 });
 
 test('LongReads starts reads in the order of their requests', () => {
-  const reads = new LongReads();
+  const reads = new LongReads({ defer: (task) => task() });
   const begun: number[] = [];
   const leaves: (() => void)[] = [];
   for (let i = 0; i < MAX_LONG_READS + 2; i++) {
-    reads.enter((leave) => {
+    reads.enter({ isCancelled: false }, (leave) => {
       begun.push(i);
       leaves.push(leave);
     });
@@ -103,4 +103,33 @@ test('LongReads starts reads in the order of their requests', () => {
   for (let i = 0; i < leaves.length; i++) leaves[i]?.();
   assert.deepEqual(begun, [0, 1, 2, 3, 4, 5]);
   assert.equal(reads.hasPlace, true);
+});
+
+test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
+  const { member } = await startLeader(t);
+  await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`)));
+  const answers: (number | string)[] = [];
+  const callers = Array.from({ length: 5000 }, () => new Caller());
+  const counting = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true, minModRevision: 1e9 });
+  for (const flowControl of callers) member.range(counting, { flowControl }, () => answers.push(0));
+  for (const caller of callers) caller.isCancelled = true;
+  answers.length = 0;
+  ask(member, new Caller(), answers);
+  await until('a later list is answered', () => answers.length > 0);
+  assert.ok(Number(answers[0]) > 2 * STEP_KEYS);
+});
+
+test('spreads many lists over turns, and a read of one key does not wait for them', async (t) => {
+  const { member, clock } = await startLeader(t);
+  await put(member, 'k1');
+  const answers: string[] = [];
+  for (let i = 0; i < 100; i++) {
+    member.range(ALL, {}, () => {
+      clock.jump(1);
+      answers.push('list');
+    });
+  }
+  member.range(rangeOf({ key: 'k1', serializable: true }), {}, () => answers.push('key'));
+  assert.equal(answers.indexOf('key'), MAX_READ_TURN_MS);
+  await until('all are answered', () => answers.length === 101);
 });
