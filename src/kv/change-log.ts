@@ -1,5 +1,7 @@
 import { compacted } from './errors.js';
+import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Key } from './key.js';
+import type { StepBudget, Steps } from './steps.js';
 import { type Mvcc, FIRST_REVISION } from './mvcc.js';
 import { VARINT, WireReader, tagOf } from '../rpc/wire.js';
 
@@ -12,6 +14,12 @@ export interface Change {
   readonly revision: number;
   /** The encoded KeyValue, as a view; for a deletion only key and mod_revision. */
   readonly kv: Buffer;
+}
+
+/** Changes of one revision, by their numbers within it. Empty if `last` is less than `first`. */
+export interface Span {
+  readonly first: number;
+  readonly last: number;
 }
 
 const MOD_REVISION = tagOf(3, VARINT);
@@ -27,13 +35,49 @@ export class ChangeLog {
     this.#mvcc = mvcc;
   }
 
-  /** The changes of one revision in their order. @param revision at most the current one. @throws KvError KV_COMPACTED */
-  at(revision: number): readonly Change[] {
-    this.#checkNotCompacted(revision);
-    const { records, compactRevision } = this.#mvcc;
-    // A backup that was restored with --bump-revision starts with a compact revision that has no changes.
-    if (revision <= FIRST_REVISION || (revision === compactRevision && !records.has(revision))) return [];
-    return records.readRevision(revision).map((kv) => changeOf(kv, revision));
+  isCompacted(revision: number): boolean {
+    return revision < this.#mvcc.compactRevision;
+  }
+
+  /**
+   * The changes of one revision in their order, from the number `first` on. Each is read when it is
+   * needed, which may be in a later turn of the event loop.
+   *
+   * @param revision at most the current one
+   * @throws KvError KV_COMPACTED
+   */
+  *at(revision: number, first = 0): Iterable<Change> {
+    const { records } = this.#mvcc;
+    for (let sub = first; ; sub++) {
+      this.#checkNotCompacted(revision);
+      // A backup that was restored with --bump-revision starts with a compact revision that has no changes.
+      const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.#mvcc.compactRevision;
+      const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
+      if (kv === null) return;
+      yield changeOf(kv, revision);
+    }
+  }
+
+  /**
+   * A span that contains all changes of a range of keys in `revision`. If the range has fewer keys
+   * than the revision has changes, the index finds the shortest one. So a watch of a few keys does
+   * not read the deletion of a million others.
+   */
+  *spanOf(from: Key, end: Key | null, revision: number, budget: StepBudget): Steps<Span> {
+    const { index, records } = this.#mvcc;
+    if (records.find(revision, index.countIndexed(from, end)) === null) return { first: 0, last: Infinity };
+    let first = Infinity;
+    let last = -1;
+    const visit = (_key: Key, history: KeyHistory): boolean => {
+      budget.spend(0);
+      for (let at = history.positionAt(revision); at >= 0 && history.main(at) === revision; at--) {
+        first = Math.min(first, history.sub(at));
+        last = Math.max(last, history.sub(at));
+      }
+      return false;
+    };
+    yield* visitInSteps(index, from, end, visit, budget);
+    return { first: last < 0 ? 0 : first, last };
   }
 
   /**
@@ -70,6 +114,13 @@ export class ChangeLog {
     const position = history?.positionAt(revision - 1) ?? -1;
     if (history === undefined || position < 0 || history.version(position) === 0) return null;
     return this.#mvcc.read(history, position);
+  }
+
+  /** About the size of what before() returns, without a read. */
+  bytesBefore(key: Key, revision: number): number {
+    const history = this.#mvcc.index.find(key);
+    const position = history?.livePositionAt(revision - 1) ?? -1;
+    return history === undefined || position < 0 ? 0 : history.bytes(position);
   }
 
   #checkNotCompacted(revision: number): void {

@@ -85,6 +85,11 @@ export class KeyIndex {
   count(from: Key, end: Key | null): number {
     return countRange(this.#tree, from, end) - countRange(this.#deleted, from, end);
   }
+
+  /** Like count(), but with the deleted keys that are not compacted yet. */
+  countIndexed(from: Key, end: Key | null): number {
+    return countRange(this.#tree, from, end);
+  }
 }
 
 function countRange<V>(tree: SortedBTree<Key, V>, from: Key, end: Key | null): number {

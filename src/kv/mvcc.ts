@@ -134,15 +134,13 @@ export class Mvcc {
   *rollback(budget: StepBudget): Steps<void> {
     this.leases.rollback();
     const main = this.#revision + 1;
-    const records = this.records.unflushedRecords(main);
-    for (let sub = this.#changes - 1; sub >= 0; sub--) {
-      const record = records[sub] as Buffer;
+    while (this.#changes > 0) {
+      const record = this.records.undo(main);
       this.#undo(decodeKeyValue(record).key);
+      this.#changes--;
       budget.spend(record.length);
       if (budget.isOver) yield;
     }
-    if (this.#changes > 0) this.records.undo(main);
-    this.#changes = 0;
   }
 
   /** Removes the changes before position `kept` from memory and from the store, but at most `limit` of them. */

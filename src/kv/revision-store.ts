@@ -129,26 +129,28 @@ export class RevisionStore {
     this.#count++;
   }
 
-  /** The records of a revision that is not flushed yet. */
-  unflushedRecords(main: number): Buffer[] {
-    return (this.#unflushed[main - this.#unflushedFrom] ?? []).map((record) => recordOf(record, main));
+  /**
+   * The encoded KeyValue of a change, or null. The sub-revisions of a revision that is not
+   * compacted have no gaps. The caller may keep the result.
+   *
+   * @throws DamagedStoreError
+   */
+  find(main: number, sub: number): Buffer | null {
+    if (main < this.#unflushedFrom) return this.#find(main, sub);
+    const record = this.#unflushed[main - this.#unflushedFrom]?.[sub];
+    return record === undefined ? null : recordOf(record, main);
   }
 
-  /** Whether the revision has records that compaction has not removed. */
-  has(main: number): boolean {
-    if (main >= this.#unflushedFrom) return this.#unflushed[main - this.#unflushedFrom] !== undefined;
-    return this.#find(main, 0) !== null;
-  }
-
-  /** Removes the last revision, which must not be in a batch yet. */
-  undo(main: number): void {
-    for (const record of this.unflushedRecords(main)) {
-      const bytes = storedBytes(record);
-      this.#untakenBytes -= bytes;
-      this.#bytes -= bytes;
-      this.#count--;
-    }
-    this.#unflushed.length = main - this.#unflushedFrom;
+  /** Removes and returns the last record of the last revision, which must not be in a batch yet. */
+  undo(main: number): Buffer {
+    const records = this.#unflushed[main - this.#unflushedFrom]!;
+    const record = recordOf(records.pop()!, main);
+    if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
+    const bytes = storedBytes(record);
+    this.#untakenBytes -= bytes;
+    this.#bytes -= bytes;
+    this.#count--;
+    return record;
   }
 
   /** The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep it. @throws DamagedStoreError */
@@ -164,21 +166,6 @@ export class RevisionStore {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
     const cached = this.#cache.get(main, sub);
     return cached ? Buffer.from(cached) : this.#load(main, sub);
-  }
-
-  /**
-   * All changes of a revision as encoded KeyValues. The revision must exist, and must not be compacted.
-   * @throws DamagedStoreError
-   */
-  readRevision(main: number): Buffer[] {
-    if (main >= this.#unflushedFrom) return this.unflushedRecords(main);
-    // Sub-revisions have no gaps, so the first missing one is the end.
-    const kvs = [this.readOnce(main, 0)];
-    for (let sub = 1; ; sub++) {
-      const kv = this.#find(main, sub);
-      if (kv === null) return kvs;
-      kvs.push(kv);
-    }
   }
 
   /** Removes a compacted change. @param bytes size of its record */

@@ -15,7 +15,7 @@ import { PinnedRead, readRange, type SteppedRange } from './range.js';
 import { FIELD_BYTES, MAX_TXN_REPLY_BYTES, ReplyLimit } from './results.js';
 import { StepBudget, type Steps } from './steps.js';
 import { decodeKeyValue } from './wire/key-value.js';
-import { encodeDeleteRangeBody, encodePutBody, TxnBody } from './wire/responses.js';
+import { DeleteRangeBody, encodePutBody, TxnBody } from './wire/responses.js';
 
 /** The selected branch of a transaction, with the selected branches of its nested transactions. */
 interface Branch {
@@ -42,7 +42,7 @@ export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): St
   mvcc.counts.txns++;
   const branch = yield* selectBranch(mvcc, request, mvcc.revision, budget);
   checkOperations(mvcc, branch, mvcc);
-  return (yield* execute(mvcc, branch, new ReplyLimit(MAX_TXN_REPLY_BYTES), budget)).finish();
+  return yield* (yield* execute(mvcc, branch, new ReplyLimit(MAX_TXN_REPLY_BYTES), budget)).finish();
 }
 
 /** Whether both branches contain only ranges, and no nested transactions. Such a transaction needs no log entry. */
@@ -171,7 +171,7 @@ function* readOnlyTxn(mvcc: Mvcc, request: TxnRequest, start: Revisions, budget:
     if (budget.isOver) yield;
     body.addResponse('range', start.revision, yield* read);
   }
-  return body.finish();
+  return yield* body.finish();
 }
 
 /** The lease of a put must exist. @throws KvError KV_LEASE_NOT_FOUND */
@@ -220,7 +220,7 @@ export function* deleteRange(
   limit = new ReplyLimit(MAX_TXN_REPLY_BYTES),
 ): Steps<Buffer> {
   mvcc.counts.deletes++;
-  const previous: Buffer[] = [];
+  const body = new DeleteRangeBody();
   let deleted = 0;
   const remove = (key: Key, history: KeyHistory): boolean => {
     budget.spend(0);
@@ -229,7 +229,7 @@ export function* deleteRange(
       const kv = mvcc.readNewest(history);
       limit.spend(kv.length + FIELD_BYTES);
       budget.spend(kv.length, 0);
-      previous.push(kv);
+      body.addPrevKv(kv);
     }
     mvcc.delete(key, history);
     deleted++;
@@ -241,5 +241,5 @@ export function* deleteRange(
   } else {
     yield* visitInSteps(mvcc.index, request.key, endOf(request.key, request.rangeEnd), remove, budget);
   }
-  return encodeDeleteRangeBody(deleted, previous);
+  return yield* body.finish(deleted);
 }

@@ -189,13 +189,15 @@ export interface WatchEvent {
 /** Receives the events of a watch. The methods are called while changes are applied, so they must return soon. */
 export interface WatchListener {
   /**
-   * Receives all matching events of one or more complete revisions, in order.
+   * Receives all matching events of one or more complete revisions, in order. A large revision
+   * arrives alone, in parts that are never empty.
    *
    * @param revision for the response header: all matching events up to this revision have been reported
+   * @param isPartial more events of `revision` follow, unless the watch ends before
    * @returns false if the listener did not take the events because its reader is slow. The member then buffers nothing for this
    *   watch. After `Watch.resume` it reports the same events again, from history.
    */
-  onEvents(events: readonly WatchEvent[], revision: number): boolean;
+  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean;
   /** False: the listener would not take events now. None are reported until `Watch.resume`. */
   canReceive?(): boolean;
   /** The watch has ended, because a compaction removed history that it still needed. */

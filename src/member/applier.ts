@@ -101,6 +101,7 @@ export class Applier implements StateMachine {
         this.waiters.onApplied(this.kv.appliedIndex); // reads of the entries before it need not wait
         return this.#continueOne(entry, entries.slice(place + 1));
       }
+      if (this.watches.isNotifying) return this.#applyAfter(this.#notifyWatches(), entries.slice(place + 1));
       resultBytes += bytes;
       if (place === entries.length - 1) break;
       const isTooMuch = resultBytes >= MAX_TURN_BYTES || this.kv.pendingBytes >= this.maxUnflushedBytes;
@@ -115,6 +116,14 @@ export class Applier implements StateMachine {
     this.waiters.onApplied(this.kv.appliedIndex);
     await pause;
     await this.apply(rest);
+  }
+
+  /** Finishes a revision that concerns many watches, or has many changes. */
+  async #notifyWatches(): Promise<void> {
+    while (this.watches.isNotifying) {
+      await this.#nextTurn();
+      this.watches.continueNotifying();
+    }
   }
 
   #nextTurn(): Promise<void> {
@@ -150,6 +159,7 @@ export class Applier implements StateMachine {
     }
     this.#onApplied(entry, decodeCommand(entry.payload), outcome);
     this.waiters.onApplied(this.kv.appliedIndex);
+    await this.#notifyWatches();
     if (this.kv.pendingBytes >= this.maxUnflushedBytes) await this.flush();
     // A flush that waits for the end of the command runs now. Otherwise large commands in a row would delay it, and with it snapshots.
     await this.#nextTurn();

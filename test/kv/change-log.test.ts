@@ -41,7 +41,7 @@ const all = ['2*a', '2*b', '3+a', '4-a', '4-b', '5*a', '5-a', '6*c'];
 function read(driver: Driver, from: number): string[] {
   const found: string[] = [];
   for (let revision = from; revision <= driver.machine.revision; revision++) {
-    found.push(...driver.machine.changes.at(revision).map(textOf));
+    found.push(...[...driver.machine.changes.at(revision)].map(textOf));
   }
   return found;
 }
@@ -73,7 +73,7 @@ for (const compacted of [2, 3, 4, 5, 6]) {
     const rest = all.filter((change) => Number.parseInt(change, 10) >= compacted);
     assert.deepEqual(read(driver, compacted), rest);
     assert.deepEqual(read(await driver.restart(), compacted), rest);
-    assert.throws(() => driver.machine.changes.at(compacted - 1), { code: 'KV_COMPACTED' });
+    assert.throws(() => [...driver.machine.changes.at(compacted - 1)], { code: 'KV_COMPACTED' });
     assert.throws(() => driver.machine.changes.of('a', compacted - 1, 9, 9), { code: 'KV_COMPACTED' });
   });
 }
@@ -81,7 +81,7 @@ for (const compacted of [2, 3, 4, 5, 6]) {
 test('rejects reads of compacted revisions that are still in the store', async () => {
   const driver = await sample();
   compact(driver, 4);
-  assert.throws(() => driver.machine.changes.at(3), { code: 'KV_COMPACTED' });
+  assert.throws(() => [...driver.machine.changes.at(3)], { code: 'KV_COMPACTED' });
   assert.equal(driver.machine.changes.before('a', 4), null);
 });
 
@@ -119,7 +119,7 @@ test('reports a revision that is missing in the store as damage', async () => {
   const driver = await sample();
   await driver.machine.flush();
   for (const key of driver.store.keys('revision')) driver.store.damage('revision', key, null);
-  assert.throws(() => driver.machine.changes.at(3), { code: 'KV_DAMAGED_STORE' });
+  assert.throws(() => [...driver.machine.changes.at(3)], { code: 'KV_DAMAGED_STORE' });
 });
 
 test('changes do not keep the large buffers of the cache in memory', async () => {

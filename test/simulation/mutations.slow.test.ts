@@ -147,7 +147,7 @@ const mutations: readonly Mutation[] = [
         (original) => (request, listener) =>
           original(request, {
             ...listener,
-            onEvents: (events, revision) => listener.onEvents(events, revision) || true,
+            onEvents: (...batch) => listener.onEvents(...batch) || true,
           }),
       );
     },

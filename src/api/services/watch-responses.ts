@@ -21,6 +21,7 @@ const KEPT_RESPONSES = 8;
 export class EventResponses {
   #events: readonly WatchEvent[] | null = null;
   readonly #kept = new Map<string, readonly Buffer[]>();
+  readonly #fields = new WeakMap<readonly WatchEvent[], Buffer>();
 
   /** @param fragmentBytes the size limit for parts of a split response. A single event may be larger */
   constructor(
@@ -28,8 +29,12 @@ export class EventResponses {
     private readonly fragmentBytes: number,
   ) {}
 
-  /** Returns one response or its parts. `events` must not change afterwards. */
-  encode(events: readonly WatchEvent[], revision: number, style: EventStyle): readonly Buffer[] {
+  /**
+   * Returns one response or its parts. `events` must not change afterwards.
+   *
+   * @param isPartial the last response is a fragment too
+   */
+  encode(events: readonly WatchEvent[], revision: number, style: EventStyle, isPartial = false): readonly Buffer[] {
     if (events !== this.#events) {
       this.#kept.clear();
       if (this.#events === null) queueMicrotask(() => this.#forget());
@@ -38,9 +43,28 @@ export class EventResponses {
     const name = `${style.watchId} ${style.prevKv} ${style.fragment} ${revision}`;
     const known = this.#kept.get(name);
     if (known !== undefined) return known;
-    const responses = this.#encode(events, revision, style);
+    const responses = this.#encode(events, revision, style, isPartial);
     if (this.#kept.size < KEPT_RESPONSES) this.#kept.set(name, responses);
     return responses;
+  }
+
+  /** The fields before the events of a response. */
+  prefix(revision: number, watchId: bigint): Buffer {
+    return Buffer.concat([this.encoder.encode(revision, EMPTY_BODY), encodeWatchId(watchId)]);
+  }
+
+  /** The field `events` for a part of a large revision. All watches of a part agree on `prevKv`. */
+  eventsField(events: readonly WatchEvent[], prevKv: boolean): Buffer {
+    let field = this.#fields.get(events);
+    if (field === undefined) {
+      field = respond(
+        EMPTY_BODY,
+        EMPTY_BODY,
+        events.map((event) => event.encoded(prevKv)),
+      );
+      this.#fields.set(events, field);
+    }
+    return field;
   }
 
   #forget(): void {
@@ -48,14 +72,20 @@ export class EventResponses {
     this.#kept.clear();
   }
 
-  #encode(events: readonly WatchEvent[], revision: number, { watchId, prevKv, fragment }: EventStyle): Buffer[] {
+  #encode(
+    events: readonly WatchEvent[],
+    revision: number,
+    { watchId, prevKv, fragment }: EventStyle,
+    isPartial: boolean,
+  ): Buffer[] {
     const encoded = events.map((event) => event.encoded(prevKv));
-    const prefix = Buffer.concat([this.encoder.encode(revision, EMPTY_BODY), encodeWatchId(watchId)]);
-    if (!fragment || encoded.length < 2 || prefix.length + eventsSize(encoded) < this.fragmentBytes) {
-      return [respond(prefix, EMPTY_BODY, encoded)];
+    const prefix = this.prefix(revision, watchId);
+    const lastFlag = isPartial ? FRAGMENT : EMPTY_BODY;
+    if (!fragment || encoded.length < 2 || prefix.length + lastFlag.length + eventsSize(encoded) < this.fragmentBytes) {
+      return [respond(prefix, lastFlag, encoded)];
     }
     const pieces = this.#split(encoded, prefix.length + FRAGMENT.length);
-    return pieces.map((piece, place) => respond(prefix, place < pieces.length - 1 ? FRAGMENT : EMPTY_BODY, piece));
+    return pieces.map((piece, place) => respond(prefix, place < pieces.length - 1 ? FRAGMENT : lastFlag, piece));
   }
 
   /** Each part has at least one event. */

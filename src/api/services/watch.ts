@@ -14,6 +14,7 @@ import {
 } from '../../http2/handlers.js';
 import type { ResponseEncoder } from './handler.js';
 import { EventResponses, type EventStyle } from './watch-responses.js';
+import { WholeResponses } from './whole-responses.js';
 import { KvError } from '../../kv/errors.js';
 import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import type { KeyRange } from '../../kv/key.js';
@@ -51,15 +52,19 @@ export function watchService(
   { progressIntervalMs: intervalMs, fragmentBytes, clock, random }: WatchServiceOptions,
 ): ServiceTable {
   const responses = new EventResponses(encoder, fragmentBytes);
+  const whole = new WholeResponses(clock);
   const open: StreamHandler = (stream, call) => {
     const progressIntervalMs = intervalMs + random.below(Math.ceil(intervalMs / JITTER_DIVISOR));
-    return new WatchStream(stream, call, { member, encoder, responses, logger, clock, progressIntervalMs });
+    return new WatchStream(stream, call, { member, encoder, responses, whole, logger, clock, progressIntervalMs });
   };
   return { unary: new Map(), streams: new Map([[WatchService.Watch.path, open]]) };
 }
 
 /** The limit for watches on one stream. Compacted watches count until the client cancels them. */
 export const MAX_WATCHES_PER_STREAM = 100_000;
+
+/** The limit for the events of one revision, for a watch without `fragment`. */
+export const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
 /** The watch id in responses for rejected watches, and for the progress of the whole stream. */
 const NO_WATCH = -1n;
@@ -70,6 +75,8 @@ const REFUSALS = {
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
   tooMany: `etcdserver: too many watches on this stream, at most ${MAX_WATCHES_PER_STREAM}`,
+  tooLarge: (revision: number) =>
+    `etcdserver: the events of revision ${revision} have more than ${MAX_WHOLE_RESPONSE_BYTES} bytes, watch with the option fragment`,
 } as const;
 
 /** Clients reconnect after this status and resume their watches. */
@@ -85,9 +92,25 @@ export interface WatchStreamContext {
   readonly member: MemberApi;
   readonly encoder: ResponseEncoder;
   readonly responses: EventResponses;
+  readonly whole: WholeResponses;
   readonly logger: Logger;
   readonly progressIntervalMs: number;
   readonly clock: Clock;
+}
+
+/**
+ * A large revision that is being sent. Meanwhile the stream sends nothing else: clients join
+ * fragments only if no other response is between them.
+ */
+interface Transfer {
+  readonly watch: Subscription;
+  /** For a watch without `fragment`: the encoded parts so far. */
+  readonly parts: Buffer[];
+  bytes: number;
+  /** All parts are there, and wait to be joined. */
+  isComplete: boolean;
+  /** Answers to requests that are sent afterwards. */
+  readonly answers: Buffer[];
 }
 
 /** A stream of the method Watch with its watches. */
@@ -103,6 +126,10 @@ export class WatchStream implements StreamListener {
   /** The client is slow. Events wait until it has read its messages, answers to requests have a limit. */
   #isBlocked = false;
   #unreadAnswerBytes = 0;
+  #transfer: Transfer | null = null;
+  /** Called when the client has read the whole responses so far. */
+  readonly #onRead: (() => void)[] = [];
+  #waitsForWholeResponses = false;
   #nextId = 0n;
   #stopProgress: (() => void) | null = null;
   #isOver = false;
@@ -137,8 +164,9 @@ export class WatchStream implements StreamListener {
   }
 
   /** @returns false if the client is slow. The stream resumes the watch later */
-  sendEvents(watch: Subscription, events: readonly WatchEvent[], revision: number): boolean {
+  sendEvents(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
     if (!this.canSend(watch)) return false;
+    if (isPartial || this.#transfer !== null) return this.#sendPart(watch, events, revision, isPartial);
     watch.hadEvents = true;
     for (const response of this.context.responses.encode(events, revision, watch)) this.#send(response);
     return true;
@@ -146,8 +174,71 @@ export class WatchStream implements StreamListener {
 
   /** As `sendEvents`, before there are events. */
   canSend(watch: Subscription): boolean {
-    if (this.#isBlocked) this.#waiting.add(watch);
-    return !this.#isBlocked;
+    const transfer = this.#transfer;
+    const canSend =
+      transfer === null
+        ? !this.#isBlocked
+        : transfer.watch === watch && !transfer.isComplete && !(watch.fragment && this.#isBlocked);
+    if (!canSend) this.#waiting.add(watch);
+    return canSend;
+  }
+
+  #sendPart(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+    const { responses, whole } = this.context;
+    if (this.#transfer === null && !watch.fragment && whole.isBusy) {
+      this.#waitForWholeResponses(watch);
+      return false;
+    }
+    watch.hadEvents = true;
+    const transfer = (this.#transfer ??= { watch, parts: [], bytes: 0, isComplete: false, answers: [] });
+    if (watch.fragment) {
+      for (const response of responses.encode(events, revision, watch, isPartial)) this.#send(response);
+      if (!isPartial) this.#endTransfer();
+      return true;
+    }
+    const part = responses.eventsField(events, watch.prevKv);
+    transfer.parts.push(part);
+    transfer.bytes += part.length;
+    if (transfer.bytes > MAX_WHOLE_RESPONSE_BYTES) {
+      this.#cancelWith(watch, REFUSALS.tooLarge(revision));
+    } else if (!isPartial) {
+      this.#sendWhole(transfer, revision);
+    }
+    return true;
+  }
+
+  #sendWhole(transfer: Transfer, revision: number): void {
+    transfer.isComplete = true;
+    transfer.parts.unshift(this.context.responses.prefix(revision, transfer.watch.watchId));
+    this.context.whole.add({
+      parts: transfer.parts,
+      isCancelled: () => this.#transfer !== transfer,
+      send: (response, onRead) => {
+        this.#onRead.push(onRead);
+        this.#send(response);
+        if (!this.#isBlocked) this.#reportRead();
+        this.#endTransfer();
+      },
+      fail: (thrown) => this.fail(asError(thrown)),
+    });
+  }
+
+  #waitForWholeResponses(watch: Subscription): void {
+    this.#waiting.add(watch);
+    if (this.#waitsForWholeResponses) return;
+    this.#waitsForWholeResponses = true;
+    void this.context.whole.becameIdle.wait().then(() => {
+      this.#waitsForWholeResponses = false;
+      this.#resumeWaiting();
+    });
+  }
+
+  #endTransfer(): void {
+    const answers = this.#transfer?.answers ?? [];
+    this.#transfer = null;
+    for (const answer of answers) this.#send(answer);
+    if (!this.#isBlocked) this.#unreadAnswerBytes = 0;
+    this.#resumeWaiting();
   }
 
   fail(error: Error): void {
@@ -158,6 +249,7 @@ export class WatchStream implements StreamListener {
     this.#activeCount--;
     this.#unchecked.delete(watch);
     this.#answer(watch.watchId, { canceled: true, compactRevision }, 0);
+    this.#abandonTransfer(watch);
   }
 
   #create(request: WatchCreateRequest): void {
@@ -220,9 +312,8 @@ export class WatchStream implements StreamListener {
     for (const watch of [...this.#watches.values()]) {
       const denial = watch.isCompacted ? null : this.#denialOf(watch.range, watch.by);
       if (denial === null) continue;
-      this.#forget(watch);
       this.call.onDenied?.(denial, watch.range);
-      this.#answer(watch.watchId, { canceled: true, cancelReason: goText(denial) }, this.context.member.revision);
+      this.#cancelWith(watch, goText(denial));
     }
   }
 
@@ -239,17 +330,27 @@ export class WatchStream implements StreamListener {
 
   #cancel(watchId: bigint): void {
     const watch = this.#watches.get(watchId);
-    if (watch === undefined) return;
-    this.#forget(watch);
-    this.#answer(watchId, { canceled: true }, this.context.member.revision);
+    if (watch !== undefined) this.#cancelWith(watch, '');
   }
 
-  #forget(watch: Subscription): void {
+  #cancelWith(watch: Subscription, cancelReason: string): void {
     watch.source.cancel();
     this.#watches.delete(watch.watchId);
     this.#waiting.delete(watch);
     this.#unchecked.delete(watch);
     if (!watch.isCompacted) this.#activeCount--;
+    this.#answer(watch.watchId, { canceled: true, cancelReason }, this.context.member.revision);
+    this.#abandonTransfer(watch);
+  }
+
+  /** Clients discard the fragments of a watch that ends. */
+  #abandonTransfer(watch: Subscription): void {
+    if (this.#transfer?.watch === watch) this.#endTransfer();
+  }
+
+  /** Whether a response would have to wait. */
+  get #isBusy(): boolean {
+    return this.#isBlocked || this.#transfer !== null;
   }
 
   /**
@@ -257,7 +358,7 @@ export class WatchStream implements StreamListener {
    * stream with many watches would stop the member for seconds.
    */
   #reportProgress(): void {
-    if (this.#isBlocked || this.#activeCount === 0) return;
+    if (this.#isBusy || this.#activeCount === 0) return;
     const { revision } = this.context.member;
     if (revision !== this.#checkedRevision) {
       this.#checkedRevision = revision;
@@ -277,7 +378,7 @@ export class WatchStream implements StreamListener {
   #notifyProgress(): void {
     for (const watch of this.#watches.values()) {
       if (!watch.progressNotify) continue;
-      const isDue = !watch.hadEvents && watch.source.isCaughtUp && !this.#isBlocked;
+      const isDue = !watch.hadEvents && watch.source.isCaughtUp && !this.#isBusy;
       watch.hadEvents = false;
       if (isDue) this.#answer(watch.watchId, {}, this.context.member.revision);
     }
@@ -289,18 +390,31 @@ export class WatchStream implements StreamListener {
 
   #onDrain(): void {
     this.#isBlocked = false;
-    this.#unreadAnswerBytes = 0;
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const watch of waiting) watch.source.resume();
+    this.#reportRead();
+    if (this.#transfer === null) this.#unreadAnswerBytes = 0;
+    this.#resumeWaiting();
+  }
+
+  #reportRead(): void {
+    for (const onRead of this.#onRead.splice(0)) onRead();
+  }
+
+  #resumeWaiting(): void {
+    if (this.#isBlocked) return;
+    const waiting = this.#transfer === null ? [...this.#waiting] : [this.#transfer.watch];
+    for (const watch of waiting) {
+      this.#waiting.delete(watch);
+      watch.source.resume();
+    }
   }
 
   #answer(watchId: bigint, notice: WatchNotice, revision: number): void {
     if (this.#isOver) return;
     const response = this.context.encoder.encode(revision, encodeWatchNotice(watchId, notice));
-    if (this.#isBlocked) this.#unreadAnswerBytes += response.length + UNREAD_ANSWER_BYTES;
+    if (this.#isBusy) this.#unreadAnswerBytes += response.length + UNREAD_ANSWER_BYTES;
     if (this.#unreadAnswerBytes > MAX_UNREAD_ANSWER_BYTES) this.#end(UNREAD);
-    else this.#send(response);
+    else if (this.#transfer === null) this.#send(response);
+    else this.#transfer.answers.push(response);
   }
 
   #end(status: CallStatus): void {
@@ -317,6 +431,8 @@ export class WatchStream implements StreamListener {
     this.#watches.clear();
     this.#waiting.clear();
     this.#unchecked.clear();
+    this.#transfer = null;
+    this.#reportRead();
   }
 }
 
@@ -350,8 +466,8 @@ class Subscription implements WatchListener, EventStyle {
     this.progressNotify = request.progressNotify;
   }
 
-  onEvents(events: readonly WatchEvent[], revision: number): boolean {
-    return this.stream.sendEvents(this, events, revision);
+  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+    return this.stream.sendEvents(this, events, revision, isPartial);
   }
 
   canReceive(): boolean {

@@ -31,18 +31,23 @@ const MAX_HEADER_BYTES = 44;
 const withHeaderRoom = new WeakSet<Uint8Array>();
 
 /** Joins the parts of a large body. In steps, because new memory takes about a millisecond per MiB. */
-export function* joinInSteps(parts: readonly Buffer[]): Steps<Buffer> {
+export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
   const size = parts.reduce((sum, part) => sum + part.length, 0);
+  if (size <= ENCODE_AFTER_BYTES) return Buffer.concat(parts, size);
   const body = Buffer.allocUnsafeSlow(MAX_HEADER_BYTES + size).subarray(MAX_HEADER_BYTES);
   withHeaderRoom.add(body);
   let position = 0;
   let stepEnd = STEP_BYTES;
   for (const part of parts) {
-    if (position >= stepEnd) {
-      yield;
-      stepEnd = position + STEP_BYTES;
+    for (let from = 0; from < part.length; from += STEP_BYTES) {
+      if (position >= stepEnd) {
+        yield;
+        stepEnd = position + STEP_BYTES;
+      }
+      const piece = part.subarray(from, from + STEP_BYTES);
+      body.set(piece, position);
+      position += piece.length;
     }
-    position += part.copy(body, position);
   }
   return body;
 }
@@ -64,12 +69,27 @@ export function encodePutBody(prevKv: Buffer | null): Buffer {
   return body;
 }
 
-/** DeleteRangeResponse. */
-export function encodeDeleteRangeBody(deleted: number, prevKvs: readonly Buffer[]): Buffer {
-  if (deleted === 0) return EMPTY_BODY;
-  const writer = new WireWriter().int53(2, deleted);
-  for (const kv of prevKvs) writer.content(3, kv);
-  return writer.finish();
+/** A large response encodes the keys that it has collected when they reach this size. */
+const ENCODE_AFTER_BYTES = 256 * 1024;
+
+/** Builds a DeleteRangeResponse. Keeps no object for each key: they would fill the heap. */
+export class DeleteRangeBody {
+  readonly #parts: Buffer[] = [];
+  #writer: WireWriter | null = null;
+
+  addPrevKv(kv: Buffer): void {
+    this.#writer ??= new WireWriter();
+    if (this.#writer.content(3, kv).position < ENCODE_AFTER_BYTES) return;
+    this.#parts.push(this.#writer.finish());
+    this.#writer = null;
+  }
+
+  *finish(deleted: number): Steps<Buffer> {
+    if (deleted === 0) return EMPTY_BODY;
+    const count = new WireWriter().int53(2, deleted).finish();
+    if (this.#writer !== null) this.#parts.push(this.#writer.finish());
+    return this.#parts.length === 0 ? count : yield* joinInSteps([count, ...this.#parts]);
+  }
 }
 
 /** Field numbers of the oneof in ResponseOp. */
@@ -98,8 +118,8 @@ export class TxnBody {
     for (const part of body.#parts) this.#add(part);
   }
 
-  finish(): Buffer {
-    return Buffer.concat(this.#parts, this.#size);
+  finish(): Steps<Buffer> {
+    return joinInSteps(this.#parts);
   }
 
   #add(part: Uint8Array): void {

@@ -1,5 +1,5 @@
 import type { ChangeLog } from '../../kv/change-log.js';
-import { type HubWatch, type RecentEvents, SharedEvent, type Slice } from './watch.js';
+import { hasLargePrevKvs, type HubWatch, type RecentEvents, SharedEvent, type Slice } from './watch.js';
 import type { Member } from '../member.js';
 
 /** The most revisions in one notification, as in etcd. */
@@ -29,6 +29,7 @@ export class TurnBudget {
  * Reads the next events of a watch from history: as many as the budget permits, but at least one revision.
  *
  * @param current the current revision, at least `watch.next`
+ * @returns null if the revision `watch.next` is large, and must be sent in parts
  */
 export function readSlice(
   log: ChangeLog,
@@ -36,24 +37,11 @@ export function readSlice(
   watch: HubWatch,
   current: number,
   budget: TurnBudget,
-): Slice {
+): Slice | null {
+  if (watch.nextSub > 0) return null;
   return watch.request.rangeEnd === ''
     ? readKey(log, watch, current, budget)
     : readRange(log, recent, watch, current, budget);
-}
-
-/** Encodes events: as many as the budget permits, but at least one. @returns whether all events are encoded */
-export function encodeSome({ events }: Slice, withPrevKv: boolean, budget: TurnBudget): boolean {
-  let isFirst = true;
-  for (const event of events) {
-    if (event.isEncoded(withPrevKv)) continue;
-    if (!isFirst && budget.isSpent) return false;
-    isFirst = false;
-    budget.spend(1, event.encodedBytes(withPrevKv));
-    event.encoded(withPrevKv);
-  }
-  budget.spend(events.length, 0);
-  return true;
 }
 
 /** Reads the changes of one key through its index, without reading the changes of other keys. */
@@ -77,18 +65,30 @@ function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnB
   return { events, through: isAll ? current : through || current };
 }
 
-function readRange(log: ChangeLog, recent: RecentEvents, watch: HubWatch, current: number, budget: TurnBudget): Slice {
+function readRange(
+  log: ChangeLog,
+  recent: RecentEvents,
+  watch: HubWatch,
+  current: number,
+  budget: TurnBudget,
+): Slice | null {
   const events: SharedEvent[] = [];
+  const { prevKv } = watch.request;
   let revision = watch.next;
   for (let revisions = 0; ; revision++) {
-    const before = events.length;
-    for (const event of recent.at(log, revision)) {
-      budget.spend(1, 0);
-      if (!watch.matches(event.key, event.isDelete)) continue;
-      budget.spend(0, watch.request.prevKv ? event.encodedBytes(true) : event.sizeBytes);
+    const wasKnown = recent.has(revision);
+    const all = recent.at(log, revision);
+    const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
+    // It takes up to a turn to find out that a revision is large.
+    budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
+    if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
+      return revision === watch.next ? null : { events, through: revision - 1 };
+    }
+    for (const event of matching) {
+      budget.spend(0, prevKv ? event.encodedBytes(true) : event.sizeBytes);
       events.push(event);
     }
-    if (events.length > before) revisions++;
+    if (matching.length > 0) revisions++;
     if (revision >= current || revisions >= MAX_SLICE_REVISIONS || budget.isSpent) return { events, through: revision };
   }
 }

@@ -1,20 +1,23 @@
+import type { ChangeLog } from '../../kv/change-log.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Steps } from '../../kv/steps.js';
 import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import type { Random } from '../../lib/random.js';
 import type { WatchEvent, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
-import { encodeSome, readSlice, TurnBudget } from './catch-up.js';
-import { HubWatch, RecentEvents, type SharedEvent, type Slice } from './watch.js';
+import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
+import { LargeRevisions } from './large-revisions.js';
+import { hasLargePrevKvs, HubWatch, RecentEvents, type SharedEvent } from './watch.js';
 import { type WatchGroup, WatchIndex } from './watch-index.js';
 
 /** The limit on the memory of all watches of a member. */
 const MAX_WATCH_BYTES = 512 * 1024 * 1024;
-/** A watch that receives at least this many events of one revision may receive them in a later turn than other watches. */
-export const MANY_EVENTS = 100;
-/** How long such watches are notified in one turn of the event loop, in ms. */
+/** How long synced watches are notified in one turn of the event loop, in ms. */
 export const MAX_NOTIFY_MS = 20;
+/** The clock is read once for this many watches or changes, because that path is hot. */
+const STEPS_PER_CLOCK_READING = 8;
 
 export interface HubOptions {
   readonly maxWatchBytes?: number;
@@ -22,15 +25,15 @@ export interface HubOptions {
   readonly random?: Random;
   /** Absent: all synced watches are notified in one turn, however long it takes. */
   readonly clock?: Pick<Clock, 'now'>;
-  readonly manyEvents?: number;
   /** See TURN_CHANGES. */
   readonly turnChanges?: number | undefined;
 }
 
 /**
- * All watches of a member. Synced watches receive each revision in the turn in which it is applied. Watches that start in the past,
- * or whose reader was slow, are unsynced: runWatchCatchUp sends them events from history until they have received all, and in the
- * same turn they become synced. The memory of a watch does not depend on how far it lags behind.
+ * All watches of a member. Synced watches receive each revision before the next entry is applied.
+ * Watches that start in the past, or whose reader was slow, are unsynced: runWatchCatchUp sends
+ * them events from history until they have received all, and in the same turn they become synced.
+ * The memory of a watch depends neither on how far it lags behind, nor on the size of a revision.
  */
 export class WatchHub {
   /** Null while a snapshot is being installed. */
@@ -43,7 +46,13 @@ export class WatchHub {
   readonly #slow = new Set<HubWatch>();
   /** Unsynced watches that have not received events in this round. */
   #round: HubWatch[] = [];
-  readonly #recent = new RecentEvents();
+  readonly #recent: RecentEvents;
+  readonly #large: LargeRevisions;
+  /** Notifies the synced watches of `revision`; null: that is done. */
+  #notifying: Steps<void> | null = null;
+  /** When (clock, ms) notifying pauses. */
+  #pauseAt = 0;
+  #steps = 0;
   #watchBytes = 0;
   #isClosed = false;
   /** The number of watches that are not over. */
@@ -52,14 +61,20 @@ export class WatchHub {
   sentEvents = 0;
   readonly mayHaveWork = new Condition();
   readonly #maxWatchBytes: number;
-  readonly #manyEvents: number;
-  readonly #turnChanges: number | undefined;
+  readonly #turnChanges: number;
   readonly #now: () => number;
 
   constructor(kv: KvStateMachine, options: HubOptions = {}) {
-    const { maxWatchBytes = MAX_WATCH_BYTES, random = null, clock, manyEvents = MANY_EVENTS, turnChanges } = options;
+    const { maxWatchBytes = MAX_WATCH_BYTES, random = null, clock, turnChanges = TURN_CHANGES } = options;
     this.#maxWatchBytes = maxWatchBytes;
-    this.#manyEvents = manyEvents;
+    this.#recent = new RecentEvents(turnChanges);
+    this.#large = new LargeRevisions(
+      {
+        deliver: (watch, events, nextSub) => this.#deliverPart(watch, events, nextSub),
+        giveBack: (watch) => this.#place(watch),
+      },
+      turnChanges,
+    );
     this.#turnChanges = turnChanges;
     this.#now = () => clock?.now() ?? 0;
     this.#synced = new WatchIndex(random);
@@ -103,27 +118,47 @@ export class WatchHub {
   cancel(watch: HubWatch): void {
     if (watch.state === 'over') return;
     if (watch.state === 'synced') this.#synced.remove(watch);
+    if (watch.state === 'large') this.#large.remove(watch);
     this.#unsynced.delete(watch);
     this.#slow.delete(watch);
     this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
-    watch.postponed = null;
     if (this.#unsynced.size === 0) this.#round = [];
   }
 
-  /** Must be called after each applied entry. */
+  /** Must be called after each applied entry. See `isNotifying`. */
   onApplied(): void {
     const revision = this.#kv?.revision ?? this.revision;
     if (revision === this.revision) return;
     this.revision = revision;
-    if (!this.#synced.isEmpty) this.#notifySynced(revision);
-    this.notifiedRevision = revision;
+    if (this.#synced.isEmpty) {
+      this.notifiedRevision = revision;
+      return;
+    }
+    this.#notifying = this.#notifySynced((this.#kv as KvStateMachine).changes, revision);
+    this.continueNotifying();
+  }
+
+  /**
+   * Whether the last revision needs more time. Then the caller of `onApplied` must call
+   * `continueNotifying` in each turn of the event loop, and must not change the key space.
+   */
+  get isNotifying(): boolean {
+    return this.#notifying !== null;
+  }
+
+  continueNotifying(): void {
+    this.#pauseAt = this.#now() + MAX_NOTIFY_MS;
+    if (this.#notifying?.next().done !== true) return;
+    this.#notifying = null;
+    this.notifiedRevision = this.revision;
   }
 
   /** Called before the store is closed to install a snapshot. */
   onInstalling(): void {
     this.#kv = null;
+    this.#large.interrupt();
   }
 
   /** Synced watches that miss events of the snapshot become unsynced, and receive them from its history. */
@@ -133,7 +168,6 @@ export class WatchHub {
     this.revision = kv.revision;
     this.notifiedRevision = kv.revision;
     this.#recent.clear();
-    for (const watch of this.#unsynced) watch.postponed = null;
     for (const watch of [...this.#synced.watches()]) {
       watch.next = Math.max(watch.next, syncedRevision + 1);
       if (watch.next > this.revision) continue;
@@ -147,7 +181,11 @@ export class WatchHub {
   close(): void {
     this.#isClosed = true;
     const stopped = new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    for (const watch of [...this.#synced.watches(), ...this.#unsynced, ...this.#slow]) this.#fail(watch, stopped);
+    const all = [...this.#synced.watches(), ...this.#unsynced, ...this.#slow, ...this.#large.watches()];
+    for (const watch of all) this.#fail(watch, stopped);
+    this.#large.interrupt();
+    this.#notifying = null;
+    this.notifiedRevision = this.revision;
     this.#recent.clear();
     this.mayHaveWork.notifyAll();
   }
@@ -158,28 +196,20 @@ export class WatchHub {
   }
 
   get hasWork(): boolean {
-    return this.#unsynced.size > 0 && this.#kv !== null;
+    return (this.#unsynced.size > 0 || this.#large.hasWork) && this.#kv !== null;
   }
 
   /** Sends events from history to unsynced watches, one after the other, until the budget of this turn is spent. */
   catchUp(): void {
+    const kv = this.#kv;
+    if (kv === null) return;
     const budget = new TurnBudget(this.#turnChanges);
-    while (!budget.isSpent && this.#kv !== null) {
+    while (!budget.isSpent) {
       const watch = this.#nextUnsynced();
-      if (watch === null) return;
-      const { postponed } = watch;
-      this.#advance(watch, this.#kv, budget);
-      if (postponed !== null && watch.postponed === null) this.#advanceSameSlice(postponed, this.#kv, budget);
+      if (watch === null) break;
+      this.#advance(watch, kv, budget);
     }
-  }
-
-  /** Sends a slice to the other watches that wait for it. Its encoded events are kept only for this turn. */
-  #advanceSameSlice(postponed: Slice, kv: KvStateMachine, budget: TurnBudget): void {
-    const end = this.#now() + MAX_NOTIFY_MS;
-    for (const other of this.#unsynced) {
-      if (this.#now() >= end) return;
-      if (other.postponed === postponed) this.#advance(other, kv, budget);
-    }
+    if (this.#large.hasWork) this.#large.step(kv.changes);
   }
 
   #nextUnsynced(): HubWatch | null {
@@ -200,11 +230,15 @@ export class WatchHub {
       watch.listener.onCompacted(compactRevision);
       return;
     }
-    const slice = this.#nextSlice(watch, kv, budget);
-    if (slice === null) return;
+    const slice = readSlice(kv.changes, this.#recent, watch, this.revision, budget);
+    if (slice === null) {
+      this.#unsynced.delete(watch);
+      watch.state = 'large';
+      this.#large.add(watch);
+      return;
+    }
     const { events, through } = slice;
     const isTaken = events.length === 0 || this.#notify(watch, events, through);
-    if (isTaken) this.sentEvents += events.length;
     if (watch.state !== 'unsynced') return;
     if (!isTaken) return this.#setSlow(watch);
     watch.next = through + 1;
@@ -213,63 +247,96 @@ export class WatchHub {
     this.#place(watch);
   }
 
-  /** Null: not complete, to be continued in the next turn. */
-  #nextSlice(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): Slice | null {
-    const { postponed } = watch;
-    if (postponed === null) return readSlice(kv.changes, this.#recent, watch, this.revision, budget);
-    if (!encodeSome(postponed, watch.request.prevKv, budget)) return null;
-    watch.postponed = null;
-    return postponed;
-  }
-
-  #notifySynced(revision: number): void {
-    const began = this.#now();
-    const { changes } = this.#kv as KvStateMachine;
-    const events = this.#recent.at(changes, revision);
-    const [only] = events;
-    if (events.length === 1 && only !== undefined) {
-      for (const group of this.#synced.groupsOf(only.key, only.isDelete)) this.#notifyGroup(group, events, revision);
+  /** See PartReceiver. */
+  #deliverPart(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void {
+    const isTaken = events.length === 0 || this.#notify(watch, events, watch.next, nextSub !== null);
+    if (watch.state !== 'large') return;
+    if (isTaken && nextSub !== null) {
+      watch.nextSub = nextSub;
       return;
     }
-    const end = began + MAX_NOTIFY_MS;
-    for (const [group, matching] of this.#synced.groupsOfAll(events)) {
-      this.#notifyGroup(group, matching, revision, matching.length < this.#manyEvents ? Infinity : end);
+    this.#large.remove(watch);
+    if (!isTaken) return this.#setSlow(watch);
+    watch.next++;
+    watch.nextSub = 0;
+    this.#place(watch);
+  }
+
+  #mustPause(): boolean {
+    return ++this.#steps % STEPS_PER_CLOCK_READING === 0 && this.#now() >= this.#pauseAt;
+  }
+
+  *#notifySynced(log: ChangeLog, revision: number): Steps<void> {
+    const events = this.#recent.at(log, revision);
+    if (events === null) return yield* this.#unsyncMatching(log, revision);
+    if (events.length === 1) {
+      const { key, isDelete } = events[0]!;
+      for (const group of this.#synced.groupsOf(key, isDelete)) yield* this.#notifyGroup(group, events, revision);
+      return;
+    }
+    // Only the first and the last event of a group are kept: each may match all events.
+    const spans = new Map<WatchGroup, { readonly first: number; last: number }>();
+    for (const [place, { key, isDelete }] of events.entries()) {
+      for (const group of this.#synced.groupsOf(key, isDelete)) {
+        const span = spans.get(group);
+        if (span === undefined) spans.set(group, { first: place, last: place });
+        else span.last = place;
+        if (this.#mustPause()) yield;
+      }
+    }
+    for (const [group, { first, last }] of spans) {
+      const [example] = group.watches;
+      const matching = events.slice(first, last + 1).filter(({ key, isDelete }) => example?.matches(key, isDelete));
+      yield* this.#notifyGroup(group, matching, revision);
     }
   }
 
-  /** @param end clock reading (ms) after which the remaining watches are postponed to a later turn */
-  #notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number, end = Infinity): void {
-    let rest: Slice | null = null;
+  *#notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number): Steps<void> {
+    let isLarge: boolean | undefined;
     for (const watch of group.watches) {
-      if (revision < watch.next) continue; // it starts at a later revision, or was created in this turn
-      if (end !== Infinity && this.#now() >= end) {
-        rest ??= { events, through: revision };
-        this.#postpone(watch, rest);
-        continue;
+      // Otherwise it starts at a later revision, or has become synced meanwhile.
+      if (revision >= watch.next) {
+        if (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events))) {
+          this.#unsync(watch, revision);
+        } else if (!this.#notify(watch, events, revision) && watch.state === 'synced') {
+          watch.next = revision;
+          this.#synced.remove(watch);
+          this.#setSlow(watch);
+        }
       }
-      if (this.#notify(watch, events, revision)) {
-        this.sentEvents += events.length;
-        continue;
-      }
-      if (watch.state !== 'synced') continue;
-      watch.next = revision;
-      this.#synced.remove(watch);
-      this.#setSlow(watch);
+      if (this.#mustPause()) yield;
     }
   }
 
-  /** Makes the watch unsynced, with `first` as its next events. */
-  #postpone(watch: HubWatch, postponed: Slice): void {
+  /** The watches that a large revision concerns read it from history. The others stay synced. */
+  *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
+    const seen = new Set<WatchGroup>();
+    for (const { key, isDelete } of log.at(revision)) {
+      for (const group of this.#synced.groupsOf(key, isDelete)) {
+        if (seen.has(group)) continue;
+        seen.add(group);
+        for (const watch of group.watches) {
+          if (revision >= watch.next) this.#unsync(watch, revision);
+          if (this.#mustPause()) yield;
+        }
+      }
+      if (this.#synced.isEmpty) return;
+      if (this.#mustPause()) yield;
+    }
+  }
+
+  #unsync(watch: HubWatch, next: number): void {
     this.#synced.remove(watch);
-    watch.next = postponed.through;
-    watch.postponed = postponed;
+    watch.next = next;
     this.#place(watch);
   }
 
   /** An error of the listener ends its watch. It must not stop the member, which is applying an entry. */
-  #notify(watch: HubWatch, events: readonly WatchEvent[], revision: number): boolean {
+  #notify(watch: HubWatch, events: readonly WatchEvent[], revision: number, isPartial = false): boolean {
     try {
-      return watch.listener.onEvents(events, revision);
+      const isTaken = watch.listener.onEvents(events, revision, isPartial);
+      if (isTaken) this.sentEvents += events.length;
+      return isTaken;
     } catch (thrown) {
       this.#fail(watch, asError(thrown));
       return false;
@@ -297,7 +364,6 @@ export class WatchHub {
   #setSlow(watch: HubWatch): void {
     this.#unsynced.delete(watch);
     watch.state = 'slow';
-    watch.postponed = null;
     this.#slow.add(watch);
   }
 }

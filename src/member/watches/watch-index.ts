@@ -1,6 +1,5 @@
 import { endOf, type Key, laterEnd } from '../../kv/key.js';
 import type { Random } from '../../lib/random.js';
-import type { WatchEvent } from '../api.js';
 import type { HubWatch } from './watch.js';
 
 /** Watches with the same range and filters. They receive the same events. */
@@ -29,7 +28,7 @@ export class WatchIndex {
   }
 
   add(watch: HubWatch): void {
-    const name = nameOf(watch);
+    const name = groupNameOf(watch);
     const known = this.#groups.get(name);
     if (known !== undefined) {
       known.watches.add(watch);
@@ -44,7 +43,7 @@ export class WatchIndex {
   }
 
   remove(watch: HubWatch): void {
-    const name = nameOf(watch);
+    const name = groupNameOf(watch);
     const group = this.#groups.get(name);
     if (group === undefined || !group.watches.delete(watch) || group.watches.size > 0) return;
     this.#groups.delete(name);
@@ -69,25 +68,12 @@ export class WatchIndex {
     return found;
   }
 
-  /** Returns the groups that receive any of these events, each with its events in order. */
-  groupsOfAll<E extends Pick<WatchEvent, 'key' | 'isDelete'>>(events: readonly E[]): Map<WatchGroup, E[]> {
-    const concerned = new Map<WatchGroup, E[]>();
-    for (const event of events) {
-      for (const group of this.groupsOf(event.key, event.isDelete)) {
-        const known = concerned.get(group);
-        if (known === undefined) concerned.set(group, [event]);
-        else known.push(event);
-      }
-    }
-    return concerned;
-  }
-
   *watches(): Iterable<HubWatch> {
     for (const group of this.#groups.values()) yield* group.watches;
   }
 }
 
-function nameOf({ request: { key, rangeEnd, noPut, noDelete } }: HubWatch): string {
+export function groupNameOf({ request: { key, rangeEnd, noPut, noDelete } }: HubWatch): string {
   return `${noPut ? 1 : 0}${noDelete ? 1 : 0}${key.length} ${key}${rangeEnd}`;
 }
 

@@ -13,15 +13,16 @@ const WATCH_BYTES = 2000;
  * - synced: receives each revision as it is applied
  * - unsynced: receives events from history until it is synced
  * - slow: its reader cannot take more events. Only the next revision is remembered
+ * - large: receives the revision `next` in parts, or waits for that
  * - over: cancelled, compacted, or the member has stopped
  */
-export type WatchState = 'synced' | 'unsynced' | 'slow' | 'over';
+export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
 
 /** A watch with its state. Only the WatchHub changes it. */
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
-  /** For an unsynced watch: the events of the revision `next`, if they have already been selected. */
-  postponed: Slice | null = null;
+  /** If the watch has received parts of the revision `next`: the change that follows. */
+  nextSub = 0;
   /** The exclusive end of the range; null: no end. */
   readonly end: Key | null;
 
@@ -70,6 +71,7 @@ const EVENT_BYTES = 300;
 export class SharedEvent implements WatchEvent {
   #plain: Buffer | null = null;
   #withPrevKv: Buffer | null = null;
+  #prevKvBytes: number | null = null;
 
   /**
    * @param log contains the previous value of the key
@@ -103,10 +105,9 @@ export class SharedEvent implements WatchEvent {
     return EVENT_BYTES + (withPrevKv ? this.encoded(true).length : this.change.kv.length);
   }
 
-  /** Whether `encoded` only returns a cached buffer. */
-  isEncoded(withPrevKv: boolean): boolean {
-    const isLong = withPrevKv && !this.change.isCreation && this.log.reachesBefore(this.change.revision);
-    return (isLong ? this.#withPrevKv : this.#plain) !== null;
+  /** About the size of the previous value, which need not be read for this. */
+  get prevKvBytes(): number {
+    return (this.#prevKvBytes ??= this.log.bytesBefore(this.change.key, this.change.revision));
   }
 
   encoded(withPrevKv: boolean): Buffer {
@@ -130,6 +131,14 @@ export class SharedEvent implements WatchEvent {
   }
 }
 
+/** A revision whose changes, or whose previous values, have more bytes is sent in parts. */
+export const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
+
+/** Whether the previous values of these events are too large to be read at once. */
+export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {
+  return events.length > 1 && events.reduce((sum, event) => sum + event.prevKvBytes, 0) > LARGE_REVISION_BYTES;
+}
+
 /** The events of complete revisions that one watch receives. */
 export interface Slice {
   readonly events: readonly SharedEvent[];
@@ -142,7 +151,8 @@ const RECENT_BYTES = 8 * 1024 * 1024;
 
 /** The events of one revision. */
 interface Revision {
-  readonly events: readonly SharedEvent[];
+  /** Null: the revision is large. */
+  readonly events: readonly SharedEvent[] | null;
   bytes: number;
   isKept: boolean;
 }
@@ -155,12 +165,19 @@ export class RecentEvents {
   readonly #revisions = new Map<number, Revision>();
   #bytes = 0;
 
+  /** @param maxChanges a revision with more changes is large */
+  constructor(private readonly maxChanges: number) {}
+
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Returns the events of one revision, in order. @throws KvError KV_COMPACTED */
-  at(log: ChangeLog, revision: number): readonly SharedEvent[] {
+  has(revision: number): boolean {
+    return this.#revisions.has(revision);
+  }
+
+  /** Returns the events of one revision, in order; null: it is large. @throws KvError KV_COMPACTED */
+  at(log: ChangeLog, revision: number): readonly SharedEvent[] | null {
     const known = this.#revisions.get(revision);
     if (known !== undefined) return known.events;
     const onGrown = (bytes: number): void => {
@@ -169,8 +186,9 @@ export class RecentEvents {
       this.#bytes += bytes;
       this.#makeRoom();
     };
-    const events = log.at(revision).map((change) => new SharedEvent(change, log, onGrown));
-    const read: Revision = { events, bytes: events.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0), isKept: true };
+    const events = this.#read(log, revision, onGrown);
+    const bytes = events?.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) ?? EVENT_BYTES;
+    const read: Revision = { events, bytes, isKept: true };
     this.#revisions.set(revision, read);
     this.#bytes += read.bytes;
     this.#makeRoom();
@@ -182,6 +200,17 @@ export class RecentEvents {
     for (const revision of this.#revisions.values()) revision.isKept = false;
     this.#revisions.clear();
     this.#bytes = 0;
+  }
+
+  #read(log: ChangeLog, revision: number, onGrown: (bytes: number) => void): SharedEvent[] | null {
+    const events: SharedEvent[] = [];
+    let bytes = 0;
+    for (const change of log.at(revision)) {
+      if (events.length >= this.maxChanges || bytes > LARGE_REVISION_BYTES) return null;
+      events.push(new SharedEvent(change, log, onGrown));
+      bytes += change.kv.length;
+    }
+    return events;
   }
 
   #makeRoom(): void {

@@ -1,5 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MAX_READ_WAIT_MS } from '../../../src/api/services/whole-responses.js';
+import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
+import { settle } from '../../manual-clock.js';
+import { until } from '../../until.js';
 import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch.js';
 import { FRAGMENT_BYTES, PROGRESS_MS, watchedMember } from './watch-support.js';
 
@@ -269,4 +273,103 @@ test('streams with equal watches share the encoded responses', async () => {
       first[1],
     );
   assert.deepEqual(streams[9]?.stream.lines(), ['0 @2 2+a', '1 @2 2+a', '0 @3 3+a', '1 @3 3+a<1']);
+});
+
+const MANY_KEYS = 3 * TURN_CHANGES;
+const ALL_KEYS = { key: Buffer.from('k'), range_end: Buffer.from('l') };
+
+async function withKeys(count = MANY_KEYS, value = '') {
+  const watched = await watchedMember();
+  for (let i = 0; i < count; i++) watched.member.put(`k${i}`, value);
+  return watched;
+}
+
+test('sends the fragments of a large revision as the client reads, with nothing between them', async () => {
+  const { member, stream, create, ask } = await withKeys();
+  create({ ...ALL_KEYS, fragment: true });
+  create({ ...ALL_KEYS, fragment: true });
+  create({});
+  stream.isRead = false;
+  member.remove('k', 'l');
+  member.catchUp();
+  const responses = stream.responses();
+  assert.equal(responses.flatMap(({ events = [] }) => events).length, TURN_CHANGES);
+  stream.drain();
+  member.put('a');
+  ask({ create_request: { key: Buffer.from('b') } });
+  ask({ progress_request: {} });
+  member.catchUp();
+  responses.push(...stream.responses());
+  for (const [place, { fragment, watch_id }] of responses.entries()) {
+    if (fragment)
+      assert.deepEqual([responses[place + 1]?.watch_id, responses[place + 1]?.created], [watch_id, undefined]);
+  }
+  const eventsOf = (id?: string) => responses.flatMap(({ watch_id, events = [] }) => (watch_id === id ? events : []));
+  assert.deepEqual(
+    [undefined, '1', '2'].map((id) => eventsOf(id).length),
+    [MANY_KEYS, MANY_KEYS, 1],
+  );
+  assert.equal(responses.filter(({ created }) => created).length, 1);
+});
+
+for (const ending of ['cancelled', 'compacted']) {
+  test(`a stream continues when a watch is ${ending} between two fragments`, async () => {
+    const { member, stream, create, ask } = await withKeys();
+    create({ ...ALL_KEYS, fragment: true });
+    create({});
+    stream.isRead = false;
+    member.remove('k', 'l');
+    member.catchUp();
+    member.put('a');
+    stream.responses();
+    if (ending === 'cancelled') ask({ cancel_request: {} });
+    else member.compactAt(3003);
+    stream.drain();
+    member.catchUp();
+    const notice = ending === 'cancelled' ? '0 canceled @3003' : '0 canceled compacted 3003 @0';
+    assert.deepEqual(stream.lines(), [notice, '1 @3003 3003+a']);
+  });
+}
+
+test('without fragment a large revision is one response, before later events and progress', async () => {
+  const { member, stream, create, progress } = await withKeys();
+  create(ALL_KEYS);
+  member.remove('k', 'l');
+  member.catchUp();
+  assert.deepEqual(progress(), []);
+  member.put('k');
+  await settle();
+  member.catchUp();
+  assert.deepEqual(
+    stream.responses().map(({ events }) => events?.length),
+    [MANY_KEYS, 1],
+  );
+});
+
+test('builds whole responses no faster than clients read, but does not wait long for one', async () => {
+  const { member, clock, open } = await withKeys(17, 'v'.repeat(1024 * 1024));
+  const streams = [1, 2, 3].map(() => {
+    const { stream, create } = open();
+    create({ ...ALL_KEYS, prev_kv: true });
+    stream.isRead = false;
+    return stream;
+  });
+  const served = () => streams.filter(({ sent }) => sent.length === 1).length;
+  member.remove('k', 'l');
+  member.catchUp();
+  await until('the first is served', () => served() === 1);
+  await clock.run(MAX_READ_WAIT_MS / 2);
+  assert.equal(served(), 1);
+  streams[0]?.drain();
+  await until('the second is served', () => served() === 2);
+  await clock.run(MAX_READ_WAIT_MS);
+  await until('the third is served', () => served() === 3);
+});
+
+test('cancels a watch without fragment if a revision is too large for one response', async () => {
+  const { member, stream, create } = await withKeys(13, 'v'.repeat(10 * 1024 * 1024));
+  create({ ...ALL_KEYS, prev_kv: true });
+  member.remove('k', 'l');
+  member.catchUp();
+  assert.match(stream.lines().join(), /^0 canceled .*revision 15 .*watch with the option fragment\) @15$/);
 });

@@ -1,6 +1,7 @@
 import { ManualClock } from '../../manual-clock.js';
 import assert from 'node:assert/strict';
 import { EventResponses } from '../../../src/api/services/watch-responses.js';
+import { WholeResponses } from '../../../src/api/services/whole-responses.js';
 import { WatchStream } from '../../../src/api/services/watch.js';
 import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/handlers.js';
 import { ResponseEncoder } from '../../../src/api/services/handler.js';
@@ -127,9 +128,10 @@ export async function watchedMember() {
   const encoder = new ResponseEncoder(member);
   const responses = new EventResponses(encoder, FRAGMENT_BYTES);
   const clock = new ManualClock();
+  const whole = new WholeResponses(clock);
   const open = (call: CallContext = new TestCall()) => {
     const stream = new FakeStream();
-    const context = { member, encoder, responses, logger: silentLogger, clock, progressIntervalMs: PROGRESS_MS };
+    const context = { member, encoder, responses, whole, logger: silentLogger, clock, progressIntervalMs: PROGRESS_MS };
     const listener = new WatchStream(stream, call, context);
     const ask = (request: object) => listener.onMessage(encodeRequest(request));
     return {

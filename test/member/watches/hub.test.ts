@@ -4,7 +4,7 @@ import { CommandKind } from '../../../src/kv/commands.js';
 import { MemberError } from '../../../src/member/errors.js';
 import type { WatchRequest } from '../../../src/member/api.js';
 import { TURN_BYTES, TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
-import { type HubOptions, MANY_EVENTS, MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
+import { type HubOptions, MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
 import { Driver } from '../../kv/support.js';
 import { RecordingListener, watchOf } from './support.js';
 import { CompactionRequest, DeleteRangeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -253,72 +253,69 @@ test('fails synced, unsynced and slow watches when the member stops', async () =
   assert.equal(hub.size, 0);
 });
 
-test('encodes a revision with very many events in several turns, and once for all equal watches', async () => {
-  let now = 0;
-  let step = MAX_NOTIFY_MS;
-  const { driver, hub, put, remove, watch, catchUp } = await start({ clock: { now: () => (now += step) } });
-  const many = 5 * TURN_CHANGES;
-  for (let i = 0; i < many; i++) driver.put(`k${String(i).padStart(4, '0')}`, 'v');
-  hub.onApplied();
-  const equal = [1, 2, 3].map(() => watch({ key: 'k', rangeEnd: 'l' }));
-  const withOldValues = watch({ key: 'k', rangeEnd: 'm', prevKv: true });
-  const few = watch({ key: 'k', rangeEnd: `k${String(MANY_EVENTS - 1).padStart(4, '0')}` });
-  remove('k', 'l');
-  assert.equal(few.listener.received.length, MANY_EVENTS - 1);
-  put('k', 'again');
-  const all = [...equal, withOldValues];
-  for (const { listener, watch: each } of all)
-    assert.deepEqual([listener.received.length, each.isCaughtUp], [0, false]);
+/** Starts with `count` keys from k0000 on. */
+async function startWithKeys(count: number, value = 'v') {
+  const started = await start();
+  for (let i = 0; i < count; i++) started.driver.put(`k${String(i).padStart(4, '0')}`, value);
+  started.hub.onApplied();
+  return started;
+}
 
-  step = 0;
-  let turns = 0;
-  for (; equal[0]?.listener.received.length === 0; turns++) hub.catchUp();
-  assert.ok(turns >= 5, `encoded in ${turns} turns`);
-  const received = equal.map(({ listener }) => listener.batches[0]?.events);
-  assert.ok(received[0] !== undefined && received[1] === received[0] && received[2] === received[0]);
+test('sends a large revision in parts, each encoded once for all equal watches', async () => {
+  const { hub, put, remove, watch, catchUp } = await startWithKeys(3 * TURN_CHANGES);
+  const equal = [1, 2, 3].map(() => watch({ key: 'k', rangeEnd: 'l' }));
+  const few = watch({ key: 'k2000', rangeEnd: 'k2002' });
+  const unrelated = watch({ key: 'x', rangeEnd: 'y' });
+  remove('k', 'l');
+  assert.equal(unrelated.watch.isCaughtUp, true);
+  put('k', 'again');
+  hub.catchUp();
+  assert.ok(equal[0]!.listener.received.length <= TURN_CHANGES);
   catchUp();
-  for (const { listener, watch: each } of all) {
+  for (const { listener, watch: each } of equal) {
     assert.equal(each.isCaughtUp, true);
     assert.deepEqual(
-      listener.batches.map(({ events, revision }) => [events.length, revision]),
-      [
-        [many, many + 2],
-        [1, many + 3],
-      ],
+      listener.batches.map(({ events }) => events.length),
+      [TURN_CHANGES, TURN_CHANGES, TURN_CHANGES, 1],
     );
+    assert.equal(listener.batches[1]?.events, equal[0]?.listener.batches[1]?.events);
   }
-  assert.ok(withOldValues.listener.batches[0]?.events.every((e) => e.encoded(true).length > e.encoded(false).length));
-  put('k', 'live');
-  for (const { listener } of all) assert.equal(listener.received.at(-1), `${many + 4}+k`);
+  assert.equal(few.listener.take(), '3002-k2000 3002-k2001');
 });
 
-test('delivers a postponed revision to slow watches and after a snapshot, but not to cancelled watches', async () => {
-  let now = 0;
-  const { driver, hub, remove, watch, catchUp } = await start({ clock: { now: () => (now += MAX_NOTIFY_MS) } });
-  const restarted = await Driver.start();
-  for (const one of [driver, restarted]) for (let i = 0; i < 2 * TURN_CHANGES; i++) one.put(`k${i}`, '');
-  hub.onApplied();
-  const [slow, leaving, patient] = [1, 2, 3].map(() => watch({ key: 'k', rangeEnd: 'l', prevKv: true }));
-  assert.ok(slow && leaving && patient);
-  slow.listener.isSlow = true;
+test('a watch of few keys does not read all of a large revision', async () => {
+  const { driver, hub, remove, watch } = await startWithKeys(9 * TURN_CHANGES);
   remove('k', 'l');
-  leaving.watch.cancel();
-  hub.catchUp();
-  assert.equal(slow.listener.received.length + patient.listener.received.length, 0);
-  restarted.done(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'k', rangeEnd: 'l' }));
-  hub.onInstalling();
-  driver.machine.close();
-  assert.ok(patient.watch.postponed);
-  hub.onInstalled(restarted.machine);
-  assert.equal(patient.watch.postponed, null, 'it came from a key space that is closed');
+  const startRevision = driver.machine.revision;
+  const watches = ['k0', 'k8999', 'x'].map((key) => watch({ key, rangeEnd: `${key}0`, startRevision }));
+  let turns = 0;
+  for (; hub.hasWork; turns++) hub.catchUp();
+  assert.ok(turns <= 3, `${turns} turns`);
+  assert.deepEqual(
+    watches.map(({ listener }) => listener.take()),
+    ['', '9002-k8999', ''],
+  );
+});
+
+test('reads the large previous values of one revision in parts', async () => {
+  const { remove, watch, catchUp } = await startWithKeys(10, 'v'.repeat(TURN_BYTES));
+  const { listener } = watch({ key: 'k', rangeEnd: 'l', prevKv: true });
+  remove('k', 'l');
   catchUp();
-  assert.equal(hub.slowCount, 1);
-  slow.listener.isSlow = false;
-  slow.watch.resume();
-  catchUp();
-  for (const { listener } of [slow, patient]) {
-    assert.equal(listener.received.length, 2 * TURN_CHANGES);
-    assert.ok(listener.batches[0]?.events.every((event) => event.encoded(true).length > event.encoded(false).length));
-  }
-  assert.equal(leaving.listener.received.length, 0);
+  assert.equal(listener.batches.length, 10);
+  assert.ok(listener.batches.every(({ events }) => events[0]!.encoded(true).length > TURN_BYTES));
+});
+
+test('notifies many watches in several turns, and reports no progress before', async () => {
+  let now = 0;
+  const { hub, put, watch } = await start({ clock: { now: () => now } });
+  const watches = Array.from({ length: 100 }, () => watch({ key: 'a' }));
+  for (const { listener } of watches) listener.beforeEvents = () => (now += MAX_NOTIFY_MS / 10);
+  const notified = () => watches.filter(({ listener }) => listener.received.length === 1).length;
+  put('a');
+  assert.ok(notified() <= 20, `${notified()} watches in one turn`);
+  assert.equal(watches.at(-1)?.watch.isCaughtUp, false);
+  while (hub.isNotifying) hub.continueNotifying();
+  assert.equal(notified(), 100);
+  assert.ok(watches.every((each) => each.watch.isCaughtUp));
 });

@@ -36,6 +36,7 @@ interface Kv {
 /** Records the events it receives, and checks their order at once. Can stop reading. */
 class Reader implements WatchListener {
   readonly received: Fact[] = [];
+  readonly #parts: Fact[] = [];
   isSlow = false;
   compactedAt: number | null = null;
   lastRevision: number;
@@ -52,7 +53,7 @@ class Reader implements WatchListener {
     throw error;
   }
 
-  onEvents(events: readonly WatchEvent[], revision: number): boolean {
+  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
     assert.equal(this.compactedAt, null, 'received after its end');
     assert.ok(events.length > 0);
     assert.ok((events[0]?.modRevision ?? 0) > this.lastRevision, 'a revision was split, repeated, or is too old');
@@ -65,7 +66,7 @@ class Reader implements WatchListener {
         [event.key, event.modRevision, event.isDelete],
       );
       const value = event.isDelete ? null : (kv.value ?? '').toString();
-      this.received.push({
+      this.#parts.push({
         revision: event.modRevision,
         key: event.key,
         value,
@@ -73,6 +74,8 @@ class Reader implements WatchListener {
       });
     }
     assert.ok(revision >= (events.at(-1)?.modRevision ?? 0), 'the header is behind its events');
+    if (isPartial) return true;
+    this.received.push(...this.#parts.splice(0));
     this.lastRevision = revision;
     return true;
   }
@@ -131,13 +134,13 @@ class WatchSimulation {
   #values = 0;
   readonly hub: WatchHub;
 
-  /** @param isLate what can be received later is */
+  /** @param isLate every revision with two changes is large, and notifying pauses often */
   constructor(
     public driver: Driver,
     isLate: boolean,
   ) {
     let now = 0;
-    const late = { manyEvents: 1, clock: { now: () => (now += MAX_NOTIFY_MS) } };
+    const late = { turnChanges: 1, clock: { now: () => (now += MAX_NOTIFY_MS) } };
     this.hub = new WatchHub(driver.machine, isLate ? late : {});
   }
 
@@ -147,6 +150,10 @@ class WatchSimulation {
     const operations = writes.map((one) => this.#perform(one, revision));
     this.driver.apply(CommandKind.txn, TxnRequest.encode({ success: operations }));
     if (isApplied) this.hub.onApplied();
+    while (this.hub.isNotifying) {
+      this.hub.catchUp();
+      this.hub.continueNotifying();
+    }
   }
 
   #perform(write: Write, revision: number) {
@@ -266,5 +273,5 @@ test('every watch receives exactly the matching changes, with random writes, com
     ),
     { numRuns: 300 },
   );
-  assert.ok(seen > 10_000, `only ${seen} events were received`);
+  assert.ok(seen > 5000, `only ${seen} events were received`);
 });

@@ -47,13 +47,17 @@ export class Watcher {
     return { key, rangeEnd: random.pick(['', 'l6', 'm']), startRevision: 0, prevKv: random.chance(0.5), ...filters };
   }
 
+  /** How many events of the revision `#next`, or of the next one with events, came in parts. */
+  #partialEvents = 0;
+
   #open(member: Member): Watch {
     const request = { ...this.#request, startRevision: this.#next };
     this.#next ||= member.revision + 1;
     this.#state = 'reading';
+    this.#partialEvents = 0;
     this.sim.scheduler.note(`watch at ${member.options.name}: ${JSON.stringify(request)}`);
     return member.watch(request, {
-      onEvents: (events, revision) => this.#onEvents(events, revision),
+      onEvents: (events, revision, isPartial) => this.#onEvents(events, revision, isPartial),
       onCompacted: (revision) => {
         this.sim.count('watch: compacted');
         const isRight = revision > this.#next && revision <= this.sim.oracle.model.compactRevision;
@@ -86,11 +90,12 @@ export class Watcher {
   }
 
   /** @returns false if the watcher is too slow to take the events: it must receive them again */
-  #onEvents(events: readonly WatchEvent[], through: number): boolean {
+  #onEvents(events: readonly WatchEvent[], through: number, isPartial: boolean): boolean {
     const { sim } = this;
     const { prevKv } = this.#request;
     if (this.#state !== 'reading') this.#violate(`received events while it was ${this.#state}`);
-    const expected = this.#expected(through);
+    const rest = this.#expected(through).slice(this.#partialEvents);
+    const expected = isPartial ? rest.slice(0, Math.min(events.length, rest.length - 1)) : rest;
     if (events.length !== expected.length)
       this.#violate(`received ${events.length} of ${expected.length} events through ${through}`);
     for (const [position, { key, event, revision }] of expected.entries()) {
@@ -102,9 +107,13 @@ export class Watcher {
         this.#violate(`received a wrong event for ${key} at ${revision}`);
     }
     sim.count('watch: events');
-    if (sim.phase === 'faults' && this.random.chance(0.1)) this.#state = 'slow';
-    else this.#next = through + 1;
-    return this.#state === 'reading';
+    if (sim.phase === 'faults' && this.random.chance(0.1)) {
+      this.#state = 'slow';
+      return false;
+    }
+    this.#partialEvents = isPartial ? this.#partialEvents + events.length : 0;
+    if (!isPartial) this.#next = through + 1;
+    return true;
   }
 
   #expected(through: number) {

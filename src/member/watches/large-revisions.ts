@@ -1,0 +1,124 @@
+import type { ChangeLog } from '../../kv/change-log.js';
+import { StepBudget, type Steps } from '../../kv/steps.js';
+import { TURN_BYTES } from './catch-up.js';
+import { type HubWatch, SharedEvent } from './watch.js';
+import { groupNameOf } from './watch-index.js';
+
+/** What LargeRevisions needs of the hub. */
+export interface PartReceiver {
+  /**
+   * Gives a part to a watch.
+   *
+   * @param nextSub the change with which the next part begins; null: this is the last part
+   */
+  deliver(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void;
+  /** Takes a watch back, which continues where it is. */
+  giveBack(watch: HubWatch): void;
+}
+
+/**
+ * Sends revisions that are too large for one turn of the event loop, in parts. One part is in
+ * memory at a time, however many watches wait. Watches that need the same events form a party, for
+ * which they are read and encoded once. Parties are served one after the other. A watch whose
+ * reader is slow leaves its party, so it delays no other.
+ */
+export class LargeRevisions {
+  /** In the order in which they are served. */
+  readonly #waiting = new Map<string, Set<HubWatch>>();
+  #current: { party: Set<HubWatch>; revision: number; steps: Steps<void> } | null = null;
+  readonly #budget = new StepBudget(0);
+
+  /** @param turnChanges the most changes that are read in a turn, and the most events of a part */
+  constructor(
+    private readonly receiver: PartReceiver,
+    private readonly turnChanges: number,
+  ) {}
+
+  get hasWork(): boolean {
+    return this.#current !== null || this.#waiting.size > 0;
+  }
+
+  /** Sends the revision `watch.next`, from `watch.nextSub` on. */
+  add(watch: HubWatch): void {
+    const name = partyNameOf(watch);
+    const party = this.#waiting.get(name) ?? new Set();
+    this.#waiting.set(name, party.add(watch));
+  }
+
+  remove(watch: HubWatch): void {
+    if (this.#current?.party.delete(watch) === true) {
+      return;
+    }
+    const name = partyNameOf(watch);
+    const party = this.#waiting.get(name);
+    if (party?.delete(watch) === true && party.size === 0) this.#waiting.delete(name);
+  }
+
+  *watches(): Iterable<HubWatch> {
+    yield* this.#current?.party ?? [];
+    for (const party of this.#waiting.values()) yield* party;
+  }
+
+  /** Stops reading, and gives the watches of the current party back. */
+  interrupt(): void {
+    for (const watch of this.#current?.party ?? []) this.receiver.giveBack(watch);
+    this.#current = null;
+  }
+
+  /** Does the work of one turn of the event loop. */
+  step(log: ChangeLog): void {
+    this.#budget.renew(this.turnChanges);
+    while (!this.#budget.isOver && this.hasWork) {
+      this.#budget.spend(0);
+      const { party, revision, steps } = (this.#current ??= this.#nextParty(log));
+      if (party.size === 0 || log.isCompacted(revision) || steps.next().done === true) this.interrupt();
+    }
+  }
+
+  #nextParty(log: ChangeLog) {
+    const [name, party] = this.#waiting.entries().next().value as [string, Set<HubWatch>];
+    this.#waiting.delete(name);
+    const first = party.values().next().value as HubWatch;
+    return { party, revision: first.next, steps: this.#send(log, first, party) };
+  }
+
+  *#send(log: ChangeLog, example: HubWatch, party: ReadonlySet<HubWatch>): Steps<void> {
+    const { next: revision, nextSub, request, end } = example;
+    const budget = this.#budget;
+    const { first, last } =
+      nextSub > 0 ? { first: nextSub, last: Infinity } : yield* log.spanOf(request.key, end, revision, budget);
+    let events: SharedEvent[] = [];
+    let bytes = 0;
+    let sub = first - 1;
+    for (const change of log.at(revision, first)) {
+      if (++sub > last) break;
+      budget.spend(change.kv.length);
+      if (budget.isOver) yield;
+      if (!example.matches(change.key, change.isDelete)) continue;
+      // A part is sent when the next event is known, so that the last part is not empty.
+      if (events.length >= this.turnChanges || bytes >= TURN_BYTES) {
+        yield* this.#deliver(party, events, bytes, sub);
+        events = [];
+        bytes = 0;
+      }
+      const event = new SharedEvent(change, log);
+      const { length } = event.encoded(request.prevKv);
+      events.push(event);
+      bytes += length;
+      budget.spend(length, 0);
+    }
+    yield* this.#deliver(party, events, bytes, null);
+  }
+
+  *#deliver(party: ReadonlySet<HubWatch>, events: SharedEvent[], bytes: number, nextSub: number | null): Steps<void> {
+    for (const watch of party) {
+      this.receiver.deliver(watch, events, nextSub);
+      this.#budget.spend(bytes);
+      if (this.#budget.isOver || party.size === 0) yield;
+    }
+  }
+}
+
+function partyNameOf(watch: HubWatch): string {
+  return `${watch.next} ${watch.nextSub} ${watch.request.prevKv} ${groupNameOf(watch)}`;
+}
