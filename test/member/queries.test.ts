@@ -109,7 +109,7 @@ test('thousands of waiting lists that end at once do not exhaust the stack', asy
   const { member } = await startLeader(t);
   await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`)));
   const answers: (number | string)[] = [];
-  const callers = Array.from({ length: 5000 }, () => new Caller());
+  const callers = Array.from({ length: 12_000 }, () => new Caller());
   const counting = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true, minModRevision: 1e9 });
   for (const flowControl of callers) member.range(counting, { flowControl }, () => answers.push(0));
   for (const caller of callers) caller.isCancelled = true;
