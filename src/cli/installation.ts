@@ -3,8 +3,10 @@ import { gatherOptions, resolveOptions } from '../config/config.js';
 import type { GatheredOptions } from '../config/flags.js';
 import { readPeerSecret } from '../config/peer-secret.js';
 import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
+import { silentLogger } from '../lib/logger.js';
 import { TlsFileSource } from '../tls/certificate-files.js';
 import type { TlsPlan } from '../tls/port-tls.js';
+import { RevocationList } from '../tls/revocation-list.js';
 import type { Invocation } from './command.js';
 
 /** Reads the configuration as `raftkv server` does, from flags, environment and a file argument. @throws ConfigError */
@@ -31,9 +33,10 @@ export async function checkKeyFiles(config: ServerConfig): Promise<CertificateEn
 
 async function checkPlan({ cert, key, clientCert, clientKey, ca, crl, rules }: TlsPlan): Promise<CertificateEnd[]> {
   const ends: CertificateEnd[] = [];
+  if (crl) await RevocationList.open(crl, silentLogger);
   for (const [own, ownKey] of [[cert, key] as const, [clientCert, clientKey] as const]) {
-    if (own === null && ca === null && crl === null) continue;
-    const source = await TlsFileSource.open({ cert: own, key: ownKey, ca, crl }, rules);
+    if (own === null && ca === null) continue;
+    const source = await TlsFileSource.open({ cert: own, key: ownKey, ca }, rules);
     const { expiresAt } = await source.current();
     if (own !== null && expiresAt !== null) ends.push({ ...own, expiresAt });
   }

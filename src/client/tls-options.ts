@@ -48,12 +48,11 @@ export function sourceOf(options: TlsOptions, names: (option: string) => string 
     ca: named('ca', caFile ?? pathOf(ca)),
     cert: named('cert', certFile ?? pathOf(cert)),
     key: named('key', keyFile ?? pathOf(key)),
-    crl: null,
   };
   let opened: Promise<TlsSource> | null = null;
   const open = async (): Promise<TlsSource> => {
     if (!hasPem) return TlsFileSource.open(files, DEFAULT_RULES);
-    const bytes = { ca: bytesOf(ca), cert: bytesOf(cert), key: bytesOf(key), crl: null };
+    const bytes = { ca: bytesOf(ca), cert: bytesOf(cert), key: bytesOf(key) };
     const material = createMaterial(files, bytes, DEFAULT_RULES);
     return { current: () => Promise.resolve(material) };
   };

@@ -10,7 +10,6 @@ import {
 import { RaftkvError, asError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import { silentLogger, type Logger } from '../lib/logger.js';
-import { readDer, Tag, type DerValue } from './der.js';
 
 /**
  * A certificate, key or revocation list is unusable. The message is one line with the option, the file and the reason.
@@ -21,7 +20,7 @@ export class TlsFileError extends RaftkvError {
 
 /** Provides certificates and settings for TLS handshakes. */
 export interface TlsSource {
-  /** The current certificates. Rejects with TlsFileError if no handshake may take place. */
+  /** The current certificates. Rejects with TlsFileError if there are none. */
   current(): Promise<TlsMaterial>;
 }
 
@@ -30,9 +29,9 @@ const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
 /**
- * Reads the files for each handshake, as etcd does, so that certificates can be renewed and revoked without a restart.
+ * Reads the files for each handshake, as etcd does, so that certificates can be renewed without a restart.
  * If the new files are unreadable or do not match, for example in the middle of a renewal, the previous ones remain in
- * use. An unreadable revocation list rejects all handshakes.
+ * use.
  */
 export class TlsFileSource implements TlsSource {
   /** Why the files cannot be used. */
@@ -80,7 +79,6 @@ export class TlsFileSource implements TlsSource {
         this.logger.warn({ reason: thrown.message }, 'cannot reload certificates');
         this.#problem = thrown.message;
       }
-      if (this.files.crl && thrown.message.startsWith(named(this.files.crl))) throw thrown;
     }
     this.#warnBeforeExpiry();
     return this.material;
@@ -100,12 +98,13 @@ export class TlsFileSource implements TlsSource {
 }
 
 /** Reads the files in order: if several files are unreadable, the error is always about the first one. */
-async function readAll({ cert, key, ca, crl }: TlsFiles): Promise<TlsBytes> {
-  return { cert: await read(cert), key: await read(key), ca: await read(ca), crl: await read(crl) };
+async function readAll({ cert, key, ca }: TlsFiles): Promise<TlsBytes> {
+  const read = (file: NamedFile | null) => file && readTlsFile(file);
+  return { cert: await read(cert), key: await read(key), ca: await read(ca) };
 }
 
-async function read(file: NamedFile | null): Promise<Buffer | null> {
-  if (!file) return null;
+/** @throws TlsFileError */
+export async function readTlsFile(file: NamedFile): Promise<Buffer> {
   try {
     return await readFile(file.path);
   } catch (thrown) {
@@ -125,7 +124,6 @@ export interface TlsFiles {
   readonly key: NamedFile | null;
   /** Trusted certificate authorities. Null: those that Node trusts. */
   readonly ca: NamedFile | null;
-  readonly crl: NamedFile | null;
 }
 
 /** The content of the files. */
@@ -144,8 +142,6 @@ export const DEFAULT_RULES: TlsRules = { ciphers: null, minVersion: 'TLSv1.2', m
 /** Everything that a handshake needs. */
 export interface TlsMaterial {
   readonly context: SecureContext;
-  /** Serial numbers of revoked certificates, in upper case hexadecimal. */
-  readonly revoked: ReadonlySet<string>;
   /** Expiry of this member's certificate, in milliseconds since 1970. Null without a certificate. */
   readonly expiresAt: number | null;
 }
@@ -181,7 +177,6 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
   }
   return {
     context,
-    revoked: files.crl ? revokedIn(files.crl, bytes.crl ?? NOTHING) : NONE,
     expiresAt: certificate && Date.parse(certificate.validTo),
   };
 }
@@ -192,7 +187,6 @@ export function named({ option, path }: NamedFile): string {
 }
 
 const NOTHING = Buffer.alloc(0);
-const NONE: ReadonlySet<string> = new Set();
 
 function certificateOf(file: NamedFile, bytes: Buffer): X509Certificate {
   try {
@@ -218,55 +212,8 @@ function assertCertificates(file: NamedFile, bytes: Buffer): void {
   for (const pem of all) certificateOf(file, Buffer.from(pem));
 }
 
-function revokedIn(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
-  try {
-    return revokedSerials(bytes);
-  } catch (thrown) {
-    throw new TlsFileError(`${named(file)} ${asError(thrown).message}`, { cause: thrown });
-  }
-}
-
 /** OpenSSL's error text without its codes. */
 function reasonOf(thrown: unknown): string {
   const error = asError(thrown) as Error & { reason?: string };
   return error.reason ?? error.message.split('\n')[0] ?? '';
-}
-
-const PEM = /-----BEGIN X509 CRL-----([\s\S]+?)-----END X509 CRL-----/;
-
-/**
- * Returns the serial numbers in a revocation list (RFC 5280, 5.1), in upper case hexadecimal. Accepts PEM and DER. Like
- * etcd, it checks neither the signature of the list nor the date of the next one. @throws TlsFileError
- */
-function revokedSerials(bytes: Buffer): ReadonlySet<string> {
-  const pem = PEM.exec(bytes.toString('latin1'));
-  const list = pem === null ? bytes : Buffer.from(pem[1] ?? '', 'base64');
-  try {
-    const [signed] = partsOf(readDer(list)[0]);
-    const revoked = partsOf(signed).find((part, position) => part.tag === Tag.SEQUENCE && isEntries(part, position));
-    return new Set(revoked === undefined ? [] : partsOf(revoked).map((entry) => serialOf(partsOf(entry)[0])));
-  } catch (thrown) {
-    throw new TlsFileError('is no revocation list, as PEM or DER', { cause: thrown });
-  }
-}
-
-/** The entries follow the algorithm and the issuer, which are sequences too. Later fields have other tags. */
-function isEntries({ content }: DerValue, position: number): boolean {
-  if (position < 3) return false;
-  return content.length === 0 || content[0] === Tag.SEQUENCE;
-}
-
-function partsOf(value: DerValue | undefined): DerValue[] {
-  if (value?.tag !== Tag.SEQUENCE) throw new RangeError('expected a sequence');
-  return readDer(value.content);
-}
-
-function serialOf(value: DerValue | undefined): string {
-  if (value?.tag !== Tag.INTEGER) throw new RangeError('expected a serial number');
-  return normalSerial(value.content.toString('hex'));
-}
-
-/** Removes leading zeros, so that serial numbers can be compared. */
-export function normalSerial(hex: string): string {
-  return hex.toUpperCase().replace(/^0+(?=.)/, '');
 }

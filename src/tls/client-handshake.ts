@@ -19,7 +19,11 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
     const { context } = await tls.source.current();
     if (socket.destroyed) throw new Error('the peer closed the connection');
     socket.off('error', onError);
-    return await handshake(socket, context, tls);
+    const secure = await handshake(socket, context, tls);
+    const refusal = await tls.revocations?.admit(secure);
+    if (!refusal && !secure.destroyed) return secure;
+    secure.destroy();
+    throw new Error(refusal ?? 'the peer closed the connection; it may want another certificate');
   } catch (thrown) {
     socket.destroy();
     throw new Error(asError(thrown).message, { cause: thrown });

@@ -3,8 +3,9 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { type ConnectionBudget, listen, ListenError, type Listener, isDisconnected, peek } from '../lib/listener.js';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
-import { type TlsMaterial, normalSerial, type TlsSource } from './certificate-files.js';
-import { certificateChain, untrustedReason } from './peer-certificate.js';
+import type { TlsSource } from './certificate-files.js';
+import { untrustedReason } from './peer-certificate.js';
+import type { RevocationList } from './revocation-list.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;
@@ -86,6 +87,7 @@ const HANDSHAKE_MS = 30_000;
 
 export interface TlsAcceptorOptions {
   readonly source: TlsSource;
+  readonly revocations: RevocationList | null;
   /** Whether clients must present a certificate of a trusted authority. */
   readonly requiresClientCertificate: boolean;
   /** Selects the protocol of the connection (ALPN). Null: none of the offered protocols is supported. */
@@ -101,7 +103,6 @@ export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
   readonly #server: Server;
   readonly #limited: LimitedLog;
-  #material: TlsMaterial | null = null;
 
   constructor(options: TlsAcceptorOptions) {
     this.#options = options;
@@ -127,7 +128,6 @@ export class TlsAcceptor {
         if (socket.destroyed) return;
         // The server creates its sockets with this context. Its method setSecureContext drops the option allowPartialTrustChain.
         Object.assign(this.#server, { _sharedCreds: material.context });
-        this.#material = material;
         this.#server.emit('connection', socket);
       },
       (thrown: unknown) => this.#reject(socket, asError(thrown).message),
@@ -135,28 +135,24 @@ export class TlsAcceptor {
   }
 
   async #onSecure(socket: TLSSocket): Promise<void> {
-    const { requiresClientCertificate, checkClient, onSecure } = this.#options;
     if (isDisconnected(socket)) {
       socket.destroy();
       return;
     }
-    let refusal = (requiresClientCertificate ? untrustedReason(socket) : null) ?? this.#whyRevoked(socket);
-    if (refusal === null && checkClient) {
-      const onError = (): unknown => socket.destroy();
-      socket.on('error', onError);
-      refusal = await checkClient(socket).catch((thrown: unknown) => asError(thrown).message);
-      socket.off('error', onError);
-    }
+    const onError = (): unknown => socket.destroy();
+    socket.on('error', onError);
+    const refusal = await this.#refusalOf(socket).catch((thrown: unknown) => asError(thrown).message);
+    socket.off('error', onError);
     if (refusal !== null) this.#reject(socket, refusal);
-    else if (!socket.destroyed) onSecure(socket);
+    else if (!socket.destroyed) this.#options.onSecure(socket);
   }
 
-  #whyRevoked(socket: TLSSocket): string | null {
-    const revoked = this.#material?.revoked;
-    if (!revoked || revoked.size === 0) return null;
-    const serials = certificateChain(socket).map(({ serialNumber }) => normalSerial(serialNumber));
-    const found = serials.find((serial) => revoked.has(serial));
-    return found === undefined ? null : `certificate serial ${found} revoked`;
+  async #refusalOf(socket: TLSSocket): Promise<string | null> {
+    const { requiresClientCertificate, revocations, checkClient } = this.#options;
+    const untrusted = requiresClientCertificate ? untrustedReason(socket) : null;
+    const refusal = untrusted ?? (await checkClient?.(socket)) ?? null;
+    if (refusal !== null || socket.destroyed) return refusal;
+    return revocations?.admit(socket) ?? null;
   }
 
   #reject(socket: Socket, reason: string | null): void {

@@ -10,6 +10,7 @@ import {
 } from './peer-certificate.js';
 import type { Logger } from '../lib/logger.js';
 import { autoTls } from './make-certificate.js';
+import { RevocationList } from './revocation-list.js';
 
 /** The TLS options of one port of a member: the client port or the peer port. */
 export interface TlsPlan {
@@ -35,6 +36,7 @@ export interface TlsPlan {
 /** The server side of TLS on one port. */
 export interface ServerTls {
   readonly source: TlsSource;
+  readonly revocations: RevocationList | null;
   readonly requiresClientCertificate: boolean;
   /** Checks a client whose certificate is trusted. Resolves to the reason for a rejection, or to null. */
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
@@ -45,6 +47,7 @@ export interface ServerTls {
 /** The client side of TLS. */
 export interface ClientTls {
   readonly source: TlsSource;
+  readonly revocations?: RevocationList | null;
   /** Whether the certificate of the server is verified. */
   readonly verifies: boolean;
   readonly allowed: AllowedNames;
@@ -60,7 +63,7 @@ let system: Promise<ClientTls> | null = null;
 /** For a server with an https URL, if there are no TLS options: its certificate must be from an authority that the system trusts. */
 export function systemTls(): Promise<ClientTls> {
   const open = async (): Promise<ClientTls> => ({
-    source: await TlsFileSource.open({ cert: null, key: null, ca: null, crl: null }, DEFAULT_RULES),
+    source: await TlsFileSource.open({ cert: null, key: null, ca: null }, DEFAULT_RULES),
     verifies: true,
     allowed: { commonNames: [], hostnames: [] },
   });
@@ -85,12 +88,14 @@ export async function openTls(
     cert = clientCert = named(made.cert);
     key = clientKey = named(made.key);
   }
-  const source = await TlsFileSource.open({ cert, key, ca, crl }, rules, logger);
+  const source = await TlsFileSource.open({ cert, key, ca }, rules, logger);
+  const revocations = crl && (await RevocationList.open(crl, logger));
   const isSame = cert?.path === clientCert?.path && key?.path === clientKey?.path;
-  const clientFiles = { cert: clientCert, key: clientKey, ca, crl: null };
+  const clientFiles = { cert: clientCert, key: clientKey, ca };
   return {
     server: {
       source,
+      revocations,
       requiresClientCertificate,
       checkClient: async (socket) => {
         if (!requiresClientCertificate) return null;
@@ -103,6 +108,7 @@ export async function openTls(
     },
     client: {
       source: isSame ? source : await TlsFileSource.open(clientFiles, rules, logger),
+      revocations,
       verifies: !plan.isAuto,
       allowed,
     },

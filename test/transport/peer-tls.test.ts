@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls, TLSSocket } from 'node:tls';
@@ -145,6 +146,23 @@ test('rejects a certificate that has expired or was revoked', async (t) => {
   assert.equal(await askWith(new TestMember(t, ALICE, { tls: client }), url), false);
   assert.equal(handler.asked.length, before);
   assert.match(reasons().join(), /its certificate has expired/);
+});
+
+test('does not connect to a peer whose certificate is in one of its lists, also during a renewal', async (t) => {
+  const { url, handler } = await peerPort(t);
+  const crl = authority.revoke('outgoing.crl', []);
+  const pair = issue('caller', { commonName: 'member', hosts: ['127.0.0.1'] });
+  const plan = { ...planOf(server, { crl: file(crl) }), clientCert: file(pair.cert), clientKey: file(pair.key) };
+  const { client: tls } = await openTls(plan, own, recordingLogger([]));
+  const lists = [['01'], [server.serial]].map((serials) => readFileSync(authority.revoke('part.crl', serials)));
+  authority.write('outgoing.crl', Buffer.concat(lists));
+  writeFileSync(pair.key, 'half a key');
+  const member = new TestMember(t, ALICE, { tls });
+  assert.equal(await askWith(member, url), false);
+  assert.deepEqual(handler.asked, []);
+  assert.match(member.reasons.join(), /certificate serial \w+ revoked/);
+  authority.revoke('outgoing.crl', []);
+  assert.equal(await askWith(new TestMember(t, ALICE, { tls }), url), true);
 });
 
 test('rejects callers without a certificate or without TLS', async (t) => {

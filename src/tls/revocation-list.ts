@@ -1,0 +1,136 @@
+import type { TLSSocket } from 'node:tls';
+import { asError } from '../lib/errors.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
+import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
+import { readDer, Tag, type DerValue } from './der.js';
+import { certificateChain } from './peer-certificate.js';
+
+/** How often the file is read while connections are open. */
+const RELOAD_MS = 1_000;
+
+/**
+ * The revoked certificates of one port, for connections in both directions. The file is read for
+ * each handshake, and regularly to close connections whose certificate was revoked later. While it
+ * is unusable, new connections are rejected and open ones continue.
+ */
+export class RevocationList {
+  #bytes: Buffer | null = null;
+  #revoked: ReadonlySet<string> = new Set();
+  /** The serial numbers in the certificate chain of each open connection. */
+  readonly #open = new Map<TLSSocket, readonly string[]>();
+  #hasTimer = false;
+  readonly #limited: LimitedLog;
+
+  private constructor(
+    private readonly file: NamedFile,
+    private readonly logger: Logger,
+  ) {
+    this.#limited = new LimitedLog(logger);
+  }
+
+  /** @throws TlsFileError */
+  static async open(file: NamedFile, logger: Logger): Promise<RevocationList> {
+    const list = new RevocationList(file, logger);
+    await list.#reload();
+    return list;
+  }
+
+  /**
+   * Call it after a handshake. Resolves to the reason for a rejection, or to null: then the
+   * connection is closed as soon as its certificate is revoked.
+   */
+  async admit(socket: TLSSocket): Promise<string | null> {
+    const serials = certificateChain(socket).map(({ serialNumber }) => normalSerial(serialNumber));
+    try {
+      await this.#reload();
+    } catch (thrown) {
+      return asError(thrown).message;
+    }
+    const reason = this.#whyRevoked(serials);
+    if (reason !== null || socket.destroyed) return reason;
+    this.#open.set(socket, serials);
+    socket.once('close', () => this.#open.delete(socket));
+    this.#reloadLater();
+    return null;
+  }
+
+  #reloadLater(): void {
+    if (this.#hasTimer) return;
+    this.#hasTimer = true;
+    setTimeout(() => void this.#onTimer(), RELOAD_MS).unref();
+  }
+
+  async #onTimer(): Promise<void> {
+    try {
+      if (this.#open.size > 0) await this.#reload();
+    } catch (thrown) {
+      const reason = asError(thrown).message;
+      this.#limited.warn(reason, { reason }, 'cannot reload the revocation list');
+    }
+    this.#hasTimer = false;
+    if (this.#open.size > 0) this.#reloadLater();
+  }
+
+  async #reload(): Promise<void> {
+    const bytes = await readTlsFile(this.file);
+    if (this.#bytes?.equals(bytes)) return;
+    this.#revoked = revokedSerials(this.file, bytes);
+    if (this.#bytes) this.logger.info({ file: this.file.path }, 'reloaded the revocation list');
+    this.#bytes = bytes;
+    for (const [socket, serials] of this.#open) {
+      const reason = this.#whyRevoked(serials);
+      if (reason === null) continue;
+      this.#limited.warn(reason, { remoteAddress: socket.remoteAddress, reason }, 'closed a connection');
+      socket.destroy();
+    }
+  }
+
+  #whyRevoked(serials: readonly string[]): string | null {
+    const found = serials.find((serial) => this.#revoked.has(serial));
+    return found === undefined ? null : `certificate serial ${found} revoked`;
+  }
+}
+
+const PEM = /-----BEGIN X509 CRL-----([\s\S]+?)-----END X509 CRL-----/g;
+
+/**
+ * Returns the serial numbers in a revocation list (RFC 5280, 5.1) as DER, or in any number of them
+ * as PEM. Like etcd, it checks neither the signature of a list nor the date of the next one.
+ * @throws TlsFileError
+ */
+function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
+  const blocks = [...bytes.toString('latin1').matchAll(PEM)];
+  const lists = blocks.length === 0 ? [bytes] : blocks.map(([, text = '']) => Buffer.from(text, 'base64'));
+  try {
+    return new Set(lists.flatMap(serialsIn));
+  } catch (thrown) {
+    throw new TlsFileError(`${named(file)} is no revocation list, as PEM or DER`, { cause: thrown });
+  }
+}
+
+function serialsIn(list: Buffer): string[] {
+  const [signed] = partsOf(readDer(list)[0]);
+  const revoked = partsOf(signed).find((part, position) => part.tag === Tag.SEQUENCE && isEntries(part, position));
+  return revoked === undefined ? [] : partsOf(revoked).map((entry) => serialOf(partsOf(entry)[0]));
+}
+
+/** The entries follow the algorithm and the issuer, which are sequences too. Later fields have other tags. */
+function isEntries({ content }: DerValue, position: number): boolean {
+  if (position < 3) return false;
+  return content.length === 0 || content[0] === Tag.SEQUENCE;
+}
+
+function partsOf(value: DerValue | undefined): DerValue[] {
+  if (value?.tag !== Tag.SEQUENCE) throw new RangeError('expected a sequence');
+  return readDer(value.content);
+}
+
+function serialOf(value: DerValue | undefined): string {
+  if (value?.tag !== Tag.INTEGER) throw new RangeError('expected a serial number');
+  return normalSerial(value.content.toString('hex'));
+}
+
+/** Removes leading zeros, so that serial numbers can be compared. */
+function normalSerial(hex: string): string {
+  return hex.toUpperCase().replace(/^0+(?=.)/, '');
+}
