@@ -5,7 +5,7 @@ import type { MemberApi } from '../member/api.js';
 import { defaultMemberOptions } from '../member/options.js';
 import { authService } from './services/auth.js';
 import { Authorizer } from './interceptors/authorize.js';
-import { Passwords } from './auth/passwords.js';
+import { type LoginCounts, Passwords } from './auth/passwords.js';
 import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
 import { clusterService } from './services/cluster.js';
 import { clusterStatusService } from './services/cluster-status.js';
@@ -28,6 +28,7 @@ export interface ClientServices {
   readonly tables: readonly ServiceTable[];
   readonly health: ServingState;
   readonly clientRequests: ClientRequests;
+  readonly logins: LoginCounts;
 }
 
 export interface ClientServiceOptions {
@@ -86,13 +87,14 @@ export function clientServices(
     watchService(member, encoder, logger, watchOptions),
   ];
   const local = new LocalServices(keySpace, maxRequestBytes, logger);
+  const passwords = new Passwords(member, logger, passwordCost);
   const services = [
     ...keySpace,
     ...recipeServices({ member, services: local, clock, logger }, encoder),
     clusterService(member, encoder, logger, unixSeconds),
     maintenanceService(member, encoder, logger),
     clusterStatusService(member, logger),
-    authService(member, encoder, logger, new Passwords(passwordCost), tokens),
+    authService(member, encoder, logger, passwords, tokens),
   ];
   const interceptors = new Interceptors({
     member,
@@ -104,5 +106,5 @@ export function clientServices(
     logger,
   });
   const tables = [...services, health.table].map((table) => interceptors.wrap(table));
-  return { tables, health, clientRequests: interceptors.clientRequests };
+  return { tables, health, clientRequests: interceptors.clientRequests, logins: passwords.counts };
 }

@@ -1,6 +1,7 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
+import type { LoginCounts } from '../api/auth/passwords.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { CallMeter, CallMeters } from '../http2/call-meters.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
@@ -30,6 +31,7 @@ export interface MetricsSources {
   readonly peers: PeerMeters;
   readonly calls: CallMeters;
   readonly clientRequests: ClientRequests;
+  readonly logins: LoginCounts;
   /** Connections to the client port. */
   readonly connections: Pick<ConnectionBudget, 'open' | 'refused' | 'limit'>;
   /** Results of /health. */
@@ -271,7 +273,7 @@ export function addCalls(out: MetricsText, calls: CallMeters): void {
 function addClients(
   out: MetricsText,
   clientRequests: ClientRequests,
-  { connections, health }: Pick<MetricsSources, 'connections' | 'health'>,
+  { connections, health, logins }: Pick<MetricsSources, 'connections' | 'health' | 'logins'>,
 ): void {
   const requests = [...clientRequests].flatMap(([client_api_version, counts]) =>
     (['stream', 'unary'] as const).map((type): Series<number> => [{ client_api_version, type }, counts[type]]),
@@ -279,6 +281,7 @@ function addClients(
   out.counter('etcd_server_client_requests_total', 'Calls by API version of the client.', requests);
   out.counter('etcd_server_health_success', 'Successful requests for /health.', health.successes);
   out.counter('etcd_server_health_failures', 'Failed requests for /health.', health.failures);
+  out.counter('raftkv_failed_logins_total', 'Logins with a wrong password or an unknown user.', logins.failed);
   const { open, refused, limit } = connections;
   out.gauge('raftkv_client_connections', 'Open connections to the client port.', open);
   if (Number.isFinite(limit)) out.gauge('raftkv_client_connections_limit', 'The limit for them.', limit);

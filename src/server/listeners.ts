@@ -1,3 +1,4 @@
+import type { LoginCounts } from '../api/auth/passwords.js';
 import { CallMeters } from '../http2/call-meters.js';
 import { listenForClients, listenForHttp } from '../api/http/listen.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
@@ -20,6 +21,7 @@ export interface ListenerParts {
   readonly member: Member;
   readonly tables: readonly ServiceTable[];
   readonly clientRequests: ClientRequests;
+  readonly logins: LoginCounts;
   readonly disk: DiskMeters;
   /** Null when the member writes no scheduled backups. */
   readonly backups: BackupCounts | null;
@@ -48,7 +50,7 @@ export interface ClientListeners {
  */
 export async function openClientListeners(
   config: ServerConfig,
-  { member, tables, clientRequests, disk, backups, peers, tls, logger, limits, serving }: ListenerParts,
+  { member, tables, clientRequests, logins, disk, backups, peers, tls, logger, limits, serving }: ListenerParts,
   onOpened: (close: () => Promise<unknown>) => void,
 ): Promise<ClientListeners> {
   const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
@@ -64,7 +66,7 @@ export async function openClientListeners(
   const calls = new CallMeters(config.metrics === 'extensive');
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
-  const metrics = metricsPage({ member, disk, backups, peers, calls, clientRequests, connections, health });
+  const metrics = metricsPage({ member, disk, backups, peers, calls, clientRequests, logins, connections, health });
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
 
   const metricsServer = await listenForHttp({

@@ -78,6 +78,7 @@ function pageOf(calls: CallMeters) {
     peers: new PeerMeters(),
     calls,
     clientRequests: new Map(),
+    logins: { failed: 0 },
     connections: new ConnectionBudget(Infinity),
     health: { successes: 0, failures: 0 },
   });

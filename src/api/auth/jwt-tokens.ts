@@ -5,6 +5,8 @@ import type { Credentials } from '../../kv/auth/permissions.js';
 import { authNotEnabled, KvError, oldAuthRevision } from '../../kv/errors.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
+import { FairQueue, type WaitingCall } from './fair-queue.js';
+import { SharedReads } from './shared-reads.js';
 import type { Authenticated, Issued, TokenScheme } from './simple-tokens.js';
 
 /** The keys and parameters of `--auth-token=jwt`. */
@@ -35,8 +37,11 @@ interface Known {
  */
 export class JwtTokens implements TokenScheme {
   readonly #known = new LRUCache<string, Known>({ max: MAX_KNOWN });
-  /** One signature is verified at a time, in the thread pool that the disk also needs. */
-  #last: Promise<Credentials | null> = Promise.resolve(null);
+  /** One signature is verified and one is made at a time, in the thread pool that the disk also needs. */
+  readonly #verifying = new FairQueue();
+  /** Apart from the other queue, which must not wait for a leader. */
+  readonly #signing = new FairQueue();
+  readonly #reads: SharedReads;
   readonly #now: () => number;
   readonly #limited: LimitedLog;
 
@@ -45,14 +50,23 @@ export class JwtTokens implements TokenScheme {
     private readonly options: JwtTokenOptions,
     logger: Logger,
   ) {
+    this.#reads = new SharedReads(member);
     this.#now = options.now ?? Date.now;
     this.#limited = new LimitedLog(logger);
   }
 
-  async issue({ user, revision }: Authenticated): Promise<Issued> {
-    const { signMethod, signing, ttlMs } = this.options;
+  issue(authenticated: Authenticated, call: WaitingCall): Promise<Issued> {
     // This member may not know yet that the password has changed.
-    await this.member.linearizableRead();
+    const read = this.#reads.fromNow();
+    return this.#signing.run(call, async (endTurn) => {
+      endTurn();
+      await read(endTurn);
+      return this.#sign(authenticated);
+    });
+  }
+
+  async #sign({ user, revision }: Authenticated): Promise<Issued> {
+    const { signMethod, signing, ttlMs } = this.options;
     const { view } = this.member.auth;
     if (!view.isEnabled) throw authNotEnabled();
     if (view.revision !== revision) throw oldAuthRevision(revision, view.revision);
@@ -66,10 +80,22 @@ export class JwtTokens implements TokenScheme {
     return { token, revision: this.member.revision };
   }
 
-  verify(token: string): Credentials | null | Promise<Credentials | null> {
+  verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
+    return (
+      this.#cached(token) ??
+      this.#verifying.run(call, async (endTurn) => {
+        // An earlier call may have had the same token.
+        const caller = this.#cached(token);
+        if (caller) return caller;
+        endTurn();
+        return this.#verifySignature(token);
+      })
+    );
+  }
+
+  #cached(token: string): Credentials | null {
     const known = this.#known.get(token);
-    if (known && known.endsAt > this.#now()) return known.caller;
-    return (this.#last = this.#last.then(() => this.#verifySignature(token)));
+    return known && known.endsAt > this.#now() ? known.caller : null;
   }
 
   /** Never rejects. */

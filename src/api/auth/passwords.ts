@@ -2,70 +2,135 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { LRUCache } from 'lru-cache';
-import { type CallStatus, Status, type UnaryContext } from '../../http2/handlers.js';
+import { type CallStatus, Status } from '../../http2/handlers.js';
+import { authFailed, authNotEnabled, KvError } from '../../kv/errors.js';
 import { BCRYPT_SOURCE } from '../../lib/generated/constants.js';
+import { type Logger, shortText } from '../../lib/logger.js';
+import type { MemberApi } from '../../member/api.js';
 import { StatusError } from '../errors.js';
+import { FairQueue, type WaitingCall, type Work } from './fair-queue.js';
+import { SharedReads } from './shared-reads.js';
+import type { Authenticated } from './simple-tokens.js';
 
 /** etcd's default for `--bcrypt-cost`. */
 export const DEFAULT_PASSWORD_COST = 10;
+const MIN_COST = 4;
+const MAX_COST = 31;
+/**
+ * Hashes with a higher cost than this and than `--bcrypt-cost` match no password. All logins wait
+ * while one is computed: about two seconds at this cost, and days at the highest.
+ */
+const MAX_FOREIGN_COST = 14;
+/** The cost, and the salt with the digest. Like etcd, it ignores the variant and what follows. */
+const HASH = /^\$2[a-z]?\$(\d\d)\$([./A-Za-z0-9]{53})/;
 
 /** bcrypt ignores what is longer. */
 const MAX_PASSWORD_BYTES = 72;
 const TOO_LONG: CallStatus = { code: Status.UNKNOWN, message: 'bcrypt: password length exceeds 72 bytes' };
-const CANCELLED: CallStatus = { code: Status.CANCELLED, message: 'context canceled' };
 
 /** Passwords that are remembered as right. */
 const MAX_VERIFIED = 1_000;
+/** Connections that are remembered for a wrong password. */
+const MAX_FAILED = 10_000;
 
-type PasswordCall = Pick<UnaryContext, 'onCancel'>;
+/** Counters for the metrics. */
+export interface LoginCounts {
+  /** Logins with a wrong password or an unknown user. */
+  readonly failed: number;
+}
 
-/** Hashes passwords with bcrypt, as etcd does. One at a time, so that they never take more than one processor core. */
+export function noPassword(): KvError {
+  return new KvError('KV_AUTH_NO_PASSWORD_USER', 'the user has no password');
+}
+
+/**
+ * Hashes and verifies passwords with bcrypt, as etcd does. One at a time, so that they never take
+ * more than one processor core.
+ *
+ * Nothing depends on a password before its turn, and in its turn a wrong one is always hashed and
+ * counted. So neither an early answer nor a missing one tells a caller anything for free.
+ */
 export class Passwords {
-  #last: Promise<unknown> = Promise.resolve();
+  readonly counts = { failed: 0 };
+  readonly #queue = new FairQueue();
+  readonly #reads: SharedReads;
   /** Started with the first password. It takes about 0.1 s for each, which would block the event loop. */
   #thread: Worker | null = null;
   /**
-   * Digests of right passwords with their hashes. Without them it would take minutes until thousands of clients have logged in again after
-   * the restart of a member, or while somebody tries wrong passwords.
+   * Digests of right passwords with their hashes. Without them it would take minutes until
+   * thousands of clients have logged in again after the restart of a member.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
+  readonly #failedConnections = new LRUCache<string, true>({ max: MAX_FAILED });
   readonly #secret = randomBytes(32);
-  /** What the password of an unknown user is compared with, so that it takes as long as a wrong password. */
+  /** Stands in for a missing or unusable hash, so that it takes as long as a wrong password. */
   readonly #unknownHash: string;
 
   /** @param cost as etcd's `--bcrypt-cost`, 4 to 31 */
-  constructor(private readonly cost = DEFAULT_PASSWORD_COST) {
+  constructor(
+    private readonly member: Pick<MemberApi, 'auth' | 'linearizableRead'>,
+    private readonly logger: Logger,
+    private readonly cost = DEFAULT_PASSWORD_COST,
+  ) {
+    this.#reads = new SharedReads(member);
     this.#unknownHash = `$2a$${String(cost).padStart(2, '0')}$${'.'.repeat(53)}`;
   }
 
-  async hash(password: string, call: PasswordCall): Promise<string> {
+  async hash(name: string, password: string, call: WaitingCall): Promise<string> {
     if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) throw new StatusError(TOO_LONG);
-    return this.#inTurn(call, () => this.#bcrypt<string>('hashSync', password, this.cost));
+    return this.#inTurn(name, call, (endTurn) => {
+      endTurn();
+      return this.#bcrypt<string>('hashSync', password, this.cost);
+    });
   }
 
-  /** @param hash null: the user does not exist */
-  async verify(password: string, hash: string | null, call: PasswordCall): Promise<boolean> {
-    const digest = createHmac('sha256', this.#secret).update(`${hash} ${password}`).digest('base64');
+  /** Rejects unless `password` is the current password of the user. */
+  verify(name: string, password: string, call: WaitingCall): Promise<Authenticated> {
+    const read = this.#reads.fromNow();
+    return this.#inTurn(name, call, async (endTurn) => {
+      await read(endTurn);
+      const { view } = this.member.auth;
+      const { revision } = view;
+      if (!view.isEnabled) throw authNotEnabled();
+      const user = view.user(name);
+      if (user?.hasPassword === false) throw noPassword();
+      const hash = this.#usableHash(name, user?.passwordHash ?? '');
+      if (await this.#matches(password, hash, endTurn)) return { user: name, revision };
+      const { peerAddress } = call;
+      this.counts.failed++;
+      this.#failedConnections.set(peerAddress, true);
+      // bcrypt limits the number of these lines.
+      this.logger.warn({ user: shortText(name), peerAddress }, 'authentication failed');
+      throw authFailed();
+    });
+  }
+
+  /** Within a host, all connections that have sent a wrong password share a turn, as do those for one user. */
+  #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
+    const groups = () => [this.#failedConnections.has(call.peerAddress) ? 'failed' : 'other', shortText(name)];
+    return this.#queue.run(call, work, groups);
+  }
+
+  /** Root can store any text as a hash, and so can a backup. */
+  #usableHash(name: string, stored: string): string {
+    const [, digits = '', rest = ''] = HASH.exec(stored) ?? [];
+    const cost = Number(digits);
+    if (cost < MIN_COST || cost > MAX_COST) return this.#unknownHash;
+    if (cost <= Math.max(this.cost, MAX_FOREIGN_COST)) return `$2a$${digits}$${rest}`;
+    const reason = `its hash has the cost ${cost}; set a new password, or use --bcrypt-cost=${cost}`;
+    this.logger.warn({ user: shortText(name), reason }, 'cannot verify the password of a user');
+    return this.#unknownHash;
+  }
+
+  async #matches(password: string, hash: string, endTurn: () => void): Promise<boolean> {
+    // A character has at least one byte. One more keeps a surrogate pair at the end complete.
+    const used = password.slice(0, MAX_PASSWORD_BYTES + 1);
+    const digest = createHmac('sha256', this.#secret).update(`${hash} ${used}`).digest('base64');
     if (this.#verified.get(digest)) return true;
-    return this.#inTurn(call, async () => {
-      const isRight =
-        this.#verified.has(digest) || (await this.#bcrypt<boolean>('compareSync', password, hash ?? this.#unknownHash));
-      if (isRight) this.#verified.set(digest, true);
-      return isRight;
-    });
-  }
-
-  /** Runs `work` after all others. Rejects if the caller has given up by then. The service Auth limits how many wait. */
-  #inTurn<T>(call: PasswordCall, work: () => Promise<T>): Promise<T> {
-    let isCancelled = false;
-    call.onCancel(() => (isCancelled = true));
-    const result = this.#last.then(() => {
-      if (isCancelled) throw new StatusError(CANCELLED);
-      call.onCancel(null);
-      return work();
-    });
-    this.#last = result.catch(() => undefined);
-    return result;
+    endTurn();
+    const isRight = await this.#bcrypt<boolean>('compareSync', used, hash);
+    if (isRight) this.#verified.set(digest, true);
+    return isRight;
   }
 
   async #bcrypt<T>(method: 'hashSync' | 'compareSync', ...values: readonly (string | number)[]): Promise<T> {
@@ -79,7 +144,6 @@ export class Passwords {
   }
 
   #start(): Worker {
-    // It ends if a hash in the store is malformed.
     return new Worker(PROGRAM, { eval: true }).once('exit', () => (this.#thread = null));
   }
 }

@@ -5,6 +5,8 @@ import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands
 import type { KvResult } from '../../kv/results.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Authenticate } from '../../rpc/generated/raftkv.commands.js';
+import { FairQueue, type WaitingCall } from './fair-queue.js';
+import { SharedReads } from './shared-reads.js';
 
 /** A user whose password was verified. */
 export interface Authenticated {
@@ -22,14 +24,22 @@ export interface Issued {
 /** The kind of token (`--auth-token`) by which calls are authenticated. */
 export interface TokenScheme {
   /** Issues a token. Rejects with KV_AUTH_OLD_REVISION if users or roles have changed since the password was verified. */
-  issue(authenticated: Authenticated, call: Pick<CallContext, 'remainingMs'>): Promise<Issued>;
-  /** Returns the user of a token; null: the token is not valid. A promise only if it has to wait, since every call comes through here. */
-  verify(token: string): Credentials | null | Promise<Credentials | null>;
+  issue(authenticated: Authenticated, call: WaitingCall & Pick<CallContext, 'remainingMs'>): Promise<Issued>;
+  /**
+   * Returns the user of a token; null: the token is not valid. A promise only if it has to wait,
+   * since every call comes through here. It rejects if the call is cancelled.
+   */
+  verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null>;
 }
 
 /** etcd's simple tokens: random texts that every member receives in the log. The log holds only a digest of them. */
 export class SimpleTokens implements TokenScheme {
-  constructor(private readonly member: MemberApi) {}
+  readonly #unknown = new FairQueue();
+  readonly #reads: SharedReads;
+
+  constructor(private readonly member: MemberApi) {
+    this.#reads = new SharedReads(member);
+  }
 
   async issue({ user, revision }: Authenticated, { remainingMs }: Pick<CallContext, 'remainingMs'>): Promise<Issued> {
     const token = randomBytes(18).toString('base64url');
@@ -41,14 +51,17 @@ export class SimpleTokens implements TokenScheme {
     return { token, revision: result.revision };
   }
 
-  verify(token: string): Credentials | null | Promise<Credentials | null> {
+  verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
     const digest = digestOf(token);
     const find = (): Credentials | null => {
       const user = this.member.auth.userOfToken(digest);
       return user === null ? null : { user, revision: null };
     };
+    const found = find();
+    if (found) return found;
     // This member may not have applied the entry that created the token.
-    return find() ?? this.member.linearizableRead().then(find);
+    const read = this.#reads.fromNow();
+    return this.#unknown.run(call, (endTurn) => read(endTurn).then(find));
   }
 }
 

@@ -4,6 +4,7 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
 import type { Method } from '../../rpc/service.js';
+import type { WaitingCall } from '../auth/fair-queue.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, statusOf } from '../errors.js';
 
@@ -35,12 +36,12 @@ export class Authorizer {
   ) {}
 
   /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
-  checkRequest({ name, access }: Method, call: CallContext, request: Buffer): Decision {
+  checkRequest({ name, access }: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     // Clients may send their expired token when they log in again.
     if (!this.member.auth.view.isEnabled || name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
     const needed = request.length === 0 && access === 'KEYS' ? 'ANYBODY' : access;
-    const decision = this.check(needed, call, call.caller);
+    const decision = this.check(needed, call, call.caller, call);
     return decision instanceof Promise ? this.limit(request.length, decision) : decision;
   }
 
@@ -53,7 +54,7 @@ export class Authorizer {
   }
 
   /** @param known the caller, if it is known from the start: inside the process */
-  check(access: Access, call: CallContext, known: Credentials | null | undefined): Decision {
+  check(access: Access, call: CallContext, known: Credentials | null | undefined, waiting: WaitingCall): Decision {
     if (!this.member.auth.view.isEnabled) return null;
     if (known !== undefined) return this.#refusalOf(access, known);
     const token = call.metadata(TOKEN) ?? call.metadata(AUTHORIZATION)?.replace(BEARER, '');
@@ -66,7 +67,7 @@ export class Authorizer {
       call.caller = caller;
       return caller === null ? INVALID_AUTH_TOKEN : this.#refusalOf(access, caller);
     };
-    const found = this.tokens.verify(token);
+    const found = this.tokens.verify(token, waiting);
     if (!(found instanceof Promise)) return decide(found);
     return found.then(decide).catch((thrown: unknown) => statusOf(asError(thrown), this.logger));
   }
@@ -87,11 +88,12 @@ export class Authorizer {
 }
 
 /** The messages of a stream. The caller is authorized for each, since a token can expire. They keep their order. */
-export class AuthorizedMessages {
+export class AuthorizedMessages implements WaitingCall {
   readonly #known: Credentials | null | undefined;
   /** The message that is being authorized, after those before it. */
   #last: Promise<void> | null = null;
   #isOver = false;
+  #onCancel: (() => void) | null = null;
 
   /** @param abort ends the stream, and notifies its handler */
   constructor(
@@ -108,7 +110,7 @@ export class AuthorizedMessages {
   /** Calls `deliver` if the caller is authorized, and ends the stream otherwise. */
   pass(bytes: number, deliver: () => void): void {
     const { access, name } = this.method;
-    const check = (): Decision => (this.#isOver ? null : this.authorizer.check(access, this.call, this.#known));
+    const check = (): Decision => (this.#isOver ? null : this.authorizer.check(access, this.call, this.#known, this));
     const act = (refusal: CallStatus | null): void => {
       if (this.#isOver) return;
       // The watch service rejects each watch separately, and the stream stays open.
@@ -129,8 +131,17 @@ export class AuthorizedMessages {
     this.#last = last;
   }
 
+  get peerAddress(): string {
+    return this.call.peerAddress;
+  }
+
+  onCancel(listener: (() => void) | null): void {
+    this.#onCancel = listener;
+  }
+
   stop(): void {
     this.#isOver = true;
+    this.#onCancel?.();
   }
 
   #refuse(refusal: CallStatus): void {

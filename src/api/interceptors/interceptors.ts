@@ -89,13 +89,10 @@ export class Interceptors {
         if (decided === null) handle(request, call, end);
         else if (!(decided instanceof Promise)) end(decided);
         else {
-          let isCancelled = false;
-          call.onCancel(() => (isCancelled = true));
           decided
             .then((refusal) => {
-              call.onCancel(null);
               if (refusal) end(refusal);
-              else if (!isCancelled) handle(request, call, end);
+              else handle(request, call, end);
             })
             .catch((thrown: unknown) => end(statusOf(asError(thrown), logger)));
         }

@@ -1,8 +1,8 @@
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
 import { ROOT } from '../../kv/auth/auth-store.js';
-import { authFailed, authNotEnabled, KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
+import { KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
 import { FROM_KEY } from '../../kv/key.js';
-import { LimitedLog, type Logger, shortText } from '../../lib/logger.js';
+import type { Logger } from '../../lib/logger.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Permission_Type } from '../../rpc/generated/authpb.js';
 import {
@@ -14,21 +14,21 @@ import {
 } from '../../rpc/generated/etcdserverpb.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
-import { type CallContext, type ServiceTable, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
-import { StatusError } from '../errors.js';
-import { withoutPort } from '../../http2/peer-address.js';
+import type { CallContext, ServiceTable, UnaryContext } from '../../http2/handlers.js';
 import { type ResponseEncoder, unary } from './handler.js';
-import type { Passwords } from '../auth/passwords.js';
+import { noPassword, type Passwords } from '../auth/passwords.js';
 import type { Issued, TokenScheme } from '../auth/simple-tokens.js';
 import type { KvResult } from '../../kv/results.js';
 
 /** The permissions of the role root, as RoleGet returns them. */
 const EVERYTHING = { type: Permission_Type.READWRITE, key: '', rangeEnd: FROM_KEY };
 
-/** Limit for all requests that wait until their password is hashed. */
-const MAX_WAITING_BYTES = 16 * 1024 * 1024;
-/** What each of these requests counts in addition. */
-const OVERHEAD_BYTES = 1024;
+/** Decodes base64 with padding, and ignores line ends, as etcd does. Null if it is malformed. */
+function fromBase64(text: string): string | null {
+  const joined = text.replace(/[\r\n]/g, '');
+  const isValid = joined.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(joined);
+  return isValid ? Buffer.from(joined, 'base64').toString() : null;
+}
 
 /** etcdserverpb.Auth. Changes go through the log; of a password, the log holds only a hash. */
 export function authService(
@@ -67,23 +67,12 @@ export function authService(
     if (!isOwn) member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
   };
 
-  const failures = new LimitedLog(logger);
   /** Verifies the password and issues a token. */
   const login = async ({ name, password }: AuthenticateRequest, call: UnaryContext): Promise<Issued> => {
-    await member.linearizableRead();
     for (;;) {
-      const { view } = member.auth;
-      const { revision } = view;
-      if (!view.isEnabled) throw authNotEnabled();
-      const user = view.user(name);
-      if (user?.hasPassword === false) throw new KvError('KV_AUTH_NO_PASSWORD_USER', 'the user has no password');
-      if (!(await passwords.verify(password, user?.passwordHash ?? null, call))) {
-        const fields = { user: shortText(name), peerAddress: call.peerAddress };
-        failures.warn(`${shortText(name)} ${withoutPort(call.peerAddress)}`, fields, 'authentication failed');
-        throw authFailed();
-      }
+      const authenticated = await passwords.verify(name, password, call);
       try {
-        return await tokens.issue({ user: name, revision }, call);
+        return await tokens.issue(authenticated, call);
       } catch (thrown) {
         // Users or roles have changed meanwhile.
         if (!(thrown instanceof KvError && thrown.code === 'KV_AUTH_OLD_REVISION')) throw thrown;
@@ -91,13 +80,18 @@ export function authService(
     }
   };
 
-  let waitingBytes = 0;
-  /** Limits the memory of requests that wait until their password is hashed. */
-  const limited = async <T>(requestBytes: number, run: () => Promise<T>): Promise<T> => {
-    const bytes = OVERHEAD_BYTES + requestBytes;
-    if (waitingBytes + bytes > MAX_WAITING_BYTES) throw new StatusError(TOO_MANY_REQUESTS);
-    waitingBytes += bytes;
-    return run().finally(() => (waitingBytes -= bytes));
+  /** Without a password the request contains the hash. If that is empty too, no password matches. */
+  const newHash = async (request: AuthUserChangePasswordRequest, call: UnaryContext): Promise<string> => {
+    const { name, password, hashedPassword } = request;
+    if (password !== '') return passwords.hash(name, password, call);
+    const hash = fromBase64(hashedPassword);
+    if (hash !== null) return hash;
+    // The errors of etcd, in its order.
+    await member.linearizableRead();
+    const user = member.auth.view.user(name);
+    if (user === undefined) throw userNotFound();
+    if (user.hasPassword) throw noPassword();
+    return '';
   };
 
   return {
@@ -108,14 +102,13 @@ export function authService(
         const { isEnabled: enabled, revision: authRevision } = member.auth.view;
         return { enabled, authRevision };
       }),
-      unary(AuthService.Authenticate, logger, async (request, call, requestBytes) => {
-        const { token, revision } = await limited(requestBytes, () => login(request, call));
+      unary(AuthService.Authenticate, logger, async (request, call) => {
+        const { token, revision } = await login(request, call);
         return encoder.encode(revision, AuthenticateResponse.encode({ token }));
       }),
-      unary(AuthService.UserAdd, logger, async (request, call, requestBytes) => {
+      unary(AuthService.UserAdd, logger, async (request, call) => {
         const hasPassword = request.options?.noPassword !== true;
-        const hash = () => passwords.hash(request.password, call);
-        const hashedPassword = hasPassword ? await limited(requestBytes, hash) : '';
+        const hashedPassword = hasPassword ? await passwords.hash(request.name, request.password, call) : '';
         const entry = AuthUserAddRequest.encode({ ...request, password: '', hashedPassword });
         return propose(AuthOperation.userAdd, entry, call);
       }),
@@ -130,8 +123,8 @@ export function authService(
         return { users: member.auth.view.userNames() };
       }),
       change(AuthOperation.userDelete, AuthService.UserDelete),
-      unary(AuthService.UserChangePassword, logger, async (request, call, requestBytes) => {
-        const hashedPassword = await limited(requestBytes, () => passwords.hash(request.password, call));
+      unary(AuthService.UserChangePassword, logger, async (request, call) => {
+        const hashedPassword = await newHash(request, call);
         const entry = AuthUserChangePasswordRequest.encode({ ...request, password: '', hashedPassword });
         return propose(AuthOperation.userChangePassword, entry, call);
       }),

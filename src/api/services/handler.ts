@@ -22,13 +22,13 @@ import { StatusError, statusOf } from '../errors.js';
 export function unary<Request>(
   method: Method<Request, unknown>,
   logger: Logger,
-  handle: (request: Request, context: UnaryContext, requestBytes: number) => Promise<Uint8Array>,
+  handle: (request: Request, context: UnaryContext) => Promise<Uint8Array>,
 ): [path: string, handler: UnaryHandler] {
   const respond = async (bytes: Buffer, context: UnaryContext): Promise<Uint8Array> => {
     const request = method.request.decode(bytes);
     // The deadline may have passed while the request waited in a queue: then it must not be executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
-    return handle(request, context, bytes.length);
+    return handle(request, context);
   };
   const handler: UnaryHandler = (bytes, context, reply) => {
     respond(bytes, context).then(

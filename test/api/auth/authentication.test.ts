@@ -15,8 +15,9 @@ const FAILED = 'authentication failed, invalid user ID or password';
 async function authenticating() {
   const member = new FakeMember();
   enableUsers(member.authStore);
-  const passwords = new Passwords(4);
-  const passwordHash = await passwords.hash('right', new TestCall());
+  const lines: LogLine[] = [];
+  const passwords = new Passwords(member, recordingLogger(lines), 4);
+  const passwordHash = await passwords.hash('alice', 'right', new TestCall());
   member.authStore.setUser({ name: 'alice', passwordHash, hasPassword: true, roles: [] });
   member.authStore.setUser({ name: 'carol', passwordHash: '', hasPassword: false, roles: [] });
   /** The auth revisions of all issued tokens. */
@@ -32,14 +33,10 @@ async function authenticating() {
     },
     verify: () => assert.fail('no call has a token'),
   };
-  const lines: LogLine[] = [];
   const table = authService(member, new ResponseEncoder(member), recordingLogger(lines), passwords, tokens);
-  const login = (name: string, password: string, remainingMs = Infinity, padding = ''): Promise<string> =>
+  const login = (name: string, password: string, remainingMs = Infinity): Promise<string> =>
     new Promise((resolve) => {
-      // Of a repeated field, only the last value counts.
-      const request = Buffer.concat(
-        [{ name: padding }, { name, password }].map((part) => AuthenticateRequest.encode(part)),
-      );
+      const request = AuthenticateRequest.encode({ name, password });
       const call = new TestCall({ remainingMs, peerAddress: '10.0.0.1:1' });
       table.unary.get(AuthService.Authenticate.path)?.(request, call, (failure) => resolve(wordOf(failure)));
     });
@@ -71,14 +68,6 @@ test('verifies the password again when users or roles have changed meanwhile', a
     member.authStore.raiseRevision();
   };
   assert.equal(await login('alice', 'right'), FAILED);
-});
-
-test('limits the memory of logins that wait, including bytes without effect', async () => {
-  const { login, member } = await authenticating();
-  member.readOutcome = 'silence';
-  const long = 'x'.repeat(1024 * 1024);
-  const waiting = Array.from({ length: 15 }, () => login('alice', 'short', Infinity, long));
-  assert.equal(await Promise.race([...waiting, login('alice', long)]), 'too many requests');
 });
 
 test('logs the user and address of a failed login, but no password', async () => {

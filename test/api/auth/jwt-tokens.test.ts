@@ -5,7 +5,7 @@ import { JwtTokens, type JwtTokenOptions } from '../../../src/api/auth/jwt-token
 import type { Credentials } from '../../../src/kv/auth/permissions.js';
 import { FakeMember } from '../fake-member.js';
 import { recordingLogger, type LogLine } from '../../lib/recording-logger.js';
-import { enableUsers } from './support.js';
+import { enableUsers, TestCall } from './support.js';
 
 const TTL_MS = 300_000;
 /** 2026-11-28T09:00:00Z, and a half second. */
@@ -29,8 +29,9 @@ function jwt(options: Partial<JwtTokenOptions> = {}) {
   const time = { now: NOW_MS };
   const all = { ...keysOf('HS256'), ttlMs: TTL_MS, now: () => time.now, ...options };
   const tokens = new JwtTokens(member, all, recordingLogger(lines));
-  const issue = async (revision = member.authStore.revision) => (await tokens.issue({ user: 'alice', revision })).token;
-  const verify = async (token: string): Promise<Credentials | null> => tokens.verify(token);
+  const issue = async (revision = member.authStore.revision) =>
+    (await tokens.issue({ user: 'alice', revision }, new TestCall())).token;
+  const verify = async (token: string): Promise<Credentials | null> => tokens.verify(token, new TestCall());
   return { member, issue, verify, time, lines, reasons: () => lines.map(({ fields }) => fields['reason']) };
 }
 

@@ -1,47 +1,68 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Passwords } from '../../../src/api/auth/passwords.js';
-import { TestCall } from './support.js';
+import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { FakeMember } from '../fake-member.js';
+import { enableUsers, TestCall } from './support.js';
 
 /** Of `pässword`, made by etcd with --bcrypt-cost=4. */
 const ETCD_HASH = '$2a$04$0.E8SEGeWbCjjgg4VIoE1utXjIwP7/JIXG5mQMKYiSBGfaNUb.EpK';
-const call = new TestCall();
+const from = (port: number): TestCall => new TestCall({ peerAddress: `10.0.0.1:${port}` });
+
+/** The users root and alice have the password `pässword`; bob has an empty hash. */
+function withUsers() {
+  const member = new FakeMember();
+  enableUsers(member.authStore);
+  const setHash = (name: string, passwordHash: string): void =>
+    member.authStore.setUser({ name, passwordHash, hasPassword: true, roles: [] });
+  for (const name of ['root', 'alice']) setHash(name, ETCD_HASH);
+  const lines: LogLine[] = [];
+  const passwords = new Passwords(member, recordingLogger(lines), 4);
+  /** Resolves to the number of wrong passwords so far, or to the error. */
+  const logIn = (name: string, password: string, call = from(1)): Promise<number | string> =>
+    passwords.verify(name, password, call).then(
+      () => passwords.counts.failed,
+      (error: Error & { code?: string }) => error.code ?? error.message,
+    );
+  return { passwords, setHash, logIn, lines };
+}
 
 test('accepts the right password only, also with a hash of etcd', async () => {
-  const passwords = new Passwords(4);
-  const hash = await passwords.hash('secret', call);
-  for (const [password, given, isRight] of [
-    ['secret', hash, true],
-    ['secret', hash, true],
-    ['secreu', hash, false],
-    ['pässword', ETCD_HASH, true],
-    ['password', ETCD_HASH, false],
-    ['secret', null, false],
-    ['secret', '', false],
+  const { passwords, setHash, logIn } = withUsers();
+  assert.equal(await logIn('alice', 'pässword'), 0);
+  const longest = `${'x'.repeat(71)}y`;
+  setHash('alice', await passwords.hash('alice', longest, from(1)));
+  assert.equal(await logIn('alice', longest), 0);
+  assert.equal(await logIn('alice', `${longest} is ignored`), 0);
+  for (const [name, password] of [
+    ['alice', 'pässword'],
+    ['alice', 'x'.repeat(72)],
+    ['nobody', 'pässword'],
+    ['bob', ''],
   ] as const) {
-    assert.equal(await passwords.verify(password, given, call), isRight, `${password} ${given}`);
+    assert.equal(await logIn(name, password), 'KV_AUTH_FAILED', name);
   }
-  await assert.rejects(passwords.hash('x'.repeat(73), call), { message: 'bcrypt: password length exceeds 72 bytes' });
+  await assert.rejects(passwords.hash('alice', 'x'.repeat(73), from(1)), {
+    message: 'bcrypt: password length exceeds 72 bytes',
+  });
 });
 
-test('does not hash the passwords of callers that have given up, and not twice for those that wait together', async () => {
-  const passwords = new Passwords(4);
-  const hash = await passwords.hash('secret', call);
-  const verify = (context = new TestCall()) => passwords.verify('secret', hash, context);
-  const order: string[] = [];
-  const impatient = new TestCall();
-  const all = [
-    verify().then(() => order.push('first')),
-    passwords.verify('wrong', hash, new TestCall()).then(() => order.push('wrong')),
-    assert.rejects(verify(impatient), { message: 'context canceled' }).then(() => order.push('impatient')),
-    verify().then(() => order.push('last')),
-  ];
-  impatient.cancel();
-  await Promise.all(all);
-  assert.deepEqual(order, ['first', 'wrong', 'impatient', 'last']);
-  // It does not wait for the password that is being hashed.
-  const slow = passwords.verify('wrong', hash, new TestCall()).then(() => order.push('slow'));
-  await verify().then(() => order.push('known'));
-  await slow;
-  assert.deepEqual(order.slice(4), ['known', 'slow']);
+test('a caller that hangs up has learned nothing, or its guess counts', async () => {
+  const { logIn, lines } = withUsers();
+  await logIn('root', 'pässword');
+  await new Promise(setImmediate);
+  const calls = [from(1), from(2), from(3)];
+  const outcomes = ['first', 'pässword', 'second'].map((guess, place) => logIn('root', guess, calls[place]));
+  for (const call of calls) call.cancel();
+  assert.deepEqual(await Promise.all(outcomes), ['KV_AUTH_FAILED', 'context canceled', 'context canceled']);
+  assert.equal(await logIn('root', 'pässword'), 1);
+  assert.equal(lines.length, 1);
+});
+
+test('guesses on many connections delay neither other users, nor new connections once they have failed', async () => {
+  const { logIn } = withUsers();
+  const guess = () => Promise.all(Array.from({ length: 20 }, (_, port) => logIn('root', 'wrong', from(port))));
+  const [, beforeAlice] = await Promise.all([guess(), logIn('alice', 'pässword', from(100))]);
+  const [, beforeRoot] = await Promise.all([guess(), logIn('root', 'pässword', from(101))]);
+  assert.ok(Number(beforeAlice) <= 1 && Number(beforeRoot) <= 21, `${beforeAlice} ${beforeRoot}`);
 });

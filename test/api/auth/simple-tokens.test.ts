@@ -6,9 +6,10 @@ import { oldAuthRevision } from '../../../src/kv/errors.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { Authenticate } from '../../../src/rpc/generated/raftkv.commands.js';
 import { FakeMember } from '../fake-member.js';
+import { TestCall } from './support.js';
 
 const ALICE = { user: 'alice', revision: 9 };
-const CALL = { remainingMs: 1_000 };
+const CALL = new TestCall({ remainingMs: 1_000 });
 
 test('the log contains the digest of a token, by which every member finds its user', async () => {
   const member = new FakeMember();
@@ -17,12 +18,12 @@ test('the log contains the digest of a token, by which every member finds its us
   const { request } = decodeAuthCommand(member.asked[0]?.request as Buffer);
   const { name, revision, digest } = Authenticate.decode(request);
   assert.deepEqual([name, revision, request.includes(token)], ['alice', 9, false]);
-  const found = tokens.verify(token);
+  const found = tokens.verify(token, CALL);
   // The member applies the entry before the read returns.
   member.tokens.set(digest, 'alice');
   assert.deepEqual(await found, { user: 'alice', revision: null });
-  assert.deepEqual(tokens.verify(token), { user: 'alice', revision: null });
-  assert.equal(await tokens.verify('other'), null);
+  assert.deepEqual(tokens.verify(token, CALL), { user: 'alice', revision: null });
+  assert.equal(await tokens.verify('other', CALL), null);
   assert.notEqual((await tokens.issue(ALICE, CALL)).token, token);
 });
 
@@ -32,5 +33,16 @@ test('reports the errors of the member', async () => {
   member.kvOutcome = oldAuthRevision(9, 10);
   await assert.rejects(tokens.issue(ALICE, CALL), { code: 'KV_AUTH_OLD_REVISION' });
   member.readOutcome = new MemberError('MEMBER_NO_LEADER', 'no leader');
-  await assert.rejects(async () => tokens.verify('other'), { code: 'MEMBER_NO_LEADER' });
+  await assert.rejects(async () => tokens.verify('other', CALL), { code: 'MEMBER_NO_LEADER' });
+});
+
+test('unknown tokens share their linearizable reads, but none that began before they arrived', async (t) => {
+  const member = new FakeMember();
+  const { mock } = t.mock.method(member, 'linearizableRead');
+  const tokens = new SimpleTokens(member);
+  const verify = async (port: number) => tokens.verify('other', new TestCall({ peerAddress: `10.0.0.1:${port}` }));
+  await Promise.all(Array.from({ length: 1_000 }, (_, place) => verify(place % 10)));
+  assert.equal(mock.callCount(), 2);
+  await verify(1);
+  assert.equal(mock.callCount(), 3);
 });

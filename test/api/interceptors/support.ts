@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
+import { FairQueue } from '../../../src/api/auth/fair-queue.js';
 import type { TokenScheme } from '../../../src/api/auth/simple-tokens.js';
 import { Audit, type AuditEntry, type AuditLevel } from '../../../src/api/interceptors/audit.js';
 import { Authorizer } from '../../../src/api/interceptors/authorize.js';
@@ -20,9 +22,9 @@ import { FakeStream } from '../services/watch-support.js';
 /** The tokens are the names of their users. Those that begin with `late` are verified one turn later. */
 const tokens: TokenScheme = {
   issue: () => assert.fail('no token is issued here'),
-  verify: (token) => {
+  verify: (token, call) => {
     const caller = token === 'void' ? null : { user: token.replace('late ', ''), revision: null };
-    return token.startsWith('late') ? new Promise((resolve) => setImmediate(() => resolve(caller))) : caller;
+    return token.startsWith('late') ? new FairQueue().run(call, () => setImmediate(caller)) : caller;
   },
 };
 

@@ -1,0 +1,23 @@
+import type { MemberApi } from '../../member/api.js';
+
+/**
+ * Linearizable reads for the jobs of a FairQueue. One read serves all calls that arrived before it
+ * began, so a flood of calls does not use up the member's limit for waiting reads.
+ */
+export class SharedReads {
+  #latest: Promise<void> = Promise.resolve();
+
+  constructor(private readonly member: Pick<MemberApi, 'linearizableRead'>) {}
+
+  /** Call it when a call arrives. Its result waits for a read that has begun since then. */
+  fromNow(): (endTurn: () => void) => Promise<void> {
+    const tooOld = this.#latest;
+    return (endTurn) => {
+      if (this.#latest === tooOld) {
+        endTurn();
+        this.#latest = this.member.linearizableRead();
+      }
+      return this.#latest;
+    };
+  }
+}
