@@ -123,10 +123,10 @@ export class PendingProposals {
   /** Sends a proposal again, or fails it, if it certainly was not and will not be committed. */
   #retryOrFailIfLost(sequence: number, pending: Pending): void {
     if (pending.sentTerm === 0 || pending.sentTerm >= this.#appliedTerm || sequence < this.#unseenBefore) return;
-    if (pending.isAppended) {
+    if (pending.isAppended || !pending.kept) {
       const text = 'the leader changed before the proposal was committed';
       this.#end(sequence, pending, new MemberError('MEMBER_LEADER_CHANGED', text));
-    } else if (pending.kept) {
+    } else {
       pending.sentTerm = 0;
       pending.kept.send();
     }

@@ -4,16 +4,13 @@ import { COMMAND_HEADER_BYTES, CommandKind, decodeCommand } from '../../src/kv/c
 import type { Done } from '../../src/member/api.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance.js';
-import type { Member } from '../../src/member/member.js';
 import { PendingProposals } from '../../src/member/proposals.js';
-import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { MemberId } from '../../src/raft/messages.js';
-import { LONG_MS, memberHome, peers, put, startLeader } from './support.js';
+import { lead, LONG_MS, memberHome, peers, put, startLeader } from './support.js';
 import { until } from '../until.js';
 
 /** A PutRequest with key `k`. */
 const PUT = Buffer.from([0x0a, 1, 0x6b]);
-const NO_OP = Buffer.alloc(0);
 const CLUSTER = [1n, 2n, 3n];
 
 /** Member 1 of three, and the puts that it has forwarded. The leaders do not respond. */
@@ -29,28 +26,6 @@ async function follower(t: TestContext) {
     },
   });
   return { ...(await (await memberHome(t, CLUSTER)).start(transport)), sentTo, payloads };
-}
-
-/** The leader of `term` appends and commits the entry at `index`. */
-async function lead(
-  member: Member,
-  leaderId: MemberId,
-  term: number,
-  index: number,
-  payload: Buffer = NO_OP,
-): Promise<void> {
-  const prevLogTerm = member.node.raft.log.termAt(index - 1) ?? 0;
-  const entries = [makeEntry(index, term, payload)];
-  await member.peerHandler.appendEntries({
-    term,
-    leaderId,
-    prevLogIndex: index - 1,
-    prevLogTerm,
-    entries,
-    leaderCommit: index,
-    round: 0,
-  });
-  await until('it is applied', () => member.node.raft.lastApplied >= index);
 }
 
 test('does not forward a write whose deadline passed before a leader was known', async (t) => {
@@ -148,4 +123,14 @@ test('fails a write that only the previous leader had appended, when the next le
     errors.map((error) => (error as { code: string }).code),
     ['MEMBER_LEADER_CHANGED'],
   );
+});
+
+test('fails a lost write that was too large to keep, when the next leader commits an entry', () => {
+  const errors: unknown[] = [];
+  const pending = new PendingProposals(7);
+  const sequence = pending.add((error) => void errors.push((error as { code?: string }).code), 1_000, 4);
+  pending.keep(sequence, Infinity, () => assert.fail('it was not kept'));
+  pending.onAppendResult(sequence, { kind: 'unknown', term: 4 });
+  pending.onApplied({ term: 5 }, null, null);
+  assert.deepEqual(errors, ['MEMBER_LEADER_CHANGED']);
 });

@@ -3,10 +3,11 @@ import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Transport } from '../../src/raft/ports.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
-import { temporaryDirectory } from '../storage/fixtures.js';
+import { type Cleanup, temporaryDirectory } from '../storage/fixtures.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import { isPublished } from '../../src/member/background-tasks.js';
@@ -39,7 +40,7 @@ function counted<T extends object>(target: T, replaced: Partial<T> = {}): T {
 }
 
 /** Makes the writes of a disk fail, or wait. */
-class FaultyDisk {
+export class FaultyDisk {
   writes: 'succeed' | 'fail' | 'wait' = 'succeed';
   waitingWrites = 0;
   /** The error of failing writes. */
@@ -86,6 +87,9 @@ export const agreeingPeers = peers({
   appendEntries: async (_peer, { term }) => ({ term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false }),
 });
 
+/** For a follower that gets no heartbeats: it starts no election during the test. */
+export const LONG_ELECTION_TIMEOUT = { raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 } };
+
 export interface Started {
   readonly member: Member;
   readonly disk: FaultyDisk;
@@ -95,7 +99,7 @@ export interface Started {
 }
 
 /** A data directory for member 1 of `ids`, which a test can start repeatedly. The member stops after the test. */
-export async function memberHome(t: TestContext, ids: readonly bigint[]) {
+export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
   const members: Member[] = [];
   const clock = new ManualClock();
   const ticking = setInterval(() => diskOperations === 0 && clock.tick(TICK_MS), 1);
@@ -152,6 +156,28 @@ export async function startLeader(
   const started = await home.start(ids.length > 1 ? agreeingPeers : peers(), options, ports);
   await until('the start is published', () => isPublished(started.member));
   return { ...started, home };
+}
+
+/** The leader of `term` appends and commits the entry at `index`. */
+export async function lead(
+  member: Member,
+  leaderId: bigint,
+  term: number,
+  index: number,
+  payload: Buffer = Buffer.alloc(0),
+): Promise<void> {
+  const prevLogTerm = member.node.raft.log.termAt(index - 1) ?? 0;
+  const entries = [makeEntry(index, term, payload)];
+  await member.peerHandler.appendEntries({
+    term,
+    leaderId,
+    prevLogIndex: index - 1,
+    prevLogTerm,
+    entries,
+    leaderCommit: index,
+    round: 0,
+  });
+  await until('it is applied', () => member.node.raft.lastApplied >= index);
 }
 
 export function write(member: Member, kind: CommandKind, request: Buffer): Promise<KvResult> {

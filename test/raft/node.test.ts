@@ -95,6 +95,22 @@ test('a member that stops during the installation of a snapshot does not reply t
   assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 0);
 });
 
+test('a follower sends its reads to the next leader without a pause', async () => {
+  const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
+  const [frozen, next, reader] = [cluster.member('n1'), cluster.member('n2'), cluster.member('n3')];
+  const reads: (number | null)[] = [];
+  reader.up.readIndex(Infinity, (index) => reads.push(index));
+  await cluster.drain();
+  const transfer = frozen.up.transferLeadership(next.id);
+  await cluster.drain();
+  // The reader learns of term and leader from the same message, and gets no reply from n1.
+  await cluster.deliverAll(
+    ({ rpc, to }) => !(rpc === 'readIndex' && to === frozen) && !(rpc === 'requestVote' && to === reader),
+  );
+  await transfer;
+  assert.deepEqual(reads, [2]);
+});
+
 test('a member with a failed disk stops without a reply', async () => {
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
   const { disk, up } = cluster.member('n1');

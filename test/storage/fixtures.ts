@@ -8,8 +8,13 @@ import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Database, Disk } from '../../src/storage/disk.js';
 import { LevelDisk } from '../../src/storage/level-disk.js';
 
+/** A test, or something else that runs these functions at its end, in their order. */
+export interface Cleanup {
+  after(run: () => unknown): void;
+}
+
 /** A fresh directory that goes with the test. */
-export async function temporaryDirectory(t?: TestContext): Promise<string> {
+export async function temporaryDirectory(t?: Cleanup): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'raftkv-storage-'));
   t?.after(() => rm(path, { recursive: true, force: true }));
   return path;

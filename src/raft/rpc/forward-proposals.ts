@@ -27,11 +27,15 @@ function takeBatch(proposals: readonly WaitingProposal[], from: number, maxBytes
   return batch;
 }
 
-/** Sender: one task per RPC. */
+/**
+ * Sender: one task per RPC. When the term ends before the reply, the outcome is unknown: the
+ * leader may be frozen, and the log of the next one shows whether it has appended the proposals.
+ */
 async function forwardProposalsTo(raft: Raft, leader: MemberId, batch: readonly WaitingProposal[]): Promise<void> {
   const term = raft.currentTerm;
   const proposals = batch.map(({ payload }) => payload);
-  const reply = await raft.ports.transport.forwardProposals(leader, { term, originId: raft.id, proposals });
+  const args: ForwardProposalsArgs = { term, originId: raft.id, proposals };
+  const reply = await raft.replyInTerm(raft.ports.transport.forwardProposals(leader, args));
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   for (const [position, proposal] of batch.entries()) {
     if (!reply) proposal.done({ kind: 'unknown', term });

@@ -46,8 +46,10 @@ async function readIndexFrom(raft: Raft, leader: MemberId, reads: readonly Waiti
     for (const read of reads) read.done(reply.readIndex);
     return;
   }
-  raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   for (const read of reads) raft.waiting.addRead(read);
+  // The leader of a later term is asked at once.
+  if (raft.currentTerm > args.term) raft.scheduleTurn();
+  else raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   if (raft.stopped) raft.waiting.failAll();
 }
 
