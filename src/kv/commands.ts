@@ -130,13 +130,22 @@ export function decodeCommand(payload: Buffer): Command {
 
 /** What a command `publishMember` publishes. Null for every other payload, also a malformed one. */
 export function publicationOf(payload: Buffer): Member | null {
-  if (((payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT)) !== CommandKind.publishMember) return null;
+  if (kindOf(payload) !== CommandKind.publishMember) return null;
   try {
     return Member.decode(decodeCommand(payload).request);
   } catch (error) {
     if (asKvError(error) === null) throw error;
     return null;
   }
+}
+
+/** Whether `payload` has the kind of a membership change. Reads only its first byte. */
+export function isMemberChange(payload: Buffer): boolean {
+  return kindOf(payload) === CommandKind.changeMember;
+}
+
+function kindOf(payload: Buffer): number {
+  return (payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT);
 }
 
 function decodeCredentials(payload: Buffer): { readonly caller: Credentials; readonly end: number } {

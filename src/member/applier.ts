@@ -8,6 +8,7 @@ import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '..
 import type { Backup } from './api.js';
 import { AppliedWaiters } from './applied-waiters.js';
 import type { KeySpace } from './member-disk.js';
+import { checkChangeEntry } from './membership/received-changes.js';
 import type { MemberOptions } from './options.js';
 import type { PendingProposals } from './proposals.js';
 import { SlowApplies } from './slow-applies.js';
@@ -89,6 +90,10 @@ export class Applier implements StateMachine {
 
   admitProposal(payload: Buffer, origin: MemberId): Buffer {
     return admitForwardedCommand(payload, origin);
+  }
+
+  checkEntry(entry: Entry, before: Configuration): void {
+    checkChangeEntry(entry, before, this.kv.removedMembers);
   }
 
   apply(entries: readonly Entry[]): void | Promise<void> {
@@ -224,8 +229,8 @@ export class Applier implements StateMachine {
     });
   }
 
-  receiveSnapshot(): Promise<IncomingSnapshot> {
-    return this.keySpace.receiveSnapshot();
+  receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
+    return this.keySpace.receiveSnapshot(marker);
   }
 
   installSnapshot(marker: SnapshotMarker): Promise<void> {

@@ -5,10 +5,10 @@ import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
 import { RaftLog } from '../raft/log.js';
-import type { Configuration, LogIndex } from '../raft/messages.js';
+import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
 import { type Disk, kvDatabase } from '../storage/disk.js';
-import { DamageError, OtherMemberError } from '../storage/errors.js';
+import { DamageError, OtherMemberError, SnapshotStreamError } from '../storage/errors.js';
 import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
 import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
@@ -80,6 +80,14 @@ const unavailable = () => new MemberError('MEMBER_REPAIRING', 'the data of this 
 
 const NO_DATA: KvStore = { get: () => undefined, write: () => Promise.reject(unavailable()), async *scan() {} };
 
+/** Called before the log switches to a snapshot: afterwards there is no way back. */
+async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): Promise<void> {
+  const { appliedIndex, appliedTerm } = await loadState(store);
+  if (appliedIndex === index && appliedTerm === term) return;
+  const found = `the snapshot ends with entry ${appliedIndex} of term ${appliedTerm}`;
+  throw new SnapshotStreamError(`${found}, its marker names entry ${index} of term ${term}`);
+}
+
 function isDamage(error: unknown): error is DamageError | DamagedStoreError {
   return error instanceof DamageError || error instanceof DamagedStoreError;
 }
@@ -138,8 +146,8 @@ export class KeySpace {
     return this.#stream(view, backupChunks(view, recordBytes));
   }
 
-  receiveSnapshot(): Promise<IncomingSnapshot> {
-    return SnapshotWriter.open(this.disk, this.#otherDatabase);
+  receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
+    return SnapshotWriter.open(this.disk, this.#otherDatabase, (store) => checkPosition(store, marker));
   }
 
   /** Called when the log has switched to the received snapshot. Returns its state machine, which the caller assigns to `kv`. */

@@ -1,4 +1,5 @@
 import type * as wire from '../rpc/generated/raftkv.raft.js';
+import { MalformedMessageError } from '../rpc/wire.js';
 
 /** A period with at most one leader (§5.1). Whole numbers, from 1; 0 is before the first election. */
 export type Term = number;
@@ -59,3 +60,15 @@ export type {
 
 /** A pre-candidate asks for pre-votes, without a new term (thesis 9.6). */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
+
+/** Each election raises the term by one. With a thousand elections a second, an absent member misses this many in fifty days. */
+export const MAX_TERM_LEAP = 2 ** 32;
+
+/**
+ * @param ownTerm of the receiver of a request, or of the request that a reply belongs to
+ * @throws MalformedMessageError
+ */
+export function checkTerm(term: Term, ownTerm: Term): void {
+  if (term - ownTerm <= MAX_TERM_LEAP) return;
+  throw new MalformedMessageError(`term ${term} is impossible after term ${ownTerm}`);
+}

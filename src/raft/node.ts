@@ -1,3 +1,4 @@
+import { MalformedMessageError } from '../rpc/wire.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
 import type {
   AppendEntriesArgs,
@@ -12,6 +13,7 @@ import type {
   Term,
   TimeoutNowArgs,
 } from './messages.js';
+import { checkTerm } from './messages.js';
 import type { RaftOptions } from './options.js';
 import type { ProposalOutcome } from './waiting-requests.js';
 import type { Loaded, PeerHandler, RaftPorts } from './ports.js';
@@ -103,16 +105,22 @@ export class PeerReceiver implements PeerHandler {
   readonly readIndex = (args: ReadIndexArgs) => this.#answer(answerReadIndex, args);
   readonly forwardRequest = (args: ForwardedRequest) => this.#answer(answerForwardRequest, args);
 
-  /** There is no reply when the member has stopped, or when the term is implausible. An error stops the member. */
+  /**
+   * There is no reply when the member has stopped. A MalformedMessageError is the fault of the
+   * sender, and goes to the transport. It is thrown only before the message changes anything: code
+   * that changes the state runs in Raft.guard. Every other error stops the member.
+   */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,
     args: Args,
   ): Promise<Reply | null> {
     if (!this.raft.isParticipating && !this.raft.stopped) await this.raft.participating.wait();
-    if (this.raft.stopped || !this.raft.plausibility.isPlausibleTerm(args.term)) return null;
+    if (this.raft.stopped) return null;
+    checkTerm(args.term, this.raft.currentTerm);
     try {
       return await answer(this.raft, args);
     } catch (error) {
+      if (error instanceof MalformedMessageError) throw error;
       this.raft.fail(error);
       return null;
     }

@@ -1,56 +1,60 @@
-import { LimitedLog } from '../lib/logger.js';
+import { MalformedMessageError } from '../rpc/wire.js';
 import { isOneStep } from './configuration.js';
-import type { AppendEntriesArgs, Configuration, MemberId, Term } from './messages.js';
+import type { AppendEntriesArgs, Configuration, Entry, LogIndex, MemberId, Term } from './messages.js';
 import type { RaftLog } from './log.js';
-import type { Clock, Logger } from './ports.js';
+import type { StateMachine } from './ports.js';
 
 /*
- * Raft trusts all members of the cluster. But a message with an impossible term or configuration comes from a fault or an attack, and
- * would do lasting damage. Such messages are ignored and logged.
+ * Raft trusts all members of the cluster. But a message that no correct member sends would stop its
+ * receiver, or do lasting damage. These checks compare a message with the state of the receiver.
+ * They run before the message changes anything, and throw MalformedMessageError: the sender then
+ * loses its connection. The checks that need no state are in src/transport/messages.ts.
  */
 
-/** Each election raises the term by one. With a thousand elections a second, an absent member misses this many in fifty days. */
-export const MAX_TERM_LEAP = 2 ** 32;
-
-interface CheckedMember {
+interface Receiver {
   readonly currentTerm: Term;
+  readonly leaderId: MemberId | null;
+  readonly commitIndex: LogIndex;
   readonly log: RaftLog;
-  readonly ports: { readonly clock: Clock; readonly logger: Logger };
+  readonly ports: { readonly stateMachine: Pick<StateMachine, 'checkEntry'> };
 }
 
-export class PlausibilityCheck {
-  readonly #limited: LimitedLog;
+/** Checks the sender of AppendEntries and InstallSnapshot: a term has at most one leader (§5.2). */
+export function checkLeader({ currentTerm, leaderId }: Receiver, term: Term, sender: MemberId): void {
+  if (term !== currentTerm || leaderId === null || leaderId === sender) return;
+  throw new MalformedMessageError(
+    `member ${sender.toString(16)} claims to lead term ${term}, whose leader is ${leaderId.toString(16)}`,
+  );
+}
 
-  constructor(private readonly raft: CheckedMember) {
-    this.#limited = new LimitedLog(raft.ports.logger, () => raft.ports.clock.now());
-  }
-
-  isPlausibleTerm(term: Term): boolean {
-    const { currentTerm } = this.raft;
-    if (term - currentTerm <= MAX_TERM_LEAP) return true;
-    this.#limited.warn('term', { term, currentTerm }, 'ignored a message with an impossible term');
-    return false;
-  }
-
-  /** Whether each configuration in the entries differs from the one before it by at most one voter. */
-  arePlausibleConfigurations({ leaderId, prevLogIndex, entries }: AppendEntriesArgs): boolean {
-    const { log } = this.raft;
-    let before = log.configurationAt(Math.max(prevLogIndex, log.marker.index));
-    for (const { index, configuration } of entries) {
-      if (configuration === null || index <= log.marker.index) continue;
-      if (!isOneStep(before, configuration)) return this.#logChange(leaderId, before, configuration);
-      before = configuration;
+/** Checks the entries that the log lacks. Call this only if the log matches at prevLogIndex. */
+export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): void {
+  const { log, ports } = receiver;
+  let before: Configuration | null = null;
+  for (const entry of args.entries) {
+    const { index, configuration } = entry;
+    if (before === null) {
+      if (index <= log.marker.index || log.termAt(index) === entry.term) continue;
+      checkFirstNewEntry(receiver, args, entry);
+      before = log.configurationAt(index - 1);
     }
-    return true;
-  }
-
-  #logChange(leaderId: MemberId, before: Configuration, after: Configuration): false {
-    const fields = { peer: leaderId.toString(16), voters: hex(before.voters), nextVoters: hex(after.voters) };
-    this.#limited.warn('configuration', fields, 'ignored entries of a leader that changes more than one voter at once');
-    return false;
+    if (configuration && !isOneStep(before, configuration)) {
+      throw new MalformedMessageError(`entry ${index} changes more than one voter, or has an invalid configuration`);
+    }
+    ports.stateMachine.checkEntry(entry, before);
+    before = configuration ?? before;
   }
 }
 
-function hex(ids: readonly MemberId[]): string[] {
-  return ids.map((id) => id.toString(16));
+function checkFirstNewEntry(receiver: Receiver, args: AppendEntriesArgs, { index, term }: Entry): void {
+  const previousTerm = receiver.log.termAt(index - 1) ?? 0;
+  if (term === 0 || term < previousTerm) {
+    throw new MalformedMessageError(`entry ${index} of term ${term} cannot follow one of term ${previousTerm}`);
+  }
+  // If the leader that this member already follows lacks a committed entry, their data differ.
+  // This member must not serve reads with its own any more, so Raft.truncateFrom stops it.
+  const isFollowed = args.term === receiver.currentTerm && args.leaderId === receiver.leaderId;
+  if (index <= receiver.commitIndex && !isFollowed) {
+    throw new MalformedMessageError(`entry ${index} of term ${term} replaces one that is committed`);
+  }
 }

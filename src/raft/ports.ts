@@ -85,6 +85,11 @@ export interface StateMachine {
    * @throws MalformedMessageError when it cannot be decoded, or `origin` may not propose it
    */
   admitProposal(payload: Buffer, origin: MemberId): Buffer;
+  /**
+   * Checks an entry of the leader before it is appended. @param before the configuration before it
+   * @throws MalformedMessageError when it could not be applied
+   */
+  checkEntry(entry: Entry, before: Configuration): void;
   /** Makes all applied entries durable. Resolves to the last of them. */
   persist(): Promise<{ readonly index: LogIndex; readonly term: number }>;
   /** @param configurationAt the configuration as of an index, for the snapshot's marker */

@@ -1,4 +1,3 @@
-import { MalformedMessageError } from '../rpc/wire.js';
 import { Condition } from '../lib/condition.js';
 import { RaftCounts } from './counts.js';
 import { InvariantError } from './errors.js';
@@ -12,7 +11,6 @@ import type { RaftOptions } from './options.js';
 import type { Loaded, RaftPorts } from './ports.js';
 import { WaitingRequests } from './waiting-requests.js';
 import { LocalDisk } from './local-disk.js';
-import { PlausibilityCheck } from './plausibility.js';
 
 /**
  * The consensus state of one member: the State box of Figure 2, in the paper's order, and the Rules for Servers.
@@ -84,7 +82,6 @@ export class Raft {
   /** Notified when role, term or leader change, and at stop. */
   readonly leadershipChanged = new Condition();
 
-  readonly plausibility: PlausibilityCheck;
   readonly counts = new RaftCounts();
   /**
    * While false, the member starts no election, and the requests of peers wait. src/member sets it until the peers had time to say that they
@@ -113,7 +110,6 @@ export class Raft {
     this.lastApplied = ports.stateMachine.lastApplied;
     this.commitIndex = Math.max(this.lastApplied, committedAlone(this.log, id));
     this.disk = new LocalDisk(this);
-    this.plausibility = new PlausibilityCheck(this);
     this.log.onConfiguration = () => this.#onConfiguration();
     this.lastHeardFromLeader = ports.clock.now() - headStartMs(options, this.peers.length > 0);
     this.drawElectionTimeout();
@@ -167,14 +163,9 @@ export class Raft {
 
   // Rules for Servers, all servers.
 
-  /**
-   * Becomes a follower when `term` is higher than currentTerm.
-   *
-   * @returns whether it is higher, also if it is implausible and therefore not adopted
-   */
+  /** Becomes a follower when `term` is higher than currentTerm. @returns whether it is higher */
   observeTerm(term: Term): boolean {
     if (term <= this.currentTerm) return false;
-    if (!this.plausibility.isPlausibleTerm(term)) return true;
     this.becomeFollower(term, null);
     return true;
   }
@@ -182,32 +173,12 @@ export class Raft {
   /** Called for each message of the leader of `term`, which is not below currentTerm. */
   followLeader(term: Term, leaderId: MemberId): void {
     this.check(
-      !(term === this.currentTerm && this.role === 'leader'),
-      () => `two leaders in term ${term}: ${this.id} and ${leaderId}`,
-    );
-    this.check(
       !(term === this.currentTerm && this.leaderId !== null && this.leaderId !== leaderId),
       () => `two leaders in term ${term}: ${this.leaderId} and ${leaderId}`,
     );
     if (term > this.currentTerm || this.role !== 'follower' || this.leaderId !== leaderId)
       this.becomeFollower(term, leaderId);
     this.lastHeardFromLeader = this.ports.clock.now();
-  }
-
-  /**
-   * Checks the sender of AppendEntries and InstallSnapshot before followLeader. An unknown member may be the leader of a later term, or of a
-   * term whose leader is not known here. It cannot be a second leader: such a message does not come from this cluster.
-   *
-   * @throws MalformedMessageError
-   */
-  checkLeader(term: Term, leaderId: MemberId): void {
-    const { voters, learners } = this.configuration;
-    const leader = this.role === 'leader' ? this.id : this.leaderId;
-    if (term !== this.currentTerm || leader === null || leader === leaderId) return;
-    if (voters.includes(leaderId) || learners.includes(leaderId)) return;
-    throw new MalformedMessageError(
-      `member ${leaderId.toString(16)} is unknown, and the leader of term ${term} is ${leader.toString(16)}`,
-    );
   }
 
   becomeFollower(term: Term, leaderId: MemberId | null): void {

@@ -24,18 +24,26 @@ export class SnapshotWriter implements IncomingSnapshot {
   private constructor(
     private readonly store: KvStoreOnDisk,
     private readonly remove: () => Promise<void>,
+    private readonly check: (store: KvStoreOnDisk) => Promise<void>,
   ) {}
 
-  /** Removes the rest of an earlier transfer. */
-  static async open(disk: Disk, name: string): Promise<SnapshotWriter> {
+  /** Removes the rest of an earlier transfer. @param check rejects if the complete data must not be installed */
+  static async open(
+    disk: Disk,
+    name: string,
+    check: SnapshotWriter['check'] = async () => {},
+  ): Promise<SnapshotWriter> {
     await disk.remove(name);
-    return new SnapshotWriter(await KvStoreOnDisk.open(disk, name, { create: true }), () => disk.remove(name));
+    return new SnapshotWriter(await KvStoreOnDisk.open(disk, name, { create: true }), () => disk.remove(name), check);
   }
 
   async write(data: Buffer): Promise<void> {
     const content = unseal(data);
     if (content === null) throw new SnapshotStreamError('the checksum of a chunk of the snapshot is wrong');
     const { table: name, keys, values, sums } = SnapshotChunk.decode(content);
+    if (keys.length !== values.length) {
+      throw new SnapshotStreamError(`a chunk of the snapshot has ${keys.length} keys and ${values.length} values`);
+    }
     const table = TABLES.find((known) => known === name);
     if (table) await this.store.write(keys.map((key, position) => ({ table, key, value: values[position]! })));
     this.#isComplete = sums.equals(this.store.sums());
@@ -43,6 +51,7 @@ export class SnapshotWriter implements IncomingSnapshot {
 
   async finish(): Promise<void> {
     if (!this.#isComplete) throw new SnapshotStreamError('the snapshot is incomplete');
+    await this.check(this.store);
     await (this.#closing ??= this.store.close());
   }
 

@@ -152,7 +152,15 @@ export class Peer {
     if (reason === REMOVED) this.options.onRemoved?.();
   }
 
-  /** Checks a request and passes it to its handler. Undefined: this version does not know it. */
+  onMalformed(reason: string): void {
+    this.meter.receivedFailures++;
+    this.#limitedLog.warn('malformed', { reason }, 'closed the connection of a peer after a malformed message');
+  }
+
+  /**
+   * Checks a request and passes it to its handler. Undefined: this version does not know it.
+   * Rejects with MalformedMessageError.
+   */
   async answer(request: PeerMessage['request']): Promise<PeerMessage['response']> {
     const requests = this.requests();
     if (!requests) return failure('the member is starting');
@@ -167,14 +175,10 @@ export class Peer {
       const reply = await handle(requests.handler, name, args);
       return reply ? responseOf(name, reply) : failure('the member does not reply');
     } catch (thrown) {
-      const { message: reason } = asError(thrown);
+      if (thrown instanceof MalformedMessageError) throw thrown;
       this.meter.receivedFailures++;
-      if (thrown instanceof MalformedMessageError) {
-        this.#limitedLog.warn(reason, { rpc: request.case, reason }, 'rejected a request of a peer');
-      } else {
-        this.#logger.error({ rpc: request.case, err: thrown }, 'request from a peer failed');
-      }
-      return failure(reason);
+      this.#logger.error({ rpc: request.case, err: thrown }, 'request from a peer failed');
+      return failure(asError(thrown).message);
     }
   }
 

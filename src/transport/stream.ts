@@ -1,5 +1,6 @@
 import { type CallStatus, Status } from '../http2/handlers.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
+import { checkTerm } from '../raft/messages.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { RequestMap } from '../lib/request-map.js';
 import { encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
@@ -21,8 +22,10 @@ export interface MessageStream {
 /** The peer at the other end. */
 interface StreamPeer {
   readonly meter: PeerMeter;
-  /** Handles a request; undefined: this version does not know it. Never rejects. */
+  /** Handles a request; undefined: this version does not know it. Rejects only with MalformedMessageError. */
   answer(request: PeerMessage['request']): Promise<PeerMessage['response']>;
+  /** The peer has sent a malformed request or response, and the stream is closed. */
+  onMalformed(reason: string): void;
   /** A request got no reply. */
   onFailure(reason: string): void;
   /** The stream has ended. Called once. */
@@ -33,6 +36,8 @@ const SILENT: CallStatus = { code: Status.DEADLINE_EXCEEDED, message: 'the other
 
 interface OpenRequest {
   readonly name: RpcName;
+  /** 0 if consensus is not involved. */
+  readonly term: number;
   readonly sizeBytes: number;
   settle(reply: object | null): void;
 }
@@ -78,7 +83,7 @@ export class PeerStream {
     }
     return new Promise((resolve) => {
       const settle = (reply: object | null): void => resolve(reply as Rpcs[N]['reply'] | null);
-      this.#open.add(number, { name, sizeBytes: bytes.length, settle });
+      this.#open.add(number, { name, term: 'term' in args ? args.term : 0, sizeBytes: bytes.length, settle });
       this.#send(bytes);
     });
   }
@@ -100,9 +105,15 @@ export class PeerStream {
       else if (response) this.#onResponse(peer, number, response);
       else void this.#answer(peer, number, request, bytes.length);
     } catch (error) {
-      if (!(error instanceof MalformedMessageError)) throw error;
-      this.close({ code: Status.INVALID_ARGUMENT, message: error.message });
+      this.#closeIfMalformed(error);
     }
+  }
+
+  /** A malformed message costs its sender the stream, and nothing else. @throws every other error */
+  #closeIfMalformed(error: unknown): void {
+    if (!(error instanceof MalformedMessageError)) throw error;
+    this.#peer?.onMalformed(error.message);
+    if (!this.isOver) this.close({ code: Status.INVALID_ARGUMENT, message: error.message });
   }
 
   close(status: CallStatus): void {
@@ -126,6 +137,7 @@ export class PeerStream {
     const request = this.#open.get(number);
     if (!request) throw new MalformedMessageError(`a response to ${number}, which is no open request`);
     const reply = response?.case === 'failure' ? null : receivedReply(request.name, response);
+    if (reply && 'term' in reply) checkTerm(reply.term, request.term);
     if (response?.case === 'failure') peer.onFailure(response.value);
     this.#open.delete(number);
     this.#sent.remove(request.sizeBytes);
@@ -138,9 +150,13 @@ export class PeerStream {
       this.close({ code: Status.RESOURCE_EXHAUSTED, message: 'too many requests have no response' });
       return;
     }
-    const response = await peer.answer(request);
-    this.#received.remove(sizeBytes);
-    if (!this.isOver) this.#send(PeerMessage.encode({ number, response }));
+    try {
+      const response = await peer.answer(request);
+      this.#received.remove(sizeBytes);
+      if (!this.isOver) this.#send(PeerMessage.encode({ number, response }));
+    } catch (error) {
+      this.#closeIfMalformed(error);
+    }
   }
 
   #send(bytes: Buffer): void {

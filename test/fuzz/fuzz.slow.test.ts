@@ -21,8 +21,8 @@ test('a member survives random requests for all methods, serves other clients, a
   await target.close();
 });
 
-test('the peer port survives random messages and frames, and serves other members', async () => {
-  const target = await PeersTarget.start();
-  await runSeeds('peers', target, 1, (count) => count === 40);
-  await target.close();
+test('a member survives random messages and frames of a peer, and serves other members', async () => {
+  const target = new PeersTarget();
+  await runSeeds('peers', target, 1, (count) => count === 30);
+  assert.equal(target.replies.size, 8, `only these requests got replies: ${[...target.replies.keys()].join()}`);
 });

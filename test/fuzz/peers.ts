@@ -1,122 +1,118 @@
 import assert from 'node:assert/strict';
-import { Client, credentials, status, type StatusObject } from '@grpc/grpc-js';
-import { makeEntry } from '../../src/raft/entry-codec.js';
-import { AppendEntriesArgs, PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
+import { Status } from '../../src/http2/handlers.js';
+import type { Member } from '../../src/member/member.js';
+import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import { introductionTo } from '../../src/transport/introduction.js';
 import { decodeArgs, encodeArgs, encodeReply, receivedReply, type RpcName } from '../../src/transport/messages.js';
-import { type PeerServer, startPeerServer } from '../../src/transport/server.js';
-import { GrpcTransport } from '../../src/transport/transport.js';
 import { PREFACE, RawClient } from '../http2/raw-client.js';
-import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { damagedMessage, randomBytes, randomMessage } from '../rpc/random-message.js';
-import { ANY_START, CLUSTER, FakeHandler, knowing } from '../transport/member.js';
-import { PEER, sampleArgs, sampleReplies } from '../transport/messages.js';
+import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../member/peer-port.js';
+import { put } from '../member/support.js';
+import { damagedMessage } from '../rpc/random-message.js';
+import { until } from '../until.js';
 import { FrameGenerator, mutate } from './frames.js';
+import { likelyRequest, likelyResponse } from './peer-messages.js';
 
-const HONEST = 8n;
-const HOSTILE = 9n;
+type Started = Awaited<ReturnType<typeof startBehindPeerPort>>;
+
 const PATHS = Object.values(RaftService).map(({ path }) => path);
 /** A stream with a malformed message ends with one of these. Others mean that the server has not recognized it. */
-const ENDS = [
-  ...[status.OK, status.INVALID_ARGUMENT, status.RESOURCE_EXHAUSTED],
-  ...[status.FAILED_PRECONDITION, status.PERMISSION_DENIED],
-];
-
-const asIs = (bytes: Buffer): Buffer => bytes;
+const ENDS: readonly number[] = [Status.INVALID_ARGUMENT, Status.FAILED_PRECONDITION, Status.PERMISSION_DENIED];
+/** What a member logs as an error when a peer lies in a well-formed message. */
+const LIES = /^(ignored a command|the disk of a peer has lost)/;
+/** The one lie that stops a member: its own leader replaces a committed entry. */
+const BROKEN_INVARIANT = /conflicts with the leader's, but everything through/;
 
 /**
- * Sends random and damaged messages of a member to the peer port, and frames that no member sends. Another member gets its replies
- * meanwhile.
+ * Starts a real member for each seed, as leader or as follower. A peer sends random and damaged
+ * requests and responses to its peer port, and frames that no member sends. The member must keep
+ * running, answer another peer, and start again with the data that it has then.
  */
 export class PeersTarget {
-  readonly #lines: LogLine[] = [];
-  readonly #handler = new FakeHandler();
-  #server!: PeerServer;
-  #honest!: GrpcTransport;
-  #hostile!: Client;
-
-  static async start(): Promise<PeersTarget> {
-    const target = new PeersTarget();
-    const options = { clusterId: CLUSTER, starts: ANY_START, logger: recordingLogger(target.#lines) };
-    const transport = new GrpcTransport({ ...options, memberId: PEER });
-    target.#server = await startPeerServer(transport, {
-      ...{ listenUrls: ['http://127.0.0.1:0'], handler: target.#handler, isRemoved: () => false },
-      currentMembers: () => Promise.resolve(null),
-      ...knowing(HONEST, HOSTILE),
-    });
-    target.#honest = new GrpcTransport({ ...options, memberId: HONEST });
-    target.#honest.setPeers([{ id: PEER, peerURLs: target.#server.addresses }]);
-    target.#hostile = new Client(target.#hostAndPort, credentials.createInsecure());
-    return target;
-  }
-
-  get #hostAndPort(): string {
-    return (this.#server.addresses[0] as string).slice('http://'.length);
-  }
+  /** How many requests of the hostile peer got a reply, by RPC. */
+  readonly replies = new Map<string, number>();
 
   async run(random: SeededRandom): Promise<void> {
-    for (let round = 0; round < 20; round++) checkCodecs(messageBytes(random));
-    if (random.below(4) === 0) await this.#sendFrames(random);
-    else for (let round = 0; round < 10; round++) await this.#stream(random);
-
-    await this.#callHonestly();
-    const errors = this.#lines.filter(({ level }) => level === 'error');
-    assert.deepEqual(errors, [], 'the server logged an error');
-    this.#lines.length = 0;
-    this.#handler.asked.length = 0;
+    for (let round = 0; round < 20; round++) checkCodecs(damagedMessage(random, PeerMessage));
+    const cleanups: (() => unknown)[] = [];
+    try {
+      const role = random.chance(0.5) ? 'leader' : 'follower';
+      await this.#attack(await startBehindPeerPort({ after: (run) => cleanups.push(run) }, role), random);
+    } finally {
+      for (const run of cleanups) await run();
+    }
   }
 
-  async #callHonestly(): Promise<void> {
-    const reply = await this.#honest.readIndex(PEER, sampleArgs(HONEST).readIndex);
-    assert.deepEqual(reply, sampleReplies.readIndex, 'another member got a wrong reply');
+  async #attack(started: Started, random: SeededRandom): Promise<void> {
+    const { member, failures, lines, url } = started;
+    const honest = await started.connect(HONEST);
+    if (random.below(4) === 0) await sendFrames(url, random);
+    for (let round = 0; round < 10; round++) await this.#stream(started, random);
+
+    const status = await honest.ask('callPeer', { originId: HONEST, request: { case: 'status', value: {} } });
+    assert.equal(status?.case, 'callPeerReply', 'another member got no reply');
+    await until(
+      'all is applied',
+      () => member.isStopped || member.node.raft.lastApplied === member.node.raft.commitIndex,
+    );
+    const unexpected = failures.filter(({ message }) => !BROKEN_INVARIANT.test(message));
+    assert.deepEqual(unexpected, [], 'the member has stopped');
+    const errors = lines.filter(({ level, message }) => level === 'error' && !LIES.test(message));
+    assert.deepEqual(errors, [], 'the member logged an error');
+    await member.stop();
+    const restarted = await started.home.start();
+    assert.equal(restarted.member.applier.isDamaged, false, 'the data of the member are damaged');
   }
 
   /** Sends several messages on one stream, which ends with the first malformed one. */
-  async #stream(random: SeededRandom): Promise<void> {
-    const stream = this.#hostile.makeBidiStreamRequest(RaftService.Stream.path, asIs, asIs);
-    stream.on('error', () => undefined).resume();
-    const ended = new Promise<StatusObject>((resolve) => stream.on('status', resolve));
-    const introduction = introductionTo(PEER, true, { clusterId: CLUSTER, memberId: HOSTILE, starts: ANY_START });
-    if (random.below(10) > 0) {
-      stream.write(PeerMessage.encode({ introduction }));
-      await new Promise((resolve) => stream.once('data', resolve));
+  async #stream({ member, url }: Started, random: SeededRandom): Promise<void> {
+    const peer = new RawPeer(url, HOSTILE);
+    const responses = random.fork(`responses ${random.word()}`);
+    let responsesLeft = 20;
+    peer.onRequest = (request) => {
+      if (responsesLeft-- > 0) peer.send(likelyResponse(responses, request));
+    };
+    if (random.below(10) > 0) await peer.introduce(random.chance(0.5));
+    askLeader(member);
+    for (let count = random.below(20); count > 0 && peer.status === null; count--) {
+      if (random.below(20) === 0) {
+        peer.send(damagedMessage(random, PeerMessage));
+        continue;
+      }
+      const [name, args] = likelyRequest(random, member.node.raft);
+      const response = peer.ask(name, args).then((received) => {
+        if (received && received.case !== 'failure') this.replies.set(name, (this.replies.get(name) ?? 0) + 1);
+      });
+      // A membership change may wait for long.
+      if (name !== 'forwardRequest' && random.chance(0.7)) await response;
     }
-    for (let count = random.below(20); count > 0; count--) stream.write(messageBytes(random));
-    stream.end();
-    const { code, details } = await ended;
-    assert.ok(ENDS.includes(code), `stream: ${status[code]} ${details}`);
+    peer.send(Buffer.of(0xff));
+    const { code, message } = await peer.ended;
+    assert.ok(ENDS.includes(code), `the stream ended with status ${code}: ${message}`);
   }
 
-  async #sendFrames(random: SeededRandom): Promise<void> {
-    const client = await RawClient.connect(this.#hostAndPort);
-    const frames = new FrameGenerator(random, PATHS).frames(5 + random.below(40));
-    client.send(PREFACE, mutate(frames, random));
-    if (random.below(2) === 0) client.socket.end();
-    await this.#callHonestly();
-    client.socket.destroy();
-  }
-
-  async close(): Promise<void> {
-    this.#hostile.close();
-    this.#honest.close();
-    await this.#server.close();
+  close(): Promise<void> {
+    return Promise.resolve();
   }
 }
 
-function messageBytes(random: SeededRandom): Buffer {
-  if (random.below(3) > 0) return damagedMessage(random, PeerMessage);
-  // Random bytes are hardly ever log entries.
-  const first = 1 + random.below(100);
-  const entries = Array.from(
-    { length: random.below(4) },
-    (_, position) => makeEntry(first + position, 1 + random.below(3), randomBytes(random, random.below(50))).record,
-  );
-  const records = Buffer.concat(entries);
-  if (records.length > 0 && random.below(2) === 0) records[random.below(records.length)] = random.below(256);
-  const args = { ...randomMessage(random, AppendEntriesArgs), leaderId: HOSTILE, prevLogIndex: first - 1, term: 5 };
-  return PeerMessage.encode({ number: 1, request: { case: 'appendEntries', value: { ...args, records } } });
+/** Requests of clients, which a follower forwards to its leader. Their outcome depends on the lies. */
+function askLeader(member: Member): void {
+  if (member.isLeader) return;
+  void Promise.allSettled([
+    put(member, 'k'),
+    member.linearizableRead(),
+    member.leaseKeepAlive(1n),
+    member.membership.change({ kind: 'remove', id: 9n }),
+  ]);
+}
+
+async function sendFrames(url: string, random: SeededRandom): Promise<void> {
+  const client = await RawClient.connect(url.slice('http://'.length));
+  const frames = new FrameGenerator(random, PATHS).frames(5 + random.below(40));
+  client.send(PREFACE, mutate(frames, random));
+  // The member closes the connection when it has read everything.
+  await new Promise((resolve) => client.socket.end().once('close', resolve));
 }
 
 /** Whatever a codec accepts, it must encode again without a difference. It may reject the rest, but only with its own error. */

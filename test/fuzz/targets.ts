@@ -16,7 +16,7 @@ export interface Target {
 export const TARGETS = {
   frames: async () => new FramesTarget(),
   requests: () => RequestsTarget.start(),
-  peers: () => PeersTarget.start(),
+  peers: async () => new PeersTarget(),
 } satisfies Record<string, () => Promise<Target>>;
 
 export type TargetName = keyof typeof TARGETS;

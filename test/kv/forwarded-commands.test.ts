@@ -15,6 +15,8 @@ import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { AuthUserAddRequest, AuthUserGrantRoleRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
+import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { likelyCommand } from '../fuzz/peer-messages.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array));
@@ -112,4 +114,20 @@ test('no committed command stops a member', async () => {
 test('rejects a forwarded membership change: only the leader proposes them', () => {
   const payload = encodeCommand(CommandKind.changeMember, 1, 1, Buffer.alloc(0));
   assert.throws(() => admitForwardedCommand(payload, 1n), /only the leader itself proposes membership changes/);
+});
+
+test('commands that no service has checked stop no member, and leave data that it can load again', async () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const random = new SeededRandom(BigInt(seed));
+    const store = new MemoryKvStore();
+    const machine = await KvStateMachine.open(store);
+    for (let index = 1; index <= 60; index++) {
+      let outcome = machine.beginApply(index, 1, decodeCommand(likelyCommand(random)), 2);
+      while (outcome === null) outcome = machine.continueApply(2);
+      while (machine.compactionStep(100));
+      if (random.chance(0.2)) await machine.flush();
+    }
+    await machine.flush();
+    assert.equal((await KvStateMachine.open(store)).contentHash(), machine.contentHash(), `seed ${seed}`);
+  }
 });

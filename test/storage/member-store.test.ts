@@ -117,7 +117,7 @@ for (const [step, applied, database] of [
   test(`a member that stops when it has ${step} a snapshot starts with one key space`, async (t) => {
     const [leader, member] = [await memberWith(t, 20), await memberWith(t, 6)];
     const snapshot = await leader.keySpace.openSnapshot(() => configuration);
-    const incoming = await member.keySpace.receiveSnapshot();
+    const incoming = await member.keySpace.receiveSnapshot(snapshot.marker);
     for (let chunk = await snapshot.nextChunk(); chunk; chunk = await snapshot.nextChunk()) await incoming.write(chunk);
     await incoming.finish();
     if (step !== 'received') await member.raftStore.install(snapshot.marker, false);

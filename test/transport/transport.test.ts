@@ -50,7 +50,7 @@ test('a reply counts however late it is, and in any order', async (t) => {
   );
 });
 
-test('resolves to null when the peer does not reply, fails, or gets a request in the name of another', async (t) => {
+test('resolves to null when the peer does not reply or fails', async (t) => {
   const { me, peer } = await pair(
     t,
     new FakeHandler({
@@ -60,10 +60,9 @@ test('resolves to null when the peer does not reply, fails, or gets a request in
   );
   assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
   assert.equal(await me.transport.timeoutNow(PEER, sampleArgs(ME).timeoutNow), null);
-  assert.equal(await me.transport.requestVote(PEER, sampleArgs(3n).requestVote), null);
   assert.deepEqual(
     peer.lines.flatMap(({ level, message }) => (level === 'info' ? [] : [`${level} ${message}`])),
-    ['error request from a peer failed', 'warn rejected a request of a peer'],
+    ['error request from a peer failed'],
   );
   assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'the connection stays open');
   assert.equal(await me.transport.readIndex(99n, sampleArgs(ME).readIndex), null, 'an unknown peer');

@@ -1,21 +1,14 @@
 import { type Command, decodeCommand } from '../../kv/commands.js';
-import {
-  decodeMemberChange,
-  memberChangeMessage,
-  memberChangeOf,
-  type MemberRecord,
-  membersText,
-} from '../../kv/members.js';
-import { asKvError } from '../../kv/errors.js';
+import { decodeMemberChange, memberChangeMessage, type MemberRecord, membersText } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/leader-state.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { PeerAddress } from '../../raft/ports.js';
-import type { MemberChange as MemberChangeMessage } from '../../rpc/generated/raftkv.commands.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { type CallContext, type MemberChange, promised } from '../api.js';
 import { MemberError } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../proposals.js';
+import { readChangeRequest } from './received-changes.js';
 import {
   CHANGE_REFUSALS,
   type ChangeAnswer,
@@ -85,21 +78,10 @@ export class Membership {
     return this.member.members();
   }
 
-  /** Answers a request that a peer has forwarded to this member as leader. */
+  /** Answers a request that a peer has forwarded to this member as leader. Rejects with MalformedMessageError. */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
-    const change = request.change && this.#readChange(request.change);
-    const answer = change && (await this.#queue.decide({ ...request, change }));
+    const answer = await this.#queue.decide(readChangeRequest(request));
     return answer ? { result: answer } : null;
-  }
-
-  #readChange(message: MemberChangeMessage): MemberChange | null {
-    try {
-      return memberChangeOf(message);
-    } catch (error) {
-      if (asKvError(error) === null) throw error;
-      this.member.logger.warn({ err: error }, 'rejected an unknown membership change');
-      return null;
-    }
   }
 
   /** Called after each applied membership change. The argument is null after a snapshot was installed. */

@@ -1,6 +1,7 @@
 import type { AppendEntriesArgs, AppendEntriesReply, Entry, LogIndex, MemberId } from '../messages.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import { quorumReached } from '../configuration.js';
+import { checkLeader, checkNewEntries } from '../plausibility.js';
 import type { Raft } from '../raft.js';
 import { sendSnapshotTo } from './install-snapshot.js';
 
@@ -220,12 +221,19 @@ export function confirmedRound(raft: Raft): number {
 export async function answerAppendEntries(raft: Raft, args: AppendEntriesArgs): Promise<AppendEntriesReply | null> {
   // Without a reply, the leader soon sends no more entries.
   while (args.entries.length > 0 && raft.isApplyingTooSlowly && !raft.stopped) await raft.applied.wait();
-  raft.checkLeader(args.term, args.leaderId);
+  checkLeader(raft, args.term, args.leaderId);
+  if (wouldAppend(raft, args)) checkNewEntries(raft, args);
   const decision = raft.guard(() => handleAppendEntries(raft, args));
   if (!decision) return null;
   await decision.saved;
   // In a later term the acknowledged entries may have been replaced.
   return raft.stopped || raft.currentTerm !== decision.reply.term ? null : decision.reply;
+}
+
+/** Whether handleAppendEntries would accept the entries. */
+function wouldAppend(raft: Raft, args: AppendEntriesArgs): boolean {
+  if (args.entries.length === 0 || args.term < raft.currentTerm) return false;
+  return raft.pendingInstall === null && !raft.isAwaitingFirstSnapshot && findMismatch(raft, args) === null;
 }
 
 /** The AppendEntries box of Figure 2. Null: there is no reply. `saved` settles when the reply may be sent. */
@@ -247,7 +255,6 @@ export function handleAppendEntries(
   if (mismatch) {
     return { reply: rejection(raft, mismatch.index, mismatch.term), saved: raft.disk.untilHardStateSaved() };
   }
-  if (!raft.plausibility.arePlausibleConfigurations(args)) return null;
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it

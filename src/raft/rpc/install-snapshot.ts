@@ -3,6 +3,7 @@ import { StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
 import type { OutgoingSnapshot } from '../ports.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
+import { checkLeader } from '../plausibility.js';
 import type { Raft } from '../raft.js';
 
 /** After this many chunks in a row without a reply the transfer is aborted. The next probe starts another one. */
@@ -96,7 +97,7 @@ export async function answerInstallSnapshot(
   raft: Raft,
   args: InstallSnapshotArgs,
 ): Promise<InstallSnapshotReply | null> {
-  raft.checkLeader(args.term, args.leaderId);
+  checkLeader(raft, args.term, args.leaderId);
   const decided = raft.guard(() => handleInstallSnapshot(raft, args));
   if (decided === undefined || decided === 'ignore') return null;
   if (decided === 'write') {

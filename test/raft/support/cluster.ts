@@ -40,6 +40,7 @@ export class Cluster {
       this.members.set(member.id, member);
     }
     this.network = new Network(this.members);
+    this.network.onMalformed = (error) => (this.#violation ??= error);
     this.network.onSend = (message) => this.sent.push(message);
     this.network.onReply = (from, rpc, args, reply) => this.invariants.onReply(from as Member, rpc, args, reply);
   }

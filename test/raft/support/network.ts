@@ -58,6 +58,8 @@ export class Network {
   onReply: (from: Endpoint, rpc: RpcName, args: never, reply: never) => void = () => {};
   /** Called when a message is sent. */
   onSend: (message: Message) => void = () => {};
+  /** Called when a member rejects a request as malformed. */
+  onMalformed: (error: Error) => void = () => {};
   #calls = new Set<Call>();
   #nextNumber = 1;
 
@@ -158,7 +160,11 @@ export class Network {
       return;
     }
     const args: unknown = decodeArgs(rpc, Buffer.from(bytes));
-    void handler[rpc](args as never).then((reply) => {
+    const answer = handler[rpc](args as never).catch((error: Error) => {
+      this.onMalformed(error);
+      return null;
+    });
+    void answer.then((reply) => {
       if (to.boot !== boot) return; // it died before it could answer
       if (reply === null) {
         this.#lose(call);

@@ -2,7 +2,6 @@ import { crc32 } from '../../../src/lib/crc32.js';
 import { InvariantError } from '../../../src/raft/errors.js';
 import type { Configuration, Entry, LogIndex, SnapshotMarker, Term } from '../../../src/raft/messages.js';
 import type { IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../../src/raft/ports.js';
-import { MalformedMessageError } from '../../../src/rpc/wire.js';
 
 /** The state: all applied commands in their order. */
 export interface ToyState {
@@ -73,11 +72,11 @@ export class ToyMachine implements StateMachine {
     return this.state.index;
   }
 
-  /** Rejects the payload "malformed". */
   admitProposal(payload: Buffer): Buffer {
-    if (payload.toString() === 'malformed') throw new MalformedMessageError('this is no command');
     return payload;
   }
+
+  checkEntry(): void {}
 
   apply(entries: readonly Entry[]): void | Promise<void> {
     if (this.volume.applying.isHeld) return this.volume.applying.pass().then(() => this.#apply(entries));
