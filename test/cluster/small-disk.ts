@@ -11,9 +11,9 @@ export class SmallDisk {
   }
 
   /** Returns null if file systems may not be mounted. */
-  static mount(path: string): SmallDisk | null {
+  static mount(path: string, sizeMib = 320): SmallDisk | null {
     mkdirSync(path, { mode: 0o700 });
-    const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=320m', 'tmpfs', path]);
+    const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${sizeMib}m`, 'tmpfs', path]);
     return status === 0 ? new SmallDisk(path) : null;
   }
 
@@ -39,6 +39,6 @@ export class SmallDisk {
   }
 
   unmount(): void {
-    spawnSync('umount', [this.path]);
+    spawnSync('umount', ['--lazy', this.path]);
   }
 }

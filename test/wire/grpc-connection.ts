@@ -45,6 +45,7 @@ interface Call {
   sendWindow: number;
   /** What the server's windows have not let through yet. */
   unsent: Buffer;
+  readonly staysOpen: boolean;
 }
 
 /** `message` with the five bytes gRPC puts before each message. */
@@ -126,12 +127,18 @@ export class GrpcConnection {
     return this.#failure === null;
   }
 
-  /** Starts a call with `body`, one framed message. `done` is called exactly once, never from within this call. */
+  /**
+   * Starts a call with `body`, one framed message. `done` is called exactly once, never from within
+   * this call.
+   *
+   * @param staysOpen the request does not end after `body`
+   */
   start(
     path: string,
     body: Buffer,
     done: (reply: Reply) => void,
     metadata?: readonly (readonly [string, string])[],
+    staysOpen = false,
   ): void {
     if (this.#failure !== null) {
       const reply = { status: CONNECTION_LOST, message: this.#failure, body: NOTHING };
@@ -140,7 +147,7 @@ export class GrpcConnection {
     }
     const id = this.#nextStreamId;
     this.#nextStreamId += 2;
-    const call: Call = { done, headers: null, parts: [], sendWindow: this.#peerInitialWindow, unsent: body };
+    const call: Call = { done, headers: null, parts: [], sendWindow: this.#peerInitialWindow, unsent: body, staysOpen };
     this.#calls.set(id, call);
     this.#frame(Frame.HEADERS, Flag.END_HEADERS, id, this.#encoder.callHeaders(path, metadata));
     this.#sendBody(id, call);
@@ -169,6 +176,11 @@ export class GrpcConnection {
     });
   }
 
+  /** Leaves all further replies unread. */
+  stopReading(): void {
+    this.#socket.pause();
+  }
+
   close(): void {
     this.#socket.destroy();
     this.#fail('connection closed by this side');
@@ -195,7 +207,7 @@ export class GrpcConnection {
       this.#sendWindow -= part.length;
       call.sendWindow -= part.length;
       const last = part.length === call.unsent.length;
-      this.#frame(Frame.DATA, last ? Flag.END_STREAM : 0, id, part);
+      this.#frame(Frame.DATA, last && !call.staysOpen ? Flag.END_STREAM : 0, id, part);
       call.unsent = last ? NOTHING : call.unsent.subarray(room);
       if (last) return;
     }

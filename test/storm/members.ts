@@ -1,0 +1,176 @@
+import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { Cluster, type MemberProcess } from '../cluster/harness.js';
+import { SmallDisk } from '../cluster/small-disk.js';
+import { anonymousMemoryOf, RunTime } from './processes.js';
+import { httpAt, MIB, mib } from './requests.js';
+import type { Verdict } from './verdict.js';
+
+/** Whether the cluster has users, and their kind of tokens. */
+export type Tokens = 'none' | 'simple' | 'jwt';
+
+export const MAX_TXN_OPS = 1_000;
+const HEAP_MIB = 128;
+const DISK_MIB = 768;
+const QUOTA_BYTES = 300 * MIB;
+/** The heap, the caches, the log and the account of the clients at their limits, and garbage. */
+const MAX_MEMORY_BYTES = 1024 * MIB;
+/** So long that a busy machine causes no election. The probe finds the turns that would. */
+const ELECTION_TIMEOUT_MS = 10_000;
+const PROBE = fileURLToPath(new URL('turn-probe.cjs', import.meta.url));
+const SAMPLE_MS = 50;
+const SHOWN_LOG_CHARACTERS = 2_500;
+
+/** A member of a storm, and what can be measured from outside. */
+export class Member {
+  /** Whether it has to serve: it has started, and no fault keeps it away. */
+  isOnDuty = false;
+  longestTurnMs = 0;
+  peakMemoryBytes = 0;
+  /** Null without the privilege to mount one. */
+  readonly disk: SmallDisk | null;
+  #isStarted = false;
+  readonly #turnsFile: string;
+
+  constructor(
+    readonly process: MemberProcess,
+    readonly peerPort: number,
+    private readonly verdict: Verdict,
+  ) {
+    this.disk = SmallDisk.mount(process.dataDir, DISK_MIB);
+    this.#turnsFile = `${process.dataDir}.turns`;
+  }
+
+  get name(): string {
+    return this.process.name;
+  }
+
+  get port(): number {
+    return this.process.clientPort;
+  }
+
+  /** The size of the files of the key space. */
+  get fileBytes(): number {
+    const folder = join(this.process.dataDir, 'kv');
+    const sizeOf = (file: string) => statSync(join(folder, file), { throwIfNoEntry: false })?.size ?? 0;
+    return readdirSync(folder).reduce((sum, file) => sum + sizeOf(file), 0);
+  }
+
+  async start(extraArgs: readonly string[] = []): Promise<void> {
+    // As in the image and the systemd unit, but with a small heap.
+    const heap = `--max-old-space-size=${HEAP_MIB} --max-semi-space-size=8`;
+    const nodeOptions = `NODE_OPTIONS=${heap} --require ${JSON.stringify(PROBE)}`;
+    this.process.start(extraArgs, ['env', 'MALLOC_ARENA_MAX=1', nodeOptions, `STORM_TURNS=${this.#turnsFile}`]);
+    this.#isStarted = true;
+    await this.#becomeReady();
+    // Loading the program is a long turn, which no client causes.
+    writeFileSync(this.#turnsFile, '');
+    this.isOnDuty = true;
+  }
+
+  async kill(): Promise<void> {
+    this.sample();
+    this.isOnDuty = false;
+    this.#isStarted = false;
+    await this.process.kill();
+  }
+
+  freeze(): void {
+    this.isOnDuty = false;
+    this.process.pause();
+  }
+
+  async thaw(): Promise<void> {
+    this.process.resume();
+    await this.#becomeReady();
+    this.isOnDuty = true;
+  }
+
+  /** The metrics without labels. */
+  async metrics(): Promise<ReadonlyMap<string, number>> {
+    const lines = (await httpAt(this.port, '/metrics')).matchAll(/^(\w+) (\S+)$/gm);
+    return new Map([...lines].map(([, name = '', value]) => [name, Number(value)]));
+  }
+
+  /** Checks that the process runs, and measures its memory and its turns. */
+  sample(): void {
+    if (!this.#isStarted) return;
+    if (!this.process.isRunning) {
+      const output = this.process.log.slice(-SHOWN_LOG_CHARACTERS);
+      this.verdict.abort('no member exits', `${this.name} has ended. Its last output:\n${output}`);
+      return;
+    }
+    const bytes = anonymousMemoryOf(this.process.pid);
+    this.peakMemoryBytes = Math.max(this.peakMemoryBytes, bytes);
+    if (bytes > MAX_MEMORY_BYTES) {
+      const evidence = `${this.name} uses ${mib(bytes)}, more than ${mib(MAX_MEMORY_BYTES)}`;
+      this.verdict.abort('memory stays within its limit', evidence);
+    }
+    if (this.isOnDuty) {
+      const turnsMs = readFileSync(this.#turnsFile, 'latin1').split('\n').map(Number);
+      this.longestTurnMs = Math.max(this.longestTurnMs, ...turnsMs);
+    }
+  }
+
+  async #becomeReady(): Promise<void> {
+    const what = `${this.name} becomes ready`;
+    await this.verdict.eventually('the honest client is served', what, () => httpAt(this.port, '/readyz'));
+  }
+}
+
+/** Starts a new cluster without waiting a whole election timeout for its first leader. */
+export async function startAll(members: readonly Member[]): Promise<void> {
+  const [first, ...others] = members as [Member, ...Member[]];
+  await Promise.all([first.start(['--election-timeout=1000']), ...others.map((member) => member.start())]);
+  // The others replace a leader at once if its port refuses connections.
+  await first.kill();
+  await first.start();
+}
+
+export interface Members {
+  readonly members: readonly Member[];
+  readonly destroy: () => Promise<void>;
+}
+
+/** Prepares three members without starting them. @param program the folder of a built raftkv */
+export async function prepareMembers(program: string, tokens: Tokens, verdict: Verdict): Promise<Members> {
+  const peerPorts: number[] = [];
+  const cluster = await Cluster.prepare({
+    program: 'raftkv',
+    members: 3,
+    extraArgs: [
+      `--election-timeout=${ELECTION_TIMEOUT_MS}`,
+      `--max-txn-ops=${MAX_TXN_OPS}`,
+      `--quota-backend-bytes=${QUOTA_BYTES}`,
+    ],
+    argsOf: ({ peer }) => {
+      peerPorts.push(peer);
+      // Any file can be the secret.
+      return tokens === 'jwt' ? [`--auth-token=jwt,sign-method=HS256,priv-key=${PROBE}`] : [];
+    },
+  });
+  const members = cluster.members.map((one, index) => {
+    one.executable = join(program, 'bin', 'raftkv');
+    return new Member(one, peerPorts[index] as number, verdict);
+  });
+  const runTime = new RunTime();
+  const sampling = setInterval(() => {
+    for (const member of members) member.sample();
+    const pids = cluster.members.filter(({ isRunning }) => isRunning).map(({ pid }) => pid);
+    verdict.advanceClock(runTime.sinceLastCall([process.pid, ...pids]));
+  }, SAMPLE_MS);
+  const removeData = (): void => {
+    for (const { disk } of members) disk?.unmount();
+    rmSync(cluster.directory, { recursive: true, force: true });
+  };
+  // For a storm that is interrupted.
+  process.once('exit', removeData);
+  const destroy = async (): Promise<void> => {
+    clearInterval(sampling);
+    await Promise.all(members.map((member) => member.kill()));
+    process.off('exit', removeData);
+    removeData();
+  };
+  return { members, destroy };
+}
