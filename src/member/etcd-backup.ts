@@ -1,4 +1,14 @@
-import { AuthSettings, bytewise, encodeUser, Role, roleKey, SETTINGS_KEY, userKey } from '../kv/auth/auth-store.js';
+import {
+  AuthSettings,
+  bytewise,
+  encodeUser,
+  Role,
+  roleKey,
+  ROOT,
+  SETTINGS_KEY,
+  userKey,
+} from '../kv/auth/auth-store.js';
+import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
 import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../kv/load.js';
 import type { Key } from '../kv/key.js';
@@ -30,6 +40,9 @@ export const MAX_REVISION_BYTES = REVISION_BYTES + 1;
 const SEPARATOR = 0x5f;
 const SUB_AT = 9;
 const DELETION = 0x74;
+
+/** Leaves room for new revisions below 2^53. The same limit applies to other counters. */
+const MAX_REVISION = 2 ** 52 + 2 ** 51;
 
 /** The log of the new cluster starts after this entry. The positions in the old log have no meaning for it. */
 export const FIRST_ENTRY = { index: 1, term: 1 };
@@ -74,12 +87,16 @@ interface BackupStatus {
   readonly totalKey: number;
 }
 
-/** Converts a backup to the tables of kv/ports.ts. It can be read once. */
+/**
+ * Converts a backup to the tables of kv/ports.ts. It can be read once. The state machine trusts its
+ * tables, so this class rejects records that break its rules.
+ */
 export class EtcdBackup {
   readonly revision: number;
   readonly #file: BboltFile;
   readonly #leases = new Set<bigint>();
   #revisionRecords = 0;
+  #hasRoot = false;
   /** Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a later change deletes the key. */
   readonly #orphans = new Map<Key, Revision>();
 
@@ -87,11 +104,14 @@ export class EtcdBackup {
     this.#file = file;
     if (!file.has('key')) throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
     this.revision = Math.max(FIRST_REVISION, this.#compactRevision(), mainOrNever(file.last('key')?.[0]));
+    if (this.revision > MAX_REVISION) {
+      throw new SnapshotStreamError(`its revision ${this.revision} is above ${MAX_REVISION}`);
+    }
   }
 
   status(): BackupStatus {
     const keys = new Set<Key>();
-    for (const writes of this.#records()) {
+    for (const writes of this.#records(true)) {
       for (const { table, value } of writes) {
         if (table !== 'revision' || value === null) continue;
         for (const { kv } of decodeChunk(value)) {
@@ -118,18 +138,25 @@ export class EtcdBackup {
     };
   }
 
-  *writes(): Iterable<KvWrite[]> {
-    yield* this.#records();
+  /** @param keepsHistory false: the caller marks all revisions as compacted, so some may be missing */
+  *writes(keepsHistory: boolean): Iterable<KvWrite[]> {
+    yield* this.#records(keepsHistory);
     yield* this.#withoutLease();
   }
 
-  *#records(): Iterable<KvWrite[]> {
+  *#records(keepsHistory: boolean): Iterable<KvWrite[]> {
     // The leases come first, because the keys refer to them.
     for (const page of this.#file.pages('lease')) yield page.map(([key, value]) => this.#lease(key, value));
-    for (const page of this.#file.pages('key')) yield this.#chunks(changesOf(page));
-    yield [this.#settings()];
+    const history = new HistoryCheck(keepsHistory ? this.#compactRevision() : this.revision, this.revision);
+    for (const page of this.#file.pages('key')) {
+      const changes = changesOf(page);
+      for (const change of changes) history.add(change);
+      yield this.#chunks(changes);
+    }
+    history.end();
     for (const page of this.#file.pages('authUsers')) yield page.map(([name, value]) => this.#user(name, value));
     for (const page of this.#file.pages('authRoles')) yield page.map(([name, value]) => this.#role(name, value));
+    yield [this.#settings()];
   }
 
   /** Reads below this revision are rejected. */
@@ -149,6 +176,7 @@ export class EtcdBackup {
   #lease(key: Buffer, value: Buffer): KvWrite {
     const { id, ttlSeconds } = BackupLease.decode(value);
     if (key.length !== 8 || key.readBigInt64BE() !== id) throw inconsistent('lease', key);
+    if (id === NO_LEASE || ttlSeconds < 0 || ttlSeconds > MAX_LEASE_TTL_SECONDS) throw inconsistent('lease', key);
     this.#leases.add(id);
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex: FIRST_ENTRY.index });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
@@ -183,6 +211,7 @@ export class EtcdBackup {
     }
   }
 
+  /** Call it after the users. */
   #settings(): KvWrite {
     const isEnabled = this.#value('auth', 'authEnabled')?.[0] === 1;
     const revision = this.#value('auth', 'authRevision');
@@ -190,6 +219,10 @@ export class EtcdBackup {
       isEnabled,
       revision: revision?.length === 8 ? Math.max(1, Number(revision.readBigUInt64BE())) : 1,
     };
+    if (settings.revision > MAX_REVISION) throw new SnapshotStreamError(`its auth revision is above ${MAX_REVISION}`);
+    if (isEnabled && !this.#hasRoot) {
+      throw new SnapshotStreamError('authentication is enabled, but there is no user root with the role root');
+    }
     return this.#auth(SETTINGS_KEY, AuthSettings.encode(settings));
   }
 
@@ -197,25 +230,73 @@ export class EtcdBackup {
   #user(name: Buffer, value: Buffer): KvWrite {
     const { password, roles, options } = EtcdUser.decode(value);
     const user = {
-      name: name.toString(),
+      name: nameOf('user', name),
       passwordHash: password.toString(),
       hasPassword: options?.noPassword !== true,
       roles: roles.toSorted(bytewise),
     };
+    if (user.name === ROOT) this.#hasRoot = roles.includes(ROOT);
     return this.#auth(userKey(user.name), encodeUser(user));
   }
 
-  #role(name: Buffer, value: Buffer): KvWrite {
+  #role(key: Buffer, value: Buffer): KvWrite {
+    const name = nameOf('role', key);
     const permissions = EtcdRole.decode(value).keyPermission.map(({ permType: type, ...range }) => ({
       type,
       ...range,
     }));
-    return this.#auth(roleKey(name.toString()), Role.encode({ name: name.toString(), permissions }));
+    return this.#auth(roleKey(name), Role.encode({ name, permissions }));
   }
 
   #auth(key: Buffer, content: Buffer): KvWrite {
     return { table: 'auth', key, value: content };
   }
+}
+
+/** Other bytes would be replaced, so that two names could become the same. */
+function nameOf(kind: 'user' | 'role', name: Buffer): string {
+  if (!Buffer.from(name.toString()).equals(name)) {
+    throw new SnapshotStreamError(`the name of ${kind} ${name.toString('hex')} is not UTF-8`);
+  }
+  return name.toString();
+}
+
+/** Changes are in order. After the compact revision none is missing: watches read one after the other. */
+class HistoryCheck {
+  #last: Revision = { main: FIRST_REVISION, sub: Infinity };
+
+  constructor(
+    private readonly compactRevision: number,
+    private readonly revision: number,
+  ) {}
+
+  add(change: Revision): void {
+    const { main, sub } = change;
+    const last = this.#last;
+    if (main < last.main || (main === last.main && sub <= last.sub) || main > this.revision) {
+      throw new SnapshotStreamError(`change ${sub} of revision ${main} is not in order`);
+    }
+    this.#requireAllBefore(main);
+    const nextSub = main === last.main ? last.sub + 1 : 0;
+    if (main > this.compactRevision && sub !== nextSub) throw missingHistory(main);
+    this.#last = change;
+  }
+
+  end(): void {
+    this.#requireAllBefore(this.revision + 1);
+  }
+
+  #requireAllBefore(main: number): void {
+    const next = Math.max(this.#last.main, this.compactRevision) + 1;
+    if (next < main) throw missingHistory(next);
+  }
+}
+
+function missingHistory(revision: number): SnapshotStreamError {
+  return new SnapshotStreamError(
+    `changes of revision ${revision} are missing, but it is not compacted (a restore with ` +
+      '--bump-revision 1 --mark-compacted keeps the keys that the file has, without history)',
+  );
 }
 
 interface Change extends Revision {
@@ -229,9 +310,14 @@ function changesOf(page: readonly Pair[]): Change[] {
   return records.map(([revision, value]) => {
     const { main, sub, isDeletion } = revisionOf(revision);
     const kv = decodeKeyValue(value);
-    if (!isDeletion && (kv.modRevision !== main || kv.version < 1)) throw inconsistent('revision', revision);
+    const isValidPut = kv.modRevision === main && isCount(kv.createRevision, main) && isCount(kv.version, MAX_REVISION);
+    if (kv.key === '' || !(isDeletion || isValidPut)) throw inconsistent('revision', revision);
     return { main, sub, kv: isDeletion ? { ...kv, version: 0 } : kv };
   });
+}
+
+function isCount(number: number, max: number): boolean {
+  return number >= 1 && number <= max;
 }
 
 function chunksOf(changes: readonly Change[]): KvWrite[] {

@@ -31,6 +31,7 @@ export async function restoreMember(disk: Disk, backup: EtcdBackup, options: Res
     clusterId,
     snapshot,
     knownMembers: members,
+    isRestored: true,
     fill: (kv) => fill(kv, backup, options),
   });
 }
@@ -38,7 +39,7 @@ export async function restoreMember(disk: Disk, backup: EtcdBackup, options: Res
 async function fill(kv: KvStore, backup: EtcdBackup, { members, bumpRevision }: RestoreOptions): Promise<void> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;
-  for (const writes of backup.writes()) {
+  for (const writes of backup.writes(bumpRevision === 0)) {
     for (const write of writes) {
       batch.push(write);
       batchBytes += write.key.length + (write.value?.length ?? 0);

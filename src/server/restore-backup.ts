@@ -1,12 +1,19 @@
-import { rm } from 'node:fs/promises';
-import { basename, dirname, join, relative, resolve, sep } from 'node:path';
+import { existsSync } from 'node:fs';
+import { readdir, rmdir } from 'node:fs/promises';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { identifyCluster, type InitialMember } from '../config/initial-cluster.js';
 import { checkWalDir, flagOf } from '../config/server-config.js';
-import { type BackupReading, type EtcdBackup, withBackup } from '../member/etcd-backup.js';
-import { restoreMember } from '../member/restore.js';
-import { renameDurably } from '../storage/files.js';
-import { openDataDirectory } from '../storage/level-disk.js';
+import { PARTIAL } from '../lib/files.js';
+import { type BackupReading, withBackup } from '../member/etcd-backup.js';
+import { restoreMember, type RestoreOptions } from '../member/restore.js';
+import { LOCK_NAME } from '../storage/directory-lock.js';
+import { type Disk, kvDatabase, RAFT_DATABASE } from '../storage/disk.js';
+import { removeDurably } from '../storage/files.js';
+import { LevelDisk, openDataDirectory } from '../storage/level-disk.js';
+import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../storage/member-store.js';
+import { CHECKPOINT_FILE } from '../storage/raft-store.js';
+import { prepareDataDir } from './data-directory.js';
 
 export { inspectBackup, verifyBackup } from '../member/etcd-backup.js';
 
@@ -23,22 +30,45 @@ export interface Restore extends BackupReading {
   readonly bumpRevision?: number;
 }
 
-/** Leaves room for new revisions below 2^53. */
-const MAX_REVISION = 2 ** 52;
+/** An empty directory may contain these: from a new file system, and from a restore that wrote nothing. */
+const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
 
-/** Creates the data directory of a new member from a backup. Returns its revision. */
-export function restoreBackup(restore: Restore): Promise<number> {
-  return withBackup(restore.backup, restore, (backup) => createMember(backup, restore));
+/**
+ * Creates a new member from a backup, in directories that are missing, empty, or those of an
+ * incomplete restore. Returns its revision.
+ *
+ * A directory can be a mount point, so it is filled in place. Until that is complete, its member
+ * marker prevents a start. After an error, all that was written is removed.
+ */
+export async function restoreBackup(restore: Restore): Promise<number> {
+  const { dataDir, walDir = null } = restore;
+  checkWalDir(dataDir, walDir, flagOf);
+  const options = newMemberOf(restore);
+  const paths = (walDir === null ? [dataDir] : [dataDir, walDir]).map((path) => resolve(path));
+  const missing = new Set(paths.flatMap(missingDirectories));
+  try {
+    prepareDataDir(dataDir);
+    if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
+    if (!(await hasIncompleteRestore(new LevelDisk(dataDir)))) {
+      for (const path of paths) await requireEmpty(path, paths);
+    }
+    return await withBackup(restore.backup, restore, async (backup) => {
+      checkRevision(backup.revision, options.bumpRevision);
+      await fillOrEmpty(dataDir, walDir, (disk) => restoreMember(disk, backup, options));
+      return backup.revision + options.bumpRevision;
+    });
+  } catch (thrown) {
+    // The innermost first. One that is not empty is in use by another process.
+    for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
+    throw thrown;
+  }
 }
 
-async function createMember(backup: EtcdBackup, restore: Restore): Promise<number> {
-  const { dataDir, name, members, clusterToken, walDir = null, bumpRevision = 0 } = restore;
-  checkWalDir(dataDir, walDir, flagOf);
-  checkRevision(backup.revision, bumpRevision);
+function newMemberOf({ name, members, clusterToken, bumpRevision = 0 }: Restore): RestoreOptions {
   const cluster = identifyCluster(members, clusterToken);
   const own = cluster.members.find((member) => member.name === name);
   if (own === undefined) throw new TypeError(`${name} is not in members`);
-  const options = {
+  return {
     memberId: own.id,
     clusterId: cluster.clusterId,
     bumpRevision,
@@ -46,60 +76,51 @@ async function createMember(backup: EtcdBackup, restore: Restore): Promise<numbe
       return { id, name: '', peerURLs, clientURLs: [], isLearner: false };
     }),
   };
-  // Write to a temporary directory, and rename it at the end: an incomplete data directory must not be used.
-  const path = resolve(dataDir);
-  const logPath = walDir === null ? null : resolve(walDir);
-  const { parts, dataPart, logPart } = layOut(path, logPath);
-  const removeParts = async () => {
-    for (const { part } of parts) await rm(part, { recursive: true, force: true });
-  };
-  await removeParts();
-  const placed: string[] = [];
+}
+
+/** `path` and the directories above it, as far as they do not exist. */
+function missingDirectories(path: string): string[] {
+  return existsSync(path) ? [] : [path, ...missingDirectories(dirname(path))];
+}
+
+/** @param paths the directories of the member. One may be inside the other */
+async function requireEmpty(path: string, paths: readonly string[]): Promise<void> {
+  const inner = paths.map((other) => relative(path, other).split(sep)[0]);
+  const names = await readdir(path);
+  const found = names.find((name) => !IGNORED_NAMES.includes(name) && !inner.includes(name));
+  if (found === undefined) return;
+  throw new ConfigError(
+    `${path} is not empty: it contains ${found}; use an empty directory, or move the contents away`,
+  );
+}
+
+/** Locks the directories while `fill` runs. Empties them if it fails. */
+async function fillOrEmpty(dataDir: string, walDir: string | null, fill: (disk: Disk) => Promise<void>): Promise<void> {
+  const directory = await openDataDirectory(dataDir, { logDir: walDir });
+  const { disk } = directory;
   try {
-    const directory = await openDataDirectory(dataPart, { logDir: logPart });
+    // Before the next block, which would remove the data of another member.
+    await assertNoData(disk);
     try {
-      await restoreMember(directory.disk, backup, options);
-    } finally {
-      await directory.close();
+      await fill(disk);
+    } catch (thrown) {
+      // The marker is the last of the member's files, so that a crash in between prevents a start.
+      for (const name of [kvDatabase(0), RAFT_DATABASE, CHECKPOINT_FILE, MEMBER_FILE]) {
+        await removeDurably(disk.locationOf(name));
+      }
+      for (const path of [dataDir, walDir ?? dataDir]) await removeDurably(join(path, LOCK_NAME));
+      throw thrown;
     }
-    for (const { whole, part } of parts) {
-      await renameDurably(dirname(whole), basename(part), basename(whole));
-      placed.push(whole);
-    }
-    return backup.revision + bumpRevision;
-  } catch (thrown) {
-    await removeParts();
-    for (const whole of placed) await rm(whole, { recursive: true, force: true });
-    throw thrown;
+  } finally {
+    await directory.close();
   }
 }
 
-interface Layout {
-  /** Directories to rename at the end, in this order. */
-  readonly parts: readonly { readonly whole: string; readonly part: string }[];
-  /** Temporary paths of the data and the log. */
-  readonly dataPart: string;
-  readonly logPart: string | null;
-}
-
-/** The log is renamed first, so that a data directory always has one. If one directory is inside the other, a single rename suffices. */
-function layOut(path: string, logPath: string | null): Layout {
-  const partOf = (whole: string) => `${whole}.restoring`;
-  const isWithin = (inner: string, outer: string) => inner.startsWith(outer.endsWith(sep) ? outer : outer + sep);
-  const data = { whole: path, part: partOf(path) };
-  if (logPath === null) return { parts: [data], dataPart: data.part, logPart: null };
-  const log = { whole: logPath, part: partOf(logPath) };
-  if (isWithin(logPath, path)) {
-    return { parts: [data], dataPart: data.part, logPart: join(data.part, relative(path, logPath)) };
-  }
-  if (isWithin(path, logPath)) {
-    return { parts: [log], dataPart: join(log.part, relative(logPath, path)), logPart: log.part };
-  }
-  return { parts: [log, data], dataPart: data.part, logPart: log.part };
-}
+/** Far below the highest revision that a backup may have, so that later backups can be restored. */
+const MAX_BUMPED_REVISION = 2 ** 52;
 
 function checkRevision(revision: number, bumpRevision: number): void {
-  if (revision + bumpRevision <= MAX_REVISION) return;
+  if (bumpRevision === 0 || revision + bumpRevision <= MAX_BUMPED_REVISION) return;
   const sum = `revision ${revision} of the backup and ${bumpRevision}`;
-  throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_REVISION}`);
+  throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_BUMPED_REVISION}`);
 }

@@ -1,4 +1,4 @@
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
 import { SnapshotStreamError } from './errors.js';
 import { crc32c } from './crc32c.js';
 
@@ -38,8 +38,10 @@ const META_BYTES = META_HASHED_BYTES + 8;
 const MIN_PAGE_BYTES = 1024;
 const MAX_PAGE_BYTES = 65536;
 
-/** Far more than the tree of a file of any size has. Ends the search in a damaged file whose pages refer to each other. */
+/** Far more than the tree of a file of any size has. Limits the recursion in a damaged file. */
 const MAX_DEPTH = 64;
+/** Of a page with those that belong to it. Far more than the largest value needs. */
+const MAX_NODE_BYTES = 500 * 1024 * 1024;
 
 export type Pair = readonly [key: Buffer, value: Buffer];
 
@@ -55,6 +57,9 @@ interface Page {
   readonly bytes: Buffer;
 }
 
+/** A bit for each page that one walk through the file has read. In a tree, none is reached twice. */
+type Visited = Uint8Array;
+
 /**
  * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter. Reads synchronously: pages are small, and
  * only commands that do nothing else read more than a few.
@@ -67,6 +72,8 @@ export class BboltFile {
 
   /** The file must not change until close(). */
   constructor(path: string) {
+    // Opening a pipe would wait for its writer.
+    if (!statSync(path).isFile()) throw new SnapshotStreamError('this is no backup: it is not a regular file');
     this.#file = openSync(path, 'r');
     try {
       this.#meta = this.#currentMeta();
@@ -81,60 +88,67 @@ export class BboltFile {
   }
 
   has(bucket: string): boolean {
-    return this.#rootOf(bucket) !== null;
+    return this.#rootOf(bucket, this.#noneVisited()) !== null;
   }
 
   /** The pairs of a bucket in the order of their keys, page by page. None if there is no such bucket. */
   *pages(bucket: string): Iterable<readonly Pair[]> {
-    const root = this.#rootOf(bucket);
-    if (root !== null) yield* this.#pairsBelow(root);
+    const visited = this.#noneVisited();
+    const root = this.#rootOf(bucket, visited);
+    if (root !== null) yield* this.#pairsBelow(root, visited);
   }
 
   /** The last pair of a bucket, or null. */
   last(bucket: string): Pair | null {
-    let page = this.#rootOf(bucket);
+    const visited = this.#noneVisited();
+    let page = this.#rootOf(bucket, visited);
     if (page === null) return null;
-    for (let depth = 0; kindOf(page) === BRANCH; depth++) {
-      if (depth === MAX_DEPTH) throw tooDeep();
-      page = this.#page(childrenOf(page).at(-1)!);
-    }
+    while (kindOf(page) === BRANCH) page = this.#page(childrenOf(page).at(-1)!, visited);
     return pairsOf(page).at(-1) ?? null;
   }
 
   /** The hash of the content that `etcdutl snapshot status` prints. */
   hash(): number {
+    const visited = this.#noneVisited();
     let crc = 0;
-    for (const [name, root] of this.#buckets()) {
+    for (const [name, root] of this.#buckets(visited)) {
       crc = crc32c(name, 0, name.length, crc);
-      for (const pairs of this.#pairsBelow(root)) {
+      for (const pairs of this.#pairsBelow(root, visited)) {
         for (const pair of pairs) for (const part of pair) crc = crc32c(part, 0, part.length, crc);
       }
     }
     return crc;
   }
 
-  #rootOf(bucket: string): Page | null {
-    for (const [name, root] of this.#buckets()) if (name.toString() === bucket) return root;
-    return null;
+  #noneVisited(): Visited {
+    return new Uint8Array(Math.ceil(this.#meta.pageCount / 8));
+  }
+
+  /** Reads all names, so that a damaged one does not make another bucket look absent. */
+  #rootOf(bucket: string, visited: Visited): Page | null {
+    let found: Page | null = null;
+    for (const [name, root] of this.#buckets(visited)) if (name.toString() === bucket) found = root;
+    return found;
   }
 
   /** The names of all buckets, with their root pages. */
-  *#buckets(): Iterable<readonly [Buffer, Page]> {
-    for (const pairs of this.#pairsBelow(this.#page(this.#meta.root))) {
+  *#buckets(visited: Visited): Iterable<readonly [Buffer, Page]> {
+    for (const pairs of this.#pairsBelow(this.#page(this.#meta.root, visited), visited)) {
       for (const [name, bucket] of pairs) {
         if (bucket.length < BUCKET_HEAD_BYTES) throw damaged('a bucket is incomplete');
         const id = pageNumber(bucket, 0);
         const inline = bucket.subarray(BUCKET_HEAD_BYTES);
         if (id === 0 && inline.length < PAGE_HEAD_BYTES) throw damaged('a bucket is incomplete');
-        yield [name, id === 0 ? { id, bytes: inline } : this.#page(id)];
+        yield [name, id === 0 ? { id, bytes: inline } : this.#page(id, visited)];
       }
     }
   }
 
-  *#pairsBelow(root: Page): Iterable<readonly Pair[]> {
+  *#pairsBelow(root: Page, visited: Visited): Iterable<readonly Pair[]> {
     let last: Buffer | null = null;
-    for (const pairs of this.#leaves(root, 0)) {
+    for (const pairs of this.#leaves(root, 0, visited)) {
       for (const [key] of pairs) {
+        if (key.length === 0) throw damaged('a key is empty');
         if (last !== null && Buffer.compare(last, key) >= 0) throw damaged('its keys are not in order');
         last = key;
       }
@@ -142,22 +156,29 @@ export class BboltFile {
     }
   }
 
-  *#leaves(page: Page, depth: number): Iterable<readonly Pair[]> {
+  *#leaves(page: Page, depth: number, visited: Visited): Iterable<readonly Pair[]> {
     if (kindOf(page) === LEAF) {
       yield pairsOf(page);
       return;
     }
-    if (depth === MAX_DEPTH) throw tooDeep();
-    for (const child of childrenOf(page)) yield* this.#leaves(this.#page(child), depth + 1);
+    if (depth === MAX_DEPTH) throw damaged(`its pages are nested deeper than ${MAX_DEPTH} levels`);
+    for (const child of childrenOf(page)) yield* this.#leaves(this.#page(child, visited), depth + 1, visited);
   }
 
-  #page(id: number): Page {
+  #page(id: number, visited: Visited): Page {
     const { pageBytes, pageCount } = this.#meta;
     if (id < 2 || id >= pageCount) throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
     const first = this.#read(id * pageBytes, pageBytes);
     if (pageNumber(first, 0) !== id) throw damaged(`page ${id} is another page`);
     const more = first.readUInt32LE(12);
     if (id + more >= pageCount) throw damaged(`page ${id} has ${more} more pages, beyond the end`);
+    if (more * pageBytes > MAX_NODE_BYTES) throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
+    for (let one = id; one <= id + more; one++) {
+      const at = Math.floor(one / 8);
+      const bit = 1 << (one % 8);
+      if (visited[at]! & bit) throw damaged(`page ${one} is used twice`);
+      visited[at]! |= bit;
+    }
     return { id, bytes: more === 0 ? first : this.#read(id * pageBytes, (1 + more) * pageBytes) };
   }
 
@@ -181,6 +202,9 @@ export class BboltFile {
     }
     const [current] = metas.sort((a, b) => (a.transactionId > b.transactionId ? -1 : 1));
     if (current === undefined) throw new SnapshotStreamError('this is no backup: it has no meta page of bbolt');
+    if (current.pageCount * current.pageBytes > size) {
+      throw damaged(`it ends at byte ${size}, before the last of its ${current.pageCount} pages`);
+    }
     return current;
   }
 }
@@ -189,8 +213,10 @@ export class BboltFile {
 function metaOf(bytes: Buffer): Meta | null {
   if (bytes.readUInt32LE(0) !== MAGIC || bytes.readUInt32LE(4) !== VERSION) return null;
   if (fnv1a(bytes.subarray(0, META_HASHED_BYTES)) !== bytes.readBigUInt64LE(META_HASHED_BYTES)) return null;
+  const pageBytes = bytes.readUInt32LE(8);
+  if (pageBytes < MIN_PAGE_BYTES || pageBytes > MAX_PAGE_BYTES) return null;
   return {
-    pageBytes: bytes.readUInt32LE(8),
+    pageBytes,
     root: pageNumber(bytes, 16),
     pageCount: pageNumber(bytes, 40),
     transactionId: bytes.readBigUInt64LE(48),
@@ -225,10 +251,13 @@ function childrenOf(page: Page): number[] {
 /** Views into the page. */
 function pairsOf(page: Page): Pair[] {
   const { id, bytes } = page;
+  let end = 0;
   return Array.from(elementsOf(page), (at) => {
     const keyAt = at + bytes.readUInt32LE(at + 4);
+    // Otherwise a small file could contain any amount of data.
+    if (keyAt < end) throw damaged(`page ${id} has values that overlap`);
     const valueAt = keyAt + bytes.readUInt32LE(at + 8);
-    const end = valueAt + bytes.readUInt32LE(at + 12);
+    end = valueAt + bytes.readUInt32LE(at + 12);
     if (end > bytes.length) throw damaged(`page ${id} has a value beyond its end`);
     return [bytes.subarray(keyAt, valueAt), bytes.subarray(valueAt, end)];
   });
@@ -238,10 +267,6 @@ function pairsOf(page: Page): Pair[] {
 function pageNumber(bytes: Buffer, at: number): number {
   const high = bytes.readUInt32LE(at + 4);
   return high < 2 ** 21 ? high * 2 ** 32 + bytes.readUInt32LE(at) : Infinity;
-}
-
-function tooDeep(): SnapshotStreamError {
-  return damaged(`its pages are nested deeper than ${MAX_DEPTH} levels`);
 }
 
 function damaged(found: string): SnapshotStreamError {

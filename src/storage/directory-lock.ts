@@ -4,6 +4,9 @@ import { Level } from 'level';
 import { DirectoryLockedError } from './errors.js';
 import { storageFailure } from './level-database.js';
 
+/** The name of the lock in its directory. It stays there. */
+export const LOCK_NAME = 'lock';
+
 /** Real paths that this process has locked. A second attempt of the same process would release the lock of the operating system. */
 const held = new Set<string>();
 
@@ -14,7 +17,7 @@ const held = new Set<string>();
  * @throws DirectoryLockedError
  */
 export async function lockDirectory(directory: string): Promise<() => Promise<void>> {
-  const path = join(await realpath(directory), 'lock');
+  const path = join(await realpath(directory), LOCK_NAME);
   if (held.has(path)) throw new DirectoryLockedError(directory, 'another member in this process');
   held.add(path);
   const level = new Level(path);

@@ -36,6 +36,17 @@ export class LogElsewhereError extends RaftkvError {
   }
 }
 
+/** The data directory contains only a part of a backup. */
+export class IncompleteRestoreError extends RaftkvError {
+  readonly code = 'STORAGE_INCOMPLETE_RESTORE';
+
+  constructor(dataDir: string) {
+    super(
+      `the restore of a backup to ${dataDir} is not complete; if it has ended, run \`raftkv snapshot restore\` again`,
+    );
+  }
+}
+
 /** The data directory belongs to another member or another cluster. */
 export class OtherMemberError extends RaftkvError {
   readonly code = 'STORAGE_OTHER_MEMBER';

@@ -1,17 +1,11 @@
-import { rename, rm, stat, statfs } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { rm, stat, statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { syncFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 
 export async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(nullIfMissing)) !== null;
-}
-
-/** Renames within one directory, durably. */
-export async function renameDurably(directory: string, from: string, to: string): Promise<void> {
-  await rename(join(directory, from), join(directory, to));
-  await syncFile(directory);
 }
 
 /** Removes a file or a directory with all in it, durably. */

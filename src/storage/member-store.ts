@@ -2,12 +2,12 @@ import type { KvStore } from '../kv/ports.js';
 import type { SnapshotMarker } from '../raft/messages.js';
 import { readJsonFile, writeJsonFile } from './checksums.js';
 import { type Disk, kvDatabase, RAFT_DATABASE } from './disk.js';
-import { DamageError, NewerFormatError } from './errors.js';
+import { DamageError, IncompleteRestoreError, NewerFormatError } from './errors.js';
 import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 
 /** Says whose data directory this is. */
-const MEMBER_FILE = 'member.json';
+export const MEMBER_FILE = 'member.json';
 
 /** Format of the whole data directory. Rises when older versions cannot read it. */
 const FORMAT = 4;
@@ -17,6 +17,8 @@ export interface MemberMarker {
   readonly clusterId: bigint;
   /** Both databases were created. Until then each start creates them again. */
   readonly created: boolean;
+  /** A restore has begun, and is not complete. No member may start, not even a new one. */
+  readonly restoring?: true;
   readonly forced?: ForcedMark;
 }
 
@@ -27,8 +29,24 @@ interface ForcedMark {
   readonly stage: 'begun' | 'done' | 'over';
 }
 
-/** Null when the directory has never had a member. @throws NewerFormatError, DamageError */
-export async function readMemberMarker(disk: Pick<Disk, 'path' | 'readFile'>): Promise<MemberMarker | null> {
+type MarkerDisk = Pick<Disk, 'path' | 'readFile'>;
+
+/**
+ * Null when the directory has never had a member.
+ * @throws NewerFormatError, DamageError, IncompleteRestoreError
+ */
+export async function readMemberMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
+  const marker = await readAnyMarker(disk);
+  if (marker?.restoring) throw new IncompleteRestoreError(disk.path);
+  return marker;
+}
+
+/** @throws NewerFormatError, DamageError */
+export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
+  return (await readAnyMarker(disk))?.restoring === true;
+}
+
+async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
   if (content === null) return null;
   const { format, ...marker } = content;
@@ -49,6 +67,8 @@ export interface NewMember {
   /** Where its log begins. */
   readonly snapshot: SnapshotMarker;
   readonly knownMembers: readonly KnownMember[];
+  /** Its data come from a backup. After a crash, only another restore may use the directory. */
+  readonly isRestored?: boolean;
   /** Writes the first data of the state machine. Its applied index is `snapshot.index` afterwards. */
   fill(kv: KvStore): Promise<void>;
 }
@@ -57,7 +77,8 @@ export interface NewMember {
 export async function createMemberStore(disk: Disk, member: NewMember): Promise<void> {
   const { memberId, clusterId } = member;
   await assertNoData(disk);
-  await writeMemberMarker(disk, { memberId, clusterId, created: false });
+  const begun = { memberId, clusterId, created: false };
+  await writeMemberMarker(disk, member.isRestored ? { ...begun, restoring: true } : begun);
   for (const name of [RAFT_DATABASE, kvDatabase(0)]) await disk.remove(name);
   await RaftStoreOnDisk.create(disk, member.snapshot, member.knownMembers);
   const kv = await KvStoreOnDisk.open(disk, kvDatabase(0), { create: true });
@@ -67,7 +88,7 @@ export async function createMemberStore(disk: Disk, member: NewMember): Promise<
 
 /** Checks that createMemberStore would remove nothing but the rest of an interrupted call. @throws DamageError */
 export async function assertNoData(disk: Disk): Promise<void> {
-  if ((await readMemberMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) return;
+  if ((await readAnyMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) return;
   for (const name of [kvDatabase(0), kvDatabase(1), RAFT_DATABASE]) {
     if (!(await disk.exists(name))) continue;
     throw new DamageError(

@@ -19,7 +19,7 @@ const MEMBERS_KEY = Buffer.from('m');
  * in the data directory records how many writes the log has at least. It is replaced before a change of term, vote, starts or generation is
  * acknowledged, and when the store is closed. For entries that would cost too much: docs/decisions/0003.
  */
-const CHECKPOINT_FILE = 'log.json';
+export const CHECKPOINT_FILE = 'log.json';
 type Checkpoint = Pick<LogState, 'serial' | 'writes'>;
 
 /** Entries of one write. Limits how long the first of them waits for the last. */

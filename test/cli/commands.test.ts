@@ -258,7 +258,10 @@ test('snapshots', async () => {
   );
   assert.equal(await printed(`snapshot restore ${backup} --data-dir=${restored}`), '');
   await assertFails({
-    [`snapshot restore ${backup} --data-dir=${restored}`]: [1, /restored already exists; use another directory$/m],
+    [`snapshot restore ${backup} --data-dir=${restored}`]: [
+      1,
+      /restored is not empty: it contains .*; use an empty directory/,
+    ],
     [`snapshot restore ${backup} --name=n2`]: [1, /--initial-cluster has no n2=/],
     [`snapshot restore ${backup} --bump-revision=5`]: [128, /needs a positive number and --mark-compacted$/m],
     'snapshot status /nowhere/b.db': [1, /^Error: \/nowhere\/b\.db does not exist$/m],

@@ -1,9 +1,18 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test, type TestContext } from 'node:test';
-import { raftkv, run } from '../cli/raftkv.js';
+import { executable, raftkv, run } from '../cli/raftkv.js';
 import { auth, methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { etcdReleases } from './etcd-releases.js';
@@ -166,11 +175,46 @@ test('a restore rejects a damaged backup, leaves nothing, and can be repeated', 
   assert.match(rejected.stderr, /damaged\.db: .*; take it again, or use another\n$/);
   assert.ok(!existsSync(dataDir));
 
-  mkdirSync(join(`${dataDir}.restoring`, 'kv'), { recursive: true }); // as after an interruption
-  writeFileSync(join(`${dataDir}.restoring`, 'kv', 'CURRENT'), 'half');
   assert.equal((await raftkv(restoring(backup, first(target)))).code, 0);
-  assert.ok(!existsSync(`${dataDir}.restoring`));
-  assert.match((await raftkv(restoring(backup, first(target)))).stderr, /exists/);
+  assert.match((await raftkv(restoring(backup, first(target)))).stderr, /is not empty/);
+});
+
+test('a restore fills a mount point, and the member does not start until it is complete', options, async (t) => {
+  const target = await Cluster.prepare({ program: 'raftkv', members: 1 });
+  t.after(() => target.destroy());
+  const member = first(target);
+  // As with a volume: nothing can be created beside the directory, and it cannot be replaced.
+  mkdirSync(join(member.dataDir, 'lost+found'), { recursive: true });
+  const { ino } = statSync(member.dataDir);
+  const beside = readdirSync(target.directory);
+
+  // The process is killed when all is written, just before it would record that.
+  const killer = `
+    import fs from 'node:fs/promises';
+    import { syncBuiltinESMExports } from 'node:module';
+    import { dirname } from 'node:path';
+    const { rename } = fs;
+    fs.rename = async (from, to) => {
+      const isLast = to.endsWith('member.json') && (await fs.readdir(dirname(to))).includes('kv-0');
+      if (isLast) process.kill(process.pid, 'SIGKILL');
+      return rename(from, to);
+    };
+    syncBuiltinESMExports();`;
+  const preload = `--import=data:text/javascript,${encodeURIComponent(killer)}`;
+  await run(process.execPath, [preload, executable, ...restoring(backup, member)]);
+  assert.ok(existsSync(join(member.dataDir, 'kv-0')));
+  for (const flags of [[], ['--force-new-cluster']]) {
+    member.start(flags);
+    assert.equal(await member.ended(), 3);
+  }
+  assert.match(member.log, /run `raftkv snapshot restore` again/);
+
+  const repeated = await raftkv(restoring(backup, member));
+  assert.equal(repeated.code, 0, repeated.stderr);
+  assert.deepEqual([statSync(member.dataDir).ino, readdirSync(target.directory)], [ino, beside]);
+  member.start();
+  await target.ready();
+  assert.equal((await callOnce(member.clientPort, methods.range, { key: 'leased' }))['count'], 1n);
 });
 
 test('--backup-dir writes backups under load, keeps the latest, and continues after failures', options, async (t) => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readdirSync, renameSync, statSync } from 'node:fs';
+import { mkdirSync, readdirSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { restoreBackup } from '../../src/server/restore-backup.js';
@@ -61,7 +61,7 @@ test('--wal-dir: snapshot restore supports it', options, async () => {
   first.signal('SIGTERM');
   await first.ended;
   const taken = await raftkv(['snapshot', 'restore', backup, `--data-dir=${join(folder, 'refused')}`, lone.flag]);
-  assert.match(taken.stderr, /restored-wal already exists/);
+  assert.match(taken.stderr, /restored-wal is not empty/);
 
   const { name, peer } = lone;
   const cluster = { name, members: parseInitialCluster(`${name}=http://127.0.0.1:${peer}`), clusterToken: 'token' };
@@ -71,12 +71,14 @@ test('--wal-dir: snapshot restore supports it', options, async () => {
     ['again', 'again-wal'],
     ['outer', 'outer/log'],
     ['outer-log/data', 'outer-log'],
+    ['empty', 'empty-wal'],
+    ['volume', 'volume/log'],
   ] as const) {
+    if (/empty|volume/.test(data)) mkdirSync(join(folder, log, 'lost+found'), { recursive: true });
     await restore(data, log);
     await holds(lone, `--data-dir=${join(folder, data)}`, `--wal-dir=${join(folder, log)}`);
   }
   await assert.rejects(restore('refused', 'refused/kv-0'), /is reserved by the data in --data-dir/);
-  // The data directory has appeared during the restore. The log is removed again, so that the restore can be repeated.
-  await assert.rejects(restore('again', 'refused-wal'), { code: 'ENOTEMPTY' });
-  assert.doesNotMatch(readdirSync(folder).join(), /refused|restoring/);
+  await assert.rejects(restore('again', 'refused-wal'), /again is not empty/);
+  assert.doesNotMatch(readdirSync(folder).join(), /refused/);
 });

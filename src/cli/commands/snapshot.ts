@@ -72,7 +72,7 @@ const status: Command = {
 const restore: Command = {
   usage: 'snapshot restore <filename>',
   description:
-    'Restores a snapshot of raftkv or etcd to a new data directory. Run it once for each member of the new cluster, with the same ' +
+    'Restores a snapshot of raftkv or etcd to a new or empty data directory. Run it once for each member of the new cluster, with the same ' +
     'file and --initial-cluster. Then start the members with the same options. Stop all old members first.',
   flags: {
     'data-dir': value('path to the data directory; default: <name>.raftkv'),
@@ -106,9 +106,6 @@ const restore: Command = {
       throw new ConfigError(
         `--initial-cluster has no ${name}=${urls.join()}, as --name and --initial-advertise-peer-urls say`,
       );
-    for (const path of [dataDir, walDir])
-      if (path !== null && existsSync(path))
-        throw new Failure(ExitCode.error, `${path} already exists; use another directory`);
     const { restoreBackup } = await backups();
     const options = { clusterToken: call.text('initial-cluster-token'), skipHashCheck: call.isSet('skip-hash-check') };
     const revision = await restoreBackup({ backup, dataDir, walDir, name, members, bumpRevision, ...options });
