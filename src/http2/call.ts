@@ -2,15 +2,14 @@ import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import type { CallMeter } from './call-meters.js';
 import { ErrorCode, StreamError } from './frames.js';
-import { type CallContext, type CallStatus, DEADLINE_PASSED, Status, TOO_MANY_REQUESTS } from './handlers.js';
+import { type CallContext, type CallStatus, DEADLINE_PASSED, Status } from './handlers.js';
 import { decompressed, MessageReader } from './incoming-messages.js';
-import type { HeldRequest, Share } from './limits.js';
 import type { RequestHead } from './request-headers.js';
 import type { Outgoing, SendingCall } from './sender.js';
 import type { ServerConnection } from './server-connection.js';
 
 /** One call of one client. It ends when the handler replies, or before that by the client, its deadline or the server. */
-export abstract class Call implements CallContext, SendingCall, HeldRequest {
+export abstract class Call implements CallContext, SendingCall {
   readonly outgoing: Outgoing;
   /** Monotonic time in ms; Infinity without a deadline. */
   readonly deadline: number;
@@ -24,7 +23,10 @@ export abstract class Call implements CallContext, SendingCall, HeldRequest {
   unacknowledgedBytes = 0;
   #receivedBytes = 0;
   #reader: MessageReader | null = null;
-  #isHeld = false;
+  /** What is charged for the call. Null after its end. */
+  #chargedBytes: number | null = 0;
+  /** The part of it that `hold` has charged. */
+  #heldBytes = 0;
   readonly #begunAt: number;
 
   constructor(
@@ -59,18 +61,35 @@ export abstract class Call implements CallContext, SendingCall, HeldRequest {
     return this.deadline === Infinity ? Infinity : this.deadline - performance.now();
   }
 
-  get share(): Share {
-    return this.connection;
+  charge(bytes: number): void {
+    if (this.#chargedBytes === null) return;
+    this.#chargedBytes += bytes;
+    this.connection.share.add(bytes);
   }
 
-  reject(): void {
-    this.failWith(TOO_MANY_REQUESTS);
+  get mayGrow(): boolean {
+    return this.connection.share.mayGrow;
+  }
+
+  /** Called once, when the connection forgets the call. */
+  releaseAll(): void {
+    this.connection.share.add(-(this.#chargedBytes ?? 0));
+    this.#chargedBytes = null;
+  }
+
+  onAuthenticated(): void {
+    this.connection.onAuthenticated();
+  }
+
+  /** Whether the call may still be executed. A charge can end that. */
+  protected get isLive(): boolean {
+    return !this.isOver && !this.connection.share.isClosed;
   }
 
   /** Takes a part of the request. */
   receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     this.count(end - start, isLast);
-    if (this.isOver) return;
+    if (!this.isLive) return;
     const reader = (this.#reader ??= this.#createReader());
     reader.push(bytes, start, end);
     if (this.isOver) return;
@@ -80,15 +99,14 @@ export abstract class Call implements CallContext, SendingCall, HeldRequest {
   }
 
   #createReader(): MessageReader {
-    const { limit } = this.connection.server;
     const onLength = (length: number): boolean => {
-      const refusal = limit.refusalOfLength(length);
+      const refusal = this.connection.limit.refusalOfLength(length);
       if (refusal) this.failWith(refusal);
       return refusal === null;
     };
     return new MessageReader(onLength, (flag, bytes) => {
-      if (this.isOver) return;
-      const message = decompressed(flag, this.head.encoding, bytes, limit.bytes);
+      if (!this.isLive) return;
+      const message = decompressed(flag, this.head.encoding, bytes, this.connection.limit.bytes);
       if (Buffer.isBuffer(message)) this.onMessage(message);
       else this.failWith(message);
     });
@@ -109,13 +127,15 @@ export abstract class Call implements CallContext, SendingCall, HeldRequest {
     return this.#reader === null;
   }
 
-  /** Counts the memory of a request that is incomplete or waits. May reject the call. */
+  /** Sets the memory of the request. May reject the call. */
   protected hold(bytes: number): void {
-    if (bytes === 0 && !this.#isHeld) return;
-    this.#isHeld = bytes > 0;
-    this.connection.server.requests.hold(this, bytes);
+    const more = bytes - this.#heldBytes;
+    this.#heldBytes = bytes;
+    if (more !== 0) this.charge(more);
   }
 
+  /** Whether `too many requests` would be true: nothing was executed, and nothing will be. */
+  abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
   /** The size of a complete message that the handler does not have yet. */
   protected abstract readonly waitingBytes: number;
@@ -165,7 +185,6 @@ export abstract class Call implements CallContext, SendingCall, HeldRequest {
   /** Ignores further input. */
   protected setOver(status: Status): void {
     this.isOver = true;
-    this.hold(0);
     this.#reader = null;
     this.meter.end(status, this.#begunAt);
   }

@@ -12,7 +12,6 @@ import {
 import { type CallStatus, Status } from './handlers.js';
 import { MAX_HEADER_LIST_BYTES } from './header-blocks.js';
 import { type FrameListener, IncomingFrames } from './incoming-frames.js';
-import { ReplyMemory } from './limits.js';
 import { ControlFrames, Output, type OutputPool } from './output.js';
 import { ReplyHead } from './reply-headers.js';
 import { type CallerHeaders, requestHeaders } from './request-headers.js';
@@ -61,7 +60,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#stream = stream;
     this.#output = new Output(stream, outputs);
     this.#control = new ControlFrames(this.#output);
-    this.#sender = new Sender(this.#output, this, new ReplyMemory(Infinity));
+    this.#sender = new Sender(this.#output, this);
     stream.on('data', (chunk: Buffer) => this.#onChunk(chunk));
     stream.on('drain', () => this.#sender.pump());
     stream.on('error', (error: Error) => (this.#reason = error.message)); // `close` follows

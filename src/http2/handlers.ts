@@ -33,6 +33,15 @@ export interface CallContext extends MemberCallContext {
    * each message. Calls inside the process have it from the start.
    */
   caller?: Credentials | null;
+  /**
+   * Charges memory that the handler keeps for the call to its client, or releases it if `bytes` is
+   * negative. The end of the call releases the rest. Calls inside the process are not charged.
+   */
+  charge?(bytes: number): void;
+  /** False: the client holds too much already, and gets no further watch. */
+  readonly mayGrow?: boolean;
+  /** Reports that the caller has valid credentials. Until then its connection gets little memory. */
+  onAuthenticated?(): void;
   /** For watch streams: why no watch may be created. */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
@@ -58,7 +67,9 @@ export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: Unary
 export interface ServerStream {
   /** Sends the message in any case. False: the client is slow, and the caller should wait for `onDrain` if it can. */
   send(message: Uint8Array): boolean;
-  /** Sets the listener that is called when, after `send` has returned false, most of the messages are sent. */
+  /** Whether a message of this size may be built now. If not, `onDrain` follows. Default: true. */
+  hasRoom?(bytes: number): boolean;
+  /** Sets the listener that is called when, after `send` or `hasRoom` has returned false, there is room again. */
   onDrain(listener: () => void): void;
   end(status: CallStatus | null): void;
 }

@@ -40,7 +40,7 @@ export class HeaderBlocks<H extends Head> {
 
   /** The memory of an incomplete block. */
   get heldBytes(): number {
-    return this.#fragments.length;
+    return this.#fragments.capacity;
   }
 
   /** Begins an incomplete block. Only CONTINUATION frames of the same stream may follow. */

@@ -70,9 +70,9 @@ export class IncomingFrames<H extends Head> {
     return this.#reader.heldBytes + this.#blocks.heldBytes;
   }
 
-  /** @throws ConnectionError. After an error, do not call it again */
-  push(chunk: Buffer): void {
-    this.#reader.push(chunk);
+  /** See `FrameReader.push`. @throws ConnectionError. After an error, do not call it again */
+  push(chunk: Buffer, deadline = Infinity): number {
+    return this.#reader.push(chunk, deadline);
   }
 
   #take(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
@@ -230,19 +230,25 @@ export class FrameReader {
     return this.#partial?.length ?? 0;
   }
 
-  /** @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not call it again */
-  push(chunk: Buffer): void {
+  /**
+   * @param deadline the reading of `performance.now()` after which no further frame is read
+   * @returns the number of bytes that were read. The caller passes the rest again
+   * @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not call it again
+   */
+  push(chunk: Buffer, deadline = Infinity): number {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
-    for (;;) {
-      const left = chunk.length - at;
-      if (left === 0) return;
-      if (left < FRAME_HEADER_BYTES) return this.#keep(chunk, at, FRAME_HEADER_BYTES);
-      const end = at + sizeOf(chunk, at);
-      if (end > chunk.length) return this.#keep(chunk, at, end - at);
-      this.#deliver(chunk, at, end);
-      at = end;
+    while (at < chunk.length) {
+      const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : sizeOf(chunk, at);
+      if (at + size > chunk.length) {
+        this.#keep(chunk, at, size);
+        return chunk.length;
+      }
+      this.#deliver(chunk, at, at + size);
+      at += size;
+      if (at < chunk.length && performance.now() >= deadline) break;
     }
+    return at;
   }
 
   #readPreface(chunk: Buffer): number {

@@ -12,7 +12,7 @@ const SPARE_BYTES = 1024;
 /** Returns a part of `bytes`, as a copy if a view would keep much more memory than the part itself. */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
-  if (bytes.length <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
+  if (bytes.buffer.byteLength <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
   const copy = Buffer.allocUnsafe(size);
   bytes.copy(copy, 0, start, end);
   return copy;
@@ -35,9 +35,9 @@ export class MessageReader {
     private readonly onMessage: (flag: number, message: Buffer) => void,
   ) {}
 
-  /** The size of an incomplete message. */
+  /** The memory of an incomplete message. */
   get heldBytes(): number {
-    return this.#received.length;
+    return this.#received.capacity;
   }
 
   /** Whether a message is incomplete. */

@@ -89,7 +89,10 @@ export class Output {
     this.#block = null;
     const from = this.#from;
     if (block.free > from && !this.#stream.destroyed && this.#stream.writable) {
-      this.#stream.write(block.bytes.subarray(from, block.free));
+      const frames = block.bytes.subarray(from, block.free);
+      // A few bytes that a client does not read must not keep a whole block in memory.
+      const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
+      this.#stream.write(isCopied ? Buffer.from(frames) : frames);
       // If the socket has buffered nothing, the operating system has copied the bytes, and the memory can be used again.
       if (this.#stream instanceof Socket && this.#stream.writableLength === 0) block.free = from;
     }

@@ -10,9 +10,9 @@ import {
   StreamError,
 } from './frames.js';
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
-import type { ReplyMemory } from './limits.js';
 import type { Output } from './output.js';
 import { Queue } from '../lib/queue.js';
+import type { Share } from '../net/account.js';
 
 /** How much one call may send before the next call may send. */
 const MAX_BYTES_PER_ROUND = 4 * MAX_FRAME_BYTES;
@@ -45,23 +45,20 @@ export class Sender {
   queuedBytes = 0;
   /** Those of unary calls. */
   queuedReplyBytes = 0;
-  /** Total of the queued bytes that were written. */
-  flushedBytes = 0;
   readonly #output: Output;
   readonly #headers: MessageHeaders;
-  readonly #replies: ReplyMemory;
+  readonly #owner: { readonly share: Share } | null;
   /** The flow control window of the connection. */
   #window = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
-  /** Size of the largest message since the queue was last empty. */
-  #largestBytes = 0;
   /** Calls with queued bytes that only wait for the connection. Calls that wait for the window of their own stream are not visited. */
   readonly #ready = new Set<SendingCall>();
 
-  constructor(output: Output, headers: MessageHeaders, replies: ReplyMemory) {
+  /** @param owner the connection to which queued messages are charged */
+  constructor(output: Output, headers: MessageHeaders, owner: { readonly share: Share } | null = null) {
     this.#output = output;
     this.#headers = headers;
-    this.#replies = replies;
+    this.#owner = owner;
   }
 
   open(): Outgoing {
@@ -71,9 +68,9 @@ export class Sender {
   /**
    * Writes the message, or queues it. Large ones are not copied.
    *
-   * @param isExcess the message counts in `excessBytes` even if it is the largest
+   * @param hadRoom see `Share.addUnread`
    */
-  send(call: SendingCall, message: Uint8Array, isExcess = false): void {
+  send(call: SendingCall, message: Uint8Array, hadRoom = false): void {
     const { outgoing } = call;
     const size = MESSAGE_PREFIX_BYTES + message.length;
     const fitsNow = outgoing.bytes === 0 && size <= MAX_FRAME_BYTES && size <= this.#window && size <= outgoing.window;
@@ -82,15 +79,9 @@ export class Sender {
       return;
     }
     outgoing.push(message);
-    if (this.queuedBytes === 0) this.#largestBytes = 0;
-    if (!isExcess) this.#largestBytes = Math.max(this.#largestBytes, size);
     this.#countQueued(call, size);
+    this.#owner?.share.addUnread(size, hadRoom);
     this.#pump(call, Infinity);
-  }
-
-  /** Queued bytes without the largest message, because reading that may take long. */
-  get excessBytes(): number {
-    return Math.max(0, this.queuedBytes - this.#largestBytes);
   }
 
   /** Ends the call after its queued messages. @param status null means success */
@@ -104,6 +95,7 @@ export class Sender {
     const { bytes } = call.outgoing;
     call.outgoing.clear();
     this.#countQueued(call, -bytes);
+    this.#owner?.share.removeUnread(bytes);
     this.#ready.delete(call);
   }
 
@@ -166,8 +158,9 @@ export class Sender {
       left -= size;
       hasWritten = true;
       this.#consumeWindow(outgoing, size);
-      this.flushedBytes += size;
       this.#countQueued(call, -size);
+      this.#owner?.share.removeUnread(size);
+      this.#owner?.share.onRead(size);
     }
     this.#ready.delete(call);
     if (outgoing.status !== undefined) this.#writeTrailers(call, outgoing.status);
@@ -178,8 +171,6 @@ export class Sender {
   #countQueued(call: SendingCall, bytes: number): void {
     this.queuedBytes += bytes;
     if (!call.isStream) this.queuedReplyBytes += bytes;
-    if (bytes > 0) this.#replies.add(bytes);
-    else this.#replies.take(-bytes);
   }
 
   #writeMessage(call: SendingCall, message: Uint8Array, size: number): void {

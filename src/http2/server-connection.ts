@@ -2,6 +2,7 @@ import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { RequestMap } from '../lib/request-map.js';
+import { CALL_BYTES, type Holder, type Share, STREAM_BYTES } from '../net/account.js';
 import type { Call } from './call.js';
 import { PingPolicy } from './flood-guard.js';
 import {
@@ -14,10 +15,10 @@ import {
   StreamError,
   WINDOW_UPDATE_BYTES,
 } from './frames.js';
-import { type CallStatus, Status } from './handlers.js';
+import { type CallStatus, Status, TOO_MANY_REQUESTS } from './handlers.js';
 import { MAX_HEADER_LIST_BYTES } from './header-blocks.js';
 import { type FrameListener, IncomingFrames } from './incoming-frames.js';
-import type { Share } from './limits.js';
+import { ReceiveLimit } from './limits.js';
 import { ControlFrames, Output } from './output.js';
 import { addressOf } from './peer-address.js';
 import { ReplyHeaders } from './reply-headers.js';
@@ -29,14 +30,8 @@ import { UnaryCall } from './unary-call.js';
 
 /** The flow control window for all DATA that a client sends on a connection, in windows of one call. */
 const CONNECTION_WINDOWS = 4;
-/** If handling a chunk takes longer, reading continues in the next turn of the event loop, after other connections. */
-const MAX_TURN_MS = 5;
-/** What an open call uses with headers of the usual size. Larger headers count with their size. */
-const CALL_BYTES = 1024;
-/** Reads of a client wait while its unread replies take more than this part of the memory that is left for all clients. */
-const UNREAD_PART = 1 / 8;
-/** While large reads wait for the unread replies of all clients, one that reads nothing for this time is disconnected. */
-const STANDSTILL_MS = 10_000;
+/** A client that has not read this part of the account gets no more replies or events for now. */
+const UNREAD_PART = 1 / 16;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
 /** A call that its client resets within this time counts as a rapid reset (CVE-2023-44487). */
@@ -46,12 +41,16 @@ const LINGER_MS = 1_000;
 
 const EMPTY = Buffer.alloc(0);
 
+/** For callers at the peer port that have not introduced themselves. */
+const STRANGER_LIMIT = new ReceiveLimit(0);
+
 /** The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no object per frame and uses no promises. */
-export class ServerConnection implements FrameListener<RequestHead>, Share {
+export class ServerConnection implements FrameListener<RequestHead>, Holder {
   readonly sender: Sender;
   readonly peerAddress: string;
-  /** The memory that the client uses. See RequestMemory. */
-  bytes = 0;
+  share: Share;
+  /** The size limit for a message. */
+  limit: ReceiveLimit;
   /** Monotonic time in ms. */
   lastReceivedAt = performance.now();
   readonly #stream: Duplex;
@@ -66,7 +65,9 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   #unacknowledgedBytes = 0;
   /** The client's SETTINGS_INITIAL_WINDOW_SIZE. Applied once per SETTINGS frame, which may contain it many times. */
   #initialWindow = DEFAULT_WINDOW;
-  /** The part of `bytes` that does not belong to calls. */
+  /** Input that waits for its turn. */
+  #input: Buffer = EMPTY;
+  /** The part of the share that does not belong to calls. */
   #ownBytes = 0;
   /** The connection closes after its last call. */
   #isDraining = false;
@@ -79,9 +80,6 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   /** Monotonic times in ms: of an unanswered ping (0: none), and when the connection is destroyed. */
   #pingedAt = 0;
   #endsAt = this.lastReceivedAt + HANDSHAKE_MS;
-  /** `sender.flushedBytes` when it last changed, and the monotonic time in ms. */
-  #flushedBytes = 0;
-  #flushedAt = 0;
 
   /** @param onClosed called once, when the stream is closed */
   constructor(
@@ -93,10 +91,12 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   ) {
     this.#stream = stream;
     this.peerAddress = addressOf(stream);
+    this.share = server.memberAccount ? server.account.open(this, false) : server.account.open(this);
+    this.limit = server.memberAccount ? STRANGER_LIMIT : server.limit;
     this.#pingPolicy = server.keepaliveMinTimeMs > 0 ? new PingPolicy(server.keepaliveMinTimeMs) : null;
     this.#output = new Output(stream, server.outputs);
     this.#control = new ControlFrames(this.#output);
-    this.sender = new Sender(this.#output, this.#headers, server.replies);
+    this.sender = new Sender(this.#output, this.#headers, this);
     stream.on('data', (chunk: Buffer) => this.#onChunk(chunk));
     stream.on('drain', () => {
       this.sender.pump();
@@ -107,6 +107,8 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     stream.on('end', () => this.#close());
     stream.on('close', () => {
       this.#close();
+      this.#cancelCalls();
+      this.share.close();
       onClosed();
     });
     this.#control.settings([
@@ -133,26 +135,15 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;
     if (now >= this.#endsAt || isLost) {
       this.#stream.destroy();
-    } else if (this.#isStuck(now)) {
-      this.#drop('the client does not read its replies');
     } else if (this.#pingedAt === 0 && now - this.lastReceivedAt >= keepaliveIntervalMs) {
       this.#pingedAt = now;
       this.#control.ping();
     }
   }
 
-  /** Whether the client reads nothing while others wait for that. */
-  #isStuck(now: number): boolean {
-    const { flushedBytes, queuedBytes } = this.sender;
-    if (queuedBytes === 0 || flushedBytes !== this.#flushedBytes) {
-      this.#flushedBytes = flushedBytes;
-      this.#flushedAt = now;
-    }
-    return this.server.replies.isFull && now - this.#flushedAt > STANDSTILL_MS;
-  }
-
-  get isIdle(): boolean {
-    return this.#calls.size === 0 && !this.#stream.destroyed;
+  /** Whether a new connection may take its place when there are too many. */
+  get isReplaceable(): boolean {
+    return (this.#calls.size === 0 || !this.share.isAuthenticated) && !this.#stream.destroyed;
   }
 
   /** Closes the connection at once. Its client connects again before its next call. */
@@ -162,44 +153,63 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     this.#stream.destroy();
   }
 
-  /** Closes the connection without GOAWAY, which the client would not read. */
-  #drop(reason: string): void {
-    const { bytes, peerAddress } = this;
-    this.server.logger.warn({ peer: peerAddress, bytes, reason }, 'dropping client connection');
-    this.#stream.destroy();
-    this.#close();
+  rejectRequests(bytes: number): void {
+    const goal = this.share.heldBytes - bytes;
+    const waiting = [...this.#calls.values()].filter((call) => call.canBeRejected);
+    for (const call of waiting.reverse()) {
+      if (this.share.heldBytes <= goal) break;
+      call.failWith(TOO_MANY_REQUESTS);
+    }
   }
 
-  /** Counts the memory of incomplete input, and of output that the client does not read. Closes the connection if that is too much. */
+  /** Sends no GOAWAY, which the client may not read. */
+  evict(): void {
+    this.#isClosed = true;
+    this.#stream.destroy();
+  }
+
+  /** Charges input that is incomplete or waits, and frames that the client does not read. */
   #countMemory(): void {
     // `drain` follows only when the stream is congested.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
-    const bytes = this.#isClosed ? 0 : this.#frames.heldBytes + unsentBytes + this.sender.excessBytes;
+    const bytes = this.#frames.heldBytes + this.#input.length + unsentBytes;
     const more = bytes - this.#ownBytes;
-    if (more === 0) return;
     this.#ownBytes = bytes;
-    if (!this.server.requests.add(this, more)) this.#drop('the client uses too much memory');
+    if (more !== 0) this.share.add(more);
   }
 
   // For the calls
 
   /** Whether a read may begin or continue whose reply has this size. */
   hasRoom(bytes: number): boolean {
-    return !this.#isSlow(this.sender.queuedReplyBytes) && this.server.replies.hasRoom(bytes);
+    return !this.#isSlow(this.sender.queuedReplyBytes) && this.share.hasRoom(bytes);
   }
 
   /** Whether streams should send less. They do not slow down reads: a client may wait for a reply before it reads its events. */
   get isSlow(): boolean {
-    return this.#isSlow(this.sender.queuedBytes) || this.server.replies.isFull;
+    return this.#isSlow(this.sender.queuedBytes);
   }
 
   #isSlow(unreadBytes: number): boolean {
-    return unreadBytes > 0 && unreadBytes > UNREAD_PART * this.server.requests.freeBytes;
+    return unreadBytes > UNREAD_PART * this.share.account.limitBytes;
+  }
+
+  onAuthenticated(): void {
+    const { share, server } = this;
+    if (share.isAuthenticated || share.isClosed) return;
+    if (!server.memberAccount) return share.authenticate();
+    const { queuedBytes } = this.sender;
+    const otherBytes = share.heldBytes + share.reservedBytes - queuedBytes;
+    share.close();
+    this.limit = server.limit;
+    this.share = server.memberAccount.open(this, true);
+    this.share.add(otherBytes);
+    this.share.addUnread(queuedBytes);
   }
 
   /** Called after a message was sent or queued. */
   onSent(): void {
-    if (this.sender.queuedBytes > 0) this.#countMemory();
+    if (this.#output.isCongested) this.#countMemory();
   }
 
   /** Called when the status of the call was written. */
@@ -220,7 +230,7 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
   /** False if the call has ended already. */
   #forget(call: Call): boolean {
     if (!this.#calls.delete(call.id)) return false;
-    this.server.requests.add(this, -bytesOf(call.head));
+    call.releaseAll();
     return true;
   }
 
@@ -230,17 +240,28 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     if (this.#isClosed) return;
     this.lastReceivedAt = performance.now();
     this.#pingedAt = 0;
+    this.#input = chunk;
+    this.share.account.turns.run(this.#readInput);
+    if (this.#input === EMPTY) return;
+    this.#stream.pause();
+    this.#countMemory();
+  }
+
+  /** A task of `Turns`. */
+  readonly #readInput = (deadline: number): boolean => {
+    const input = this.#input;
+    let readBytes = input.length;
+    this.#input = EMPTY;
     try {
-      this.#frames.push(chunk);
+      if (!this.#isClosed) readBytes = this.#frames.push(input, deadline);
     } catch (thrown) {
       this.#fail(thrown);
-      return;
     }
+    if (readBytes < input.length) this.#input = input.subarray(readBytes);
+    else if (this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
-    if (performance.now() - this.lastReceivedAt <= MAX_TURN_MS) return;
-    this.#stream.pause();
-    setImmediate(() => this.#stream.resume());
-  }
+    return this.#input !== EMPTY;
+  };
 
   onData(streamId: number, flowBytes: number, bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (this.#isClosed) return;
@@ -292,24 +313,22 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     if (!head.isGrpc) return this.#refuse(streamId, isLast, this.#headers.httpStatus(415));
     if (head.method !== 'POST') return this.#refuse(streamId, isLast, this.#headers.httpStatus(405));
     if (Number.isNaN(head.timeoutMs)) return this.#refuse(streamId, isLast, this.#headers.trailersOnly(BAD_TIMEOUT));
-    const { unary, streams, unknownMethod, requests } = this.server;
+    const { unary, streams, unknownMethod } = this.server;
     const single = unary.get(head.path);
     const streaming = streams.get(head.path);
     if (!single && !streaming) {
       return this.#refuse(streamId, isLast, this.#headers.trailersOnly(unknownMethod(head.path)));
     }
-    if (!requests.add(this, bytesOf(head))) {
-      requests.add(this, -bytesOf(head));
-      throw refused(streamId);
-    }
     let call: Call;
     if (single) {
       call = new UnaryCall(this, streamId, head, single.meter, single.handler);
       this.#calls.add(streamId, call);
+      call.charge(CALL_BYTES + head.bytes);
     } else {
       const { meter, handler } = streaming as NonNullable<typeof streaming>;
       const stream = new StreamCall(this, streamId, head, meter);
       this.#calls.add(streamId, (call = stream));
+      call.charge(STREAM_BYTES + head.bytes);
       stream.start(handler);
     }
     if (isLast) call.receive(EMPTY, 0, 0, true);
@@ -393,19 +412,18 @@ export class ServerConnection implements FrameListener<RequestHead>, Share {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#endsAt = performance.now() + LINGER_MS;
-    for (const call of [...this.#calls.values()]) {
-      this.#forget(call);
-      call.cancel();
-    }
-    this.#countMemory();
+    this.#cancelCalls();
     this.#output.flush();
     this.#stream.end();
     this.#stream.resume();
   }
-}
 
-function bytesOf(head: RequestHead): number {
-  return Math.max(CALL_BYTES, head.bytes);
+  #cancelCalls(): void {
+    for (const call of [...this.#calls.values()]) {
+      this.#forget(call);
+      call.cancel();
+    }
+  }
 }
 
 /** The client may try the call again. */

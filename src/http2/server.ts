@@ -1,9 +1,10 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
+import { Account } from '../net/account.js';
 import { type CallMeter, CallMeters } from './call-meters.js';
 import { type CallStatus, type ServiceTable, Status, type StreamHandler, type UnaryHandler } from './handlers.js';
-import { ReceiveLimit, ReplyMemory, RequestMemory } from './limits.js';
+import { ReceiveLimit } from './limits.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
 
@@ -35,10 +36,13 @@ export interface GrpcServerOptions {
   readonly keepaliveTimeoutMs?: number;
   /** A client that pings more often is disconnected; 0: none is. */
   readonly keepaliveMinTimeMs?: number;
-  /** The memory that clients use. May be shared with other servers. */
-  readonly requests?: RequestMemory;
-  /** The replies that clients have not read. May be shared with other servers. */
-  readonly replies?: ReplyMemory;
+  /** What clients take is charged to it. May be shared with other servers. */
+  readonly account?: Account;
+  /**
+   * For the peer port. Callers are charged to `account`, and may send only small messages, until a
+   * handler has authenticated them. From then on they are charged to this one.
+   */
+  readonly memberAccount?: Account | null;
   /** Calls that one connection may have open at a time. */
   readonly maxConcurrentStreams?: number;
 }
@@ -81,8 +85,8 @@ export class GrpcServer {
       keepaliveIntervalMs: KEEPALIVE_INTERVAL_MS,
       keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
       keepaliveMinTimeMs: 0,
-      requests: new RequestMemory(),
-      replies: new ReplyMemory(),
+      account: new Account(),
+      memberAccount: null,
       ...options,
       maxConcurrentStreams: Math.min(options.maxConcurrentStreams ?? Infinity, MAX_CONCURRENT_STREAMS),
       unary,
@@ -121,11 +125,17 @@ export class GrpcServer {
     });
   }
 
-  /** Closes the connection without calls whose client has been silent for the longest time. @returns false: all have calls */
+  /**
+   * Closes the connection whose client has been silent for the longest time, of those that have no
+   * calls or no credentials.
+   *
+   * @returns false: there is none
+   */
   closeIdle(): boolean {
     let longest: ServerConnection | null = null;
     for (const connection of this.#connections) {
-      if (connection.isIdle && connection.lastReceivedAt < (longest?.lastReceivedAt ?? Infinity)) longest = connection;
+      if (!connection.isReplaceable) continue;
+      if (connection.lastReceivedAt < (longest?.lastReceivedAt ?? Infinity)) longest = connection;
     }
     longest?.closeIdle();
     return longest !== null;

@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { SMALL_RESPONSE_BYTES } from '../net/account.js';
 import { Call } from './call.js';
 import { type CallStatus, type ServerStream, Status, type StreamHandler, type StreamListener } from './handlers.js';
 
@@ -8,10 +9,15 @@ const HIGH_WATER_BYTES = 1024 * 1024;
 /** A call that streams, in one direction or both. */
 export class StreamCall extends Call implements ServerStream {
   readonly isStream = true;
+  readonly canBeRejected = false;
   #listener: StreamListener | null = null;
   #onDrain: (() => void) | null = null;
   /** `send` has returned false, and `onDrain` has not followed yet. */
   #isWaiting = false;
+  /** Set while the stream waits for room in the account. */
+  #stopWaiting: (() => void) | null = null;
+  /** `hasRoom` has promised room for a large message. */
+  #hadRoom = false;
   protected readonly waitingBytes = 0;
 
   /** Calls the handler. */
@@ -21,12 +27,28 @@ export class StreamCall extends Call implements ServerStream {
 
   send(message: Uint8Array): boolean {
     if (this.isOver) return true;
+    if (!this.isLive) return false;
     this.meter.onSent(message.length);
-    this.connection.sender.send(this, message);
+    this.connection.sender.send(this, message, this.#hadRoom);
     this.connection.onSent();
     const { bytes } = this.outgoing;
     this.#isWaiting ||= bytes > 0 && (bytes >= HIGH_WATER_BYTES || this.connection.isSlow);
     return !this.#isWaiting;
+  }
+
+  hasRoom(bytes: number): boolean {
+    const { share } = this.connection;
+    const hasRoom = this.isOver || share.hasRoom(bytes);
+    this.#hadRoom = hasRoom && bytes > SMALL_RESPONSE_BYTES;
+    if (hasRoom) return true;
+    this.#stopWaiting ??= share.account.whenRoom(
+      () => share.hasRoom(bytes),
+      () => {
+        this.#stopWaiting = null;
+        if (this.#onDrain) this.#guarded(this.#onDrain);
+      },
+    );
+    return false;
   }
 
   onDrain(listener: () => void): void {
@@ -37,6 +59,11 @@ export class StreamCall extends Call implements ServerStream {
     if (this.isOver) return;
     this.setOver(status?.code ?? Status.OK);
     this.connection.sender.end(this, status);
+  }
+
+  protected override setOver(status: Status): void {
+    super.setOver(status);
+    this.#stopWaiting?.();
   }
 
   protected onMessage(message: Buffer): void {

@@ -1,8 +1,16 @@
 import { asError } from '../lib/errors.js';
 import type { FlowControl } from '../member/api.js';
+import { SMALL_RESPONSE_BYTES } from '../net/account.js';
 import { Call } from './call.js';
 import type { CallMeter } from './call-meters.js';
-import { type CallStatus, Status, type UnaryContext, type UnaryHandler, type UnaryReply } from './handlers.js';
+import {
+  type CallStatus,
+  Status,
+  TOO_MANY_REQUESTS,
+  type UnaryContext,
+  type UnaryHandler,
+  type UnaryReply,
+} from './handlers.js';
 import { MESSAGE_PREFIX_BYTES, viewOrCopy } from './incoming-messages.js';
 import type { RequestHead } from './request-headers.js';
 import type { ServerConnection } from './server-connection.js';
@@ -12,10 +20,11 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   readonly isStream = false;
   /** The request, until the client has half-closed the stream. */
   #request: Buffer | null = null;
-  #requestBytes = 0;
+  #hasBegun = false;
   #onCancel: (() => void) | null = null;
   /** The size of the reply for which a read has asked for room. */
   #wantedBytes = 0;
+  /** Set while a read waits for room. */
   #stopWaiting: (() => void) | null = null;
 
   constructor(
@@ -32,12 +41,16 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   override receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start - MESSAGE_PREFIX_BYTES;
     const isWhole = isLast && length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length;
-    if (!isWhole || !this.isUntouched || this.connection.server.limit.refusalOfLength(length)) {
+    if (!isWhole || !this.isUntouched || this.connection.limit.refusalOfLength(length)) {
       super.receive(bytes, start, end, isLast);
       return;
     }
     this.count(end - start, true);
-    if (!this.isOver) this.#run(viewOrCopy(bytes, start + MESSAGE_PREFIX_BYTES, end));
+    if (this.isLive) this.#run(viewOrCopy(bytes, start + MESSAGE_PREFIX_BYTES, end));
+  }
+
+  get canBeRejected(): boolean {
+    return !this.isOver && (!this.#hasBegun || this.#stopWaiting !== null);
   }
 
   protected get waitingBytes(): number {
@@ -58,8 +71,10 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
 
   /** Calls the handler. */
   #run(request: Buffer): void {
-    this.hold(0);
-    this.#requestBytes = request.length;
+    this.hold(request.length);
+    if (!this.connection.share.mayExecute) this.failWith(TOO_MANY_REQUESTS);
+    if (!this.isLive) return;
+    this.#hasBegun = true;
     this.meter.onReceived(request.length);
     try {
       this.handler(request, this, this.reply);
@@ -82,21 +97,22 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   }
 
   whenRoom(run: () => void): void {
-    this.hold(this.#requestBytes);
     if (this.isOver) return;
     const hasRoom = (): boolean => this.connection.hasRoom(this.#wantedBytes);
-    this.#stopWaiting = this.connection.server.replies.whenRoom(run, hasRoom);
+    this.#stopWaiting = this.connection.share.account.whenRoom(hasRoom, () => {
+      this.#stopWaiting = null;
+      run();
+    });
   }
 
   readonly reply: UnaryReply = (failure, response = NOTHING) => {
     if (this.isOver) return;
     this.setOver(failure?.code ?? Status.OK);
     this.#onCancel = null;
-    const { sender, server } = this.connection;
+    const { sender } = this.connection;
     if (!failure) {
       this.meter.onSent(response.length);
-      // A write cannot wait for room as a read does. Without room, its reply counts against the memory of its client.
-      sender.send(this, response, this.#wantedBytes === 0 && server.replies.isFull);
+      sender.send(this, response, this.#wantedBytes > SMALL_RESPONSE_BYTES);
     }
     sender.end(this, failure);
     this.connection.onSent();

@@ -12,6 +12,11 @@ export class GrowingBuffer {
     return this.#length;
   }
 
+  /** The memory that it takes, in bytes. */
+  get capacity(): number {
+    return this.#bytes?.length ?? 0;
+  }
+
   /** @param maxLength the content will not be longer, so no more memory is allocated */
   append(piece: Uint8Array, maxLength = Infinity): void {
     const needed = this.#length + piece.length;

@@ -232,15 +232,6 @@ export class ConnectionBudget {
   }
 }
 
-/** Connections without a request, the oldest first. */
-export class IdleSockets extends Set<Socket> {
-  closeIdle(): boolean {
-    const [oldest] = this;
-    oldest?.destroy();
-    return oldest !== undefined && this.delete(oldest);
-  }
-}
-
 /** File descriptors that clients cannot use. Half of them if the process has few. */
 const MAX_RESERVED = 512;
 /** Connections to the peer port and to the metrics port, which are part of the reserve. */

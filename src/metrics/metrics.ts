@@ -9,6 +9,7 @@ import type { ConnectionBudget } from '../lib/listener.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/meters.js';
+import type { Account } from '../net/account.js';
 import type { DiskMeters } from '../storage/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
@@ -34,6 +35,7 @@ export interface MetricsSources {
   readonly logins: LoginCounts;
   /** Connections to the client port. */
   readonly connections: Pick<ConnectionBudget, 'open' | 'refused' | 'limit'>;
+  readonly account: Pick<Account, 'bytes' | 'limitBytes' | 'evictions'>;
   /** Results of /health. */
   readonly health: { readonly successes: number; readonly failures: number };
 }
@@ -273,7 +275,7 @@ export function addCalls(out: MetricsText, calls: CallMeters): void {
 function addClients(
   out: MetricsText,
   clientRequests: ClientRequests,
-  { connections, health, logins }: Pick<MetricsSources, 'connections' | 'health' | 'logins'>,
+  { connections, account, health, logins }: Pick<MetricsSources, 'connections' | 'account' | 'health' | 'logins'>,
 ): void {
   const requests = [...clientRequests].flatMap(([client_api_version, counts]) =>
     (['stream', 'unary'] as const).map((type): Series<number> => [{ client_api_version, type }, counts[type]]),
@@ -286,6 +288,13 @@ function addClients(
   out.gauge('raftkv_client_connections', 'Open connections to the client port.', open);
   if (Number.isFinite(limit)) out.gauge('raftkv_client_connections_limit', 'The limit for them.', limit);
   out.counter('raftkv_client_connections_refused_total', 'Connections refused because of the limit.', refused);
+  out.gauge('raftkv_client_memory_bytes', 'Memory that is held for clients.', account.bytes);
+  out.gauge('raftkv_client_memory_limit_bytes', 'The limit for it.', account.limitBytes);
+  out.counter(
+    'raftkv_client_evictions_total',
+    'Times that a client lost requests or its connection to the limit.',
+    account.evictions,
+  );
 }
 
 function addBackups(out: MetricsText, { completed, failed, latestTime, latestBytes }: BackupFigures): void {

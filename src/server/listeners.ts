@@ -10,6 +10,7 @@ import { assertCanListen, ConnectionBudget, type ConnectionLimits } from '../lib
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
+import type { Account } from '../net/account.js';
 import type { DiskMeters } from '../storage/level-disk.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { BackupCounts } from './scheduled-backups.js';
@@ -30,6 +31,7 @@ export interface ListenerParts {
   readonly tls: ServerTls | null;
   readonly logger: Logger;
   readonly limits: ConnectionLimits;
+  readonly account: Account;
   /** gRPC requests wait until it resolves. HTTP requests do not. */
   readonly serving: Promise<void>;
 }
@@ -50,7 +52,20 @@ export interface ClientListeners {
  */
 export async function openClientListeners(
   config: ServerConfig,
-  { member, tables, clientRequests, logins, disk, backups, peers, tls, logger, limits, serving }: ListenerParts,
+  {
+    member,
+    tables,
+    clientRequests,
+    logins,
+    disk,
+    backups,
+    peers,
+    tls,
+    logger,
+    limits,
+    account,
+    serving,
+  }: ListenerParts,
   onOpened: (close: () => Promise<unknown>) => void,
 ): Promise<ClientListeners> {
   const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
@@ -66,7 +81,18 @@ export async function openClientListeners(
   const calls = new CallMeters(config.metrics === 'extensive');
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
-  const metrics = metricsPage({ member, disk, backups, peers, calls, clientRequests, logins, connections, health });
+  const metrics = metricsPage({
+    member,
+    disk,
+    backups,
+    peers,
+    calls,
+    clientRequests,
+    logins,
+    connections,
+    account,
+    health,
+  });
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
 
   const metricsServer = await listenForHttp({
@@ -74,6 +100,7 @@ export async function openClientListeners(
     http: metricsRoutes(routes),
     tls,
     connections: new ConnectionBudget(limits.metrics),
+    account,
     logger,
   });
   onOpened(() => metricsServer.close(0));
@@ -89,12 +116,14 @@ export async function openClientListeners(
     http: pages,
     tls,
     connections,
+    account,
     logger,
   });
   onOpened(() => pagesServer.close(0));
   const server = await listenForClients({
     ...shared,
     connections,
+    account,
     listenUrls: listenClientUrls.map(({ url }) => url),
     tls,
     http: isApart ? servedElsewhere(VERSION) : pages,

@@ -2,6 +2,7 @@ import type { ServerConfig } from '../config/server-config.js';
 import { silentLogger, type Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
+import type { Account } from '../net/account.js';
 import type { PeerAddress, StartCheck } from '../raft/ports.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
@@ -85,7 +86,7 @@ export class PeerNetwork {
   }
 
   /** Starts the server for peer traffic. @throws ListenError */
-  listen(member: Member, maxConnections: number): ReturnType<typeof startPeerServer> {
+  listen(member: Member, maxConnections: number, account: Account): ReturnType<typeof startPeerServer> {
     const peerUrlsOf = (id: bigint) => member.members().find((record) => record.id === id)?.peerURLs ?? [];
     const { listenPeerUrls } = this.config;
     // An embedded member without listen URLs uses its advertised ones when its cluster has other members.
@@ -102,6 +103,7 @@ export class PeerNetwork {
       },
       describeCluster: () => descriptionOf(member),
       maxConnections,
+      account,
     });
   }
 }

@@ -10,7 +10,9 @@ import type { ServerConfig } from '../config/server-config.js';
 import type { ServiceTable } from '../http2/handlers.js';
 import { TICK_MS, TickClock, SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
-import { connectionLimitsOfProcess } from '../lib/listener.js';
+import { ReceiveLimit } from '../http2/limits.js';
+import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
+import { type ConnectionLimits, connectionLimitsOfProcess } from '../lib/listener.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { checkBeforeStart } from '../member/corruption-check.js';
@@ -45,6 +47,11 @@ const MIN_FREE_BYTES = 128 * 1024 * 1024;
  * again, and a snapshot is loaded while the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
+/** The part of the old generation that the account of the clients may have. */
+const CLIENT_MEMORY_PART = 0.25;
+const MIN_LARGEST_REQUESTS = 16;
+/** An idle connection needs 5 to 25 KiB of the heap, depending on the headers that it has sent. */
+const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
 /** The default of `--max-semi-space-size` in Node.js 20 and 22. That of Node.js 24 is larger, but small beside its default heap. */
@@ -218,15 +225,16 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
     logIgnoredOptions(config, identity, member.members(), logger);
     void otherClusterError(config, member, peers.security).then((error) => error && member.leave(error));
   }
-  const peerServer = await peers.listen(member, connectionLimitsOfProcess().peers);
+  const account = clientAccount(config, member, logger.child(API));
+  const peerServer = await peers.listen(member, connectionLimitsOfProcess().peers, account);
   resources.add(() => peerServer.close());
-  return { member, peers, peerUrls: peerServer.addresses, failed: failed.signal };
+  return { member, peers, account, peerUrls: peerServer.addresses, failed: failed.signal };
 }
 
 /** Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the member fails. */
 async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data: Data, running: Running) {
   const { config, logger, resources } = startup;
-  const { member, peers, failed } = running;
+  const { member, peers, account, failed } = running;
   const services = await openServices(config, member, { audit: data.audit, jwtKeys }, resources, logger.child(API));
   const backups = scheduledBackups(config, member, logger);
   const ready = untilReady(member);
@@ -239,7 +247,8 @@ async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data
     peers: peers.meters,
     tls: clientTls?.server ?? null,
     logger: logger.child(API),
-    limits: connectionLimitsOfProcess(),
+    limits: connectionLimits(),
+    account,
   };
   const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) => resources.add(close));
   resources.add(() => backups?.stop());
@@ -251,6 +260,24 @@ async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data
     );
   });
   return { services, ready, urls };
+}
+
+/** Clients get a part of the heap, and always room for some requests of the largest size. */
+function clientAccount(config: ServerConfig, member: Member, logger: Logger): Account {
+  const heapPartBytes = CLIENT_MEMORY_PART * oldGenerationMib() * 2 ** 20;
+  const minBytes = MIN_LARGEST_REQUESTS * new ReceiveLimit(config.maxRequestBytes).bytes;
+  return new Account({
+    limitBytes: Math.max(minBytes, Math.min(heapPartBytes, MAX_ACCOUNT_BYTES)),
+    isAuthEnabled: () => member.auth.view.isEnabled,
+    logger,
+  });
+}
+
+/** Limits connections by file descriptors, and by the heap: an idle one is not in the account. */
+function connectionLimits(): ConnectionLimits {
+  const limits = connectionLimitsOfProcess();
+  const fitting = Math.floor(CONNECTIONS_PER_MIB * oldGenerationMib());
+  return { ...limits, clients: Math.min(limits.clients, fitting) };
 }
 
 /** The services for clients. */

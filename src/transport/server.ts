@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
 import { TLSSocket, type PeerCertificate } from 'node:tls';
 import { type CallStatus, Status, type StreamHandler, type UnaryHandler } from '../http2/handlers.js';
-import { RequestMemory } from '../http2/limits.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
 import { ConnectionBudget } from '../lib/listener.js';
 import { LimitedLog } from '../lib/logger.js';
+import { Account } from '../net/account.js';
 import type { MemberId } from '../raft/messages.js';
 import { type ClusterDescription, type Introduction, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
@@ -31,6 +31,8 @@ export interface PeerServerOptions extends RequestHandler {
   readonly describeCluster?: () => ClusterDescription | null;
   /** Connections that no member uses are closed when there are too many. */
   readonly maxConnections?: number;
+  /** The account of the clients. Callers are charged to it until they are known to be members. */
+  readonly account?: Account;
 }
 
 export interface PeerServer {
@@ -65,7 +67,9 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
     statusOf: (error: Error): CallStatus => ({ code: Status.INTERNAL, message: error.message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
-    requests: new RequestMemory(4 * MAX_MESSAGE_BYTES),
+    account: options.account ?? new Account({ logger }),
+    // Members have their own, so that consensus never waits for clients.
+    memberAccount: new Account({ limitBytes: 16 * MAX_MESSAGE_BYTES, logger }),
     keepaliveIntervalMs: KEEPALIVE_MS,
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
@@ -76,7 +80,7 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
   /** For nodes that are about to join. Their proof of the secret does not name a member, so another one could have passed it on. */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
-  // The connection of a member always has an open call, so strangers cannot displace it.
+  // The connection of a member is authenticated and has an open call, so strangers cannot displace it.
   connections.servers.push(server, joinServer);
 
   const onConnection = (socket: Socket): void => {
@@ -117,7 +121,8 @@ function streamHandler(
   onRejected: (remoteAddress: string, reason: string) => void,
 ): StreamHandler {
   const check = callerCheck(options);
-  return (call, { peerAddress, peerCertificate = null }) => {
+  return (call, context) => {
+    const { peerAddress, peerCertificate = null } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
       const { fromId, isForEntries } = introduction;
       const refusal = mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
@@ -126,7 +131,10 @@ function streamHandler(
       const own = introductionTo(fromId, isForEntries, transport.options);
       const rejection = refusal ?? staleStartOf(introduction, transport.options);
       if (!refusal) stream.introduce(own);
-      if (!rejection) return transport.peerOf(fromId).accept(stream, introduction);
+      if (!rejection) {
+        context.onAuthenticated?.();
+        return transport.peerOf(fromId).accept(stream, introduction);
+      }
       onRejected(peerAddress, rejection.message);
       stream.close(rejection);
     };

@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { type ServiceTable, Status, type UnaryHandler } from '../../src/http2/handlers.js';
-import { ReplyMemory, RequestMemory } from '../../src/http2/limits.js';
+import { Account } from '../../src/net/account.js';
 import { GrpcServer } from '../../src/http2/server.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
@@ -229,8 +229,7 @@ export function mutate(frames: Buffer[], dice: SeededRandom): Buffer {
  */
 export class FramesTarget {
   readonly #lines: LogLine[] = [];
-  readonly #requests = new RequestMemory();
-  readonly #replies = new ReplyMemory();
+  readonly #account = new Account();
   /** The error codes of all GOAWAY frames: a measure of what was covered. */
   readonly errorCodes = new Set<number>();
   #server = this.#start();
@@ -245,8 +244,7 @@ export class FramesTarget {
       logger,
       statusOf: (error) => statusOf(error, logger),
       maxConcurrentStreams: 50,
-      requests: this.#requests,
-      replies: this.#replies,
+      account: this.#account,
     });
   }
 
@@ -297,12 +295,8 @@ export class FramesTarget {
     assert.deepEqual([status, body.subarray(5).toString()], [0, `call ${id}`], 'another client got a wrong response');
     this.#honest.frames.length = 0;
 
-    const left = () => ({
-      handlers: open,
-      requestBytes: this.#requests.bytes,
-      replyBytes: this.#replies.bytes,
-    });
-    const nothing = { handlers: 0, requestBytes: 0, replyBytes: 0 };
+    const left = () => ({ handlers: open, bytes: this.#account.bytes });
+    const nothing = { handlers: 0, bytes: 0 };
     for (let turns = 0; turns < 200_000 && JSON.stringify(left()) !== JSON.stringify(nothing); turns++) await turn();
     assert.deepEqual(left(), nothing, 'the server has not released everything');
 

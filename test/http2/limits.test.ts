@@ -7,8 +7,8 @@ import { PingPolicy } from '../../src/http2/flood-guard.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import type { UnaryHandler } from '../../src/http2/handlers.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
-import { type HeldRequest, ReplyMemory, RequestMemory, type Share } from '../../src/http2/limits.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
+import { Account } from '../../src/net/account.js';
 import { heapBytes } from '../api/heap.js';
 import { until } from '../until.js';
 import {
@@ -57,91 +57,76 @@ const beginning = (stream: number, bytes: number): Buffer =>
     frame(DATA, 0, stream, Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(bytes)])),
   ]);
 
-test('a client may use half of the memory, several get equal parts, and another one always finds some', () => {
-  const memory = new RequestMemory(100 * KIB);
-  const rejected: string[] = [];
-  const request = (name: string, share: Share): HeldRequest => ({ share, reject: () => rejected.push(name) });
-  const fill = (name: string): [number, HeldRequest[]] => {
-    const share = { bytes: 0 };
-    const held: HeldRequest[] = [];
-    for (; !rejected.includes(name); memory.hold(held.at(-1) as HeldRequest, KIB)) held.push(request(name, share));
-    return [share.bytes / KIB, held];
-  };
-  const [first, ofFirst] = fill('first');
-  const [second] = fill('second');
-  const [third] = fill('third');
-  assert.deepEqual([first, second, third], [50, 25, 12]);
-  const growing = request('growing', { bytes: 0 });
-  memory.hold(growing, 5 * KIB);
-  memory.hold(growing, 7 * KIB);
-  assert.deepEqual(rejected, ['first', 'second', 'third', 'growing']);
-  for (const one of ofFirst) memory.hold(one, 0);
-  assert.equal(memory.bytes, 37 * KIB);
-});
-
-test('large reads wait while too many bytes are unread, small ones do not', async () => {
-  const memory = new ReplyMemory(10 * MIB);
-  const begun: string[] = [];
-  memory.add(10 * MIB + 1);
-  assert.deepEqual([memory.hasRoom(MIB), memory.hasRoom(1000)], [false, true]);
-  memory.whenRoom(() => {
-    begun.push('first');
-    memory.add(2 * MIB); // full again
-  });
-  memory.whenRoom(() => begun.push('second'));
-  memory.whenRoom(() => begun.push('cancelled'))();
-  await turn();
-  assert.deepEqual(begun, []);
-  memory.take(MIB);
-  await turn();
-  assert.deepEqual(begun, ['first']);
-  memory.take(5 * MIB);
-  await turn();
-  assert.deepEqual(begun, ['first', 'second']);
-});
-
-test('rejects the newest incomplete request of a client that uses too much memory, and its other calls go on', async () => {
-  const requests = new RequestMemory(80 * KIB);
-  const { dial } = await serveTest({ requests });
+test('rejects the newest incomplete request of the largest holder, and its other calls go on', async () => {
+  const account = new Account({ limitBytes: 112 * KIB });
+  const { dial } = await serveTest({ account });
   const client = await dial();
   client.send(opening, ...[1, 3, 5, 7].map((stream) => beginning(stream, 10_000)));
   assert.deepEqual(said(await client.outcome(7)), TOO_MANY);
   client.send(callOf(9, ECHO, 'whole'), frame(DATA, 0, 1, Buffer.alloc(10_000)));
   assert.equal((await client.outcome(9)).status, 0);
+  assert.equal(client.of(1).length, 0);
   client.socket.destroy();
-  await until('everything is released', () => requests.bytes === 0);
+  await until('everything is released', () => account.bytes === 0);
 });
 
-test('open calls count with their headers. Beyond the limit they are refused, and can be repeated', async () => {
-  const requests = new RequestMemory(64 * KIB);
-  const { dial, seen } = await serveTest({ requests });
-  const client = await dial();
+test('calls with large headers and no message do not keep a newcomer out', async () => {
+  const account = new Account({ limitBytes: MIB });
+  const { dial } = await serveTest({ account });
   // 6 KiB for each call
   const headers = Array.from({ length: 40 }, (): [string, string] => ['token', 'x'.repeat(120)]);
-  client.send(opening, ...[1, 3, 5, 7, 9, 11].map((stream) => callOf(stream, WAIT, '', ...headers)));
-  assert.equal((await client.outcome(11)).reset, ErrorCode.REFUSED_STREAM);
-  assert.equal(seen.replies.length, 5);
-  for (const reply of seen.replies) reply(null, Buffer.alloc(0));
-  await client.outcome(9);
-  assert.equal(requests.bytes, 0);
-  client.send(callOf(13, ECHO));
-  assert.equal((await client.outcome(13)).status, 0);
+  for (const path of [ECHO, STREAM]) {
+    for (let count = 0; count < 30; count++) {
+      const holder = await dial();
+      holder.send(opening, ...[1, 3, 5, 7].map((stream) => openCall(stream, path, ...headers)), callOf(9, '/no/Such'));
+      await holder.outcome(9);
+    }
+    assert.ok(account.evictions > 0 && account.bytes <= MIB);
+    const newcomer = await dial();
+    const parts = [0, 1, 2, 3, 4].map((place) =>
+      message(Buffer.alloc(79_995))
+        .subarray(place * 16_000)
+        .subarray(0, 16_000),
+    );
+    newcomer.send(
+      opening,
+      readingAgain,
+      openCall(1, ECHO),
+      ...parts.map((part) => frame(DATA, 0, 1, part)),
+      frame(DATA, END_STREAM, 1),
+    );
+    assert.equal((await newcomer.outcome(1)).status, 0);
+  }
+});
+
+test('a request is charged until its reply, and is never rejected once the handler has it', async () => {
+  const account = new Account({ limitBytes: 800 * KIB });
+  const { dial, seen } = await serveTest({ account });
+  const client = await dial();
+  const streams = Array.from({ length: 60 }, (_, place) => 2 * place + 1);
+  client.send(opening, ...streams.map((stream) => callOf(stream, WAIT, Buffer.alloc(12_000))));
+  assert.deepEqual(said(await client.outcome(119)), TOO_MANY);
+  assert.ok(account.bytes > 400 * KIB);
+  for (const reply of seen.replies) reply(null);
+  const outcomes = await Promise.all(streams.map((stream) => client.outcome(stream)));
+  assert.equal(outcomes.filter(({ status }) => status === 0).length, seen.replies.length);
+  assert.equal(account.bytes, 0);
 });
 
 test('closes a connection whose incomplete header blocks and frames take too much memory', async () => {
-  const requests = new RequestMemory(64 * KIB);
-  const { dial } = await serveTest({ requests });
+  const account = new Account({ limitBytes: 50 * KIB });
+  const { dial } = await serveTest({ account });
   const client = await dial();
-  client.send(opening, frame(HEADERS, 0, 1, Buffer.alloc(16_000)), frame(CONTINUATION, 0, 1, Buffer.alloc(10_000)));
-  await until('they are counted', () => requests.bytes >= 26_000);
-  client.send(frame(DATA, 0, 1, Buffer.alloc(16_000)).subarray(0, 10));
+  client.send(opening, frame(HEADERS, 0, 1, Buffer.alloc(16_000)));
+  await until('they are counted', () => account.bytes >= 16_000);
+  client.send(frame(CONTINUATION, 0, 1, Buffer.alloc(16_000)).subarray(0, 10));
   await until('the connection is closed', () => client.isClosed);
-  assert.equal(requests.bytes, 0);
+  assert.equal(account.bytes, 0);
 });
 
 test('closes connections that do not read, even if they get no messages', async () => {
-  const requests = new RequestMemory(256 * KIB);
-  const server = grpcServer({ requests });
+  const account = new Account({ limitBytes: 256 * KIB });
+  const server = grpcServer({ account });
   let largest = 0;
   for (let count = 0; count < 5; count++) {
     const stuck = new Duplex({ read() {}, write() {} }); // the operating system takes nothing more
@@ -150,35 +135,32 @@ test('closes connections that do not read, even if they get no messages', async 
     for (let stream = 1; !stuck.destroyed; stream += 200) {
       stuck.push(repeat(100, (place) => openCall(stream + 2 * place, '/test.T/Unknown')));
       await turn();
-      largest = Math.max(largest, requests.bytes);
+      largest = Math.max(largest, account.bytes);
     }
   }
   assert.ok(largest > 64 * KIB && largest <= 256 * KIB, `${largest} bytes`);
-  assert.equal(requests.bytes, 0);
+  assert.equal(account.bytes, 0);
   await server.drain(SERVER_STOPPED);
 });
 
-test('closes connections with too many unread replies. A single large one does not count', async () => {
-  const requests = new RequestMemory(MIB);
-  const replies = new ReplyMemory();
+test('a client with too many unread replies pays, but not one with a single large reply', async () => {
+  const account = new Account({ limitBytes: MIB });
   const large = Buffer.alloc(2 * MIB);
   const unary = new Map<string, UnaryHandler>([
     ['/t/Large', (_request, _call, reply) => reply(null, large)],
     ['/t/Small', (_request, _call, reply) => reply(null, large.subarray(0, 10_000))],
   ]);
-  const { dial } = await serveTest({ requests, replies, tables: [{ unary, streams: new Map() }] });
+  const { dial } = await serveTest({ account, tables: [{ unary, streams: new Map() }] });
   const patient = await dial();
   patient.send(notReading, callOf(1, '/t/Large'), callOf(3, '/t/Small'));
-  await until('the replies wait', () => replies.bytes > large.length + 10_000);
-  for (let count = 0; count < 8; count++) {
-    const client = await dial();
-    client.send(
-      notReading,
-      repeat(100, (place) => callOf(2 * place + 1, '/t/Small')),
-    );
-    await until('the connection is closed', () => client.isClosed);
-    assert.ok(requests.bytes < 100 * KIB);
-  }
+  await until('the replies wait', () => account.bytes > large.length + 10_000);
+  const [small, greedy] = [await dial(), await dial()];
+  const calls = (path: string) => repeat(100, (place) => callOf(2 * place + 1, path));
+  small.send(notReading, calls('/t/Small'));
+  assert.deepEqual(said(await small.outcome(199)), TOO_MANY);
+  greedy.send(notReading, calls('/t/Large'));
+  await until('the connection is closed', () => greedy.isClosed);
+  assert.ok(account.bytes < large.length + MIB);
   patient.send(readingAgain);
   assert.equal((await patient.outcome(1)).body.length, large.length + 5);
   assert.equal((await patient.outcome(3)).status, 0);
@@ -193,21 +175,21 @@ const read: UnaryHandler = (request, { flowControl }, reply) => {
 const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
 
 test('reads of a client wait until it has read earlier replies, and so does their memory', async () => {
-  const [requests, replies] = [new RequestMemory(8 * MIB), new ReplyMemory()];
-  const { dial } = await serveTest({ requests, replies, tables: reads });
+  const account = new Account({ limitBytes: 16 * MIB });
+  const { dial } = await serveTest({ account, tables: reads });
   const client = await dial();
   const streams = Array.from({ length: 40 }, (_, place) => 2 * place + 1);
   client.send(notReading, ...streams.map((stream) => callOf(stream, '/t/Read', '100000')), callOf(81, '/no/Such'));
   await client.outcome(81);
-  assert.ok(replies.bytes > MIB / 2 && replies.bytes < 1.5 * MIB, `${replies.bytes} bytes`);
+  assert.ok(account.bytes > MIB / 2 && account.bytes < 1.5 * MIB, `${account.bytes} bytes`);
   client.send(frame(RST_STREAM, 0, 79, uint32(8)), readingAgain);
   for (const stream of streams.slice(0, -1)) assert.equal((await client.outcome(stream)).body.length, 100_005);
-  assert.deepEqual([requests.bytes, replies.bytes], [0, 0]);
+  assert.equal(account.bytes, 0);
 });
 
 test('reads do not wait for streams that the client does not read', async () => {
   const { table, seen } = testTable();
-  const { dial } = await serveTest({ requests: new RequestMemory(8 * MIB), tables: [table, ...reads] });
+  const { dial } = await serveTest({ account: new Account({ limitBytes: 16 * MIB }), tables: [table, ...reads] });
   const client = await dial();
   client.send(opening, largeWindow, ...[1, 3, 5, 7].map((stream) => openCall(stream, STREAM)));
   await until('the streams are open', () => seen.streams.length === 4);
@@ -216,23 +198,23 @@ test('reads do not wait for streams that the client does not read', async () => 
   assert.equal((await client.outcome(9)).status, 0);
 });
 
-test('drops a client that reads nothing for ten seconds while large reads of others wait', async (t) => {
+test('drops a client that reads nothing for three seconds while large reads of others wait', async (t) => {
   const clock = stopTime(t);
-  const { dial } = await serveTest({ replies: new ReplyMemory(MIB), tables: reads });
+  const { dial } = await serveTest({ account: new Account({ limitBytes: 4 * MIB }), tables: reads });
   const [stuck, honest] = [await dial(), await dial()];
   stuck.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
   await stuck.outcome(3);
   honest.send(opening, readingAgain, callOf(1, '/t/Read', '100000'), callOf(3, '/t/Read', '1000'));
   assert.equal((await honest.outcome(3)).status, 0);
   assert.equal(honest.of(1).length, 0);
-  clock.jump(11_000);
+  clock.jump(3_100);
   await until('the connection is closed', () => stuck.isClosed);
   assert.equal((await honest.outcome(1)).status, 0);
 });
 
-test('streams send less when the unread replies of all clients use too much memory', async () => {
-  const replies = new ReplyMemory(100 * KIB);
-  const { dial, seen } = await serveTest({ replies });
+test('streams send less when their client has not read much', async () => {
+  const account = new Account({ limitBytes: 1600 * KIB });
+  const { dial, seen } = await serveTest({ account });
   const client = await dial();
   client.send(notReading, openCall(1, STREAM));
   await until('the stream is open', () => seen.streams.length === 1);
@@ -244,8 +226,26 @@ test('streams send less when the unread replies of all clients use too much memo
   let drained = 0;
   stream?.onDrain(() => drained++);
   client.send(readingAgain);
-  await until('the stream may send again', () => drained === 1 && replies.bytes === 0);
+  await until('the stream may send again', () => drained === 1 && account.bytes < 10 * KIB);
   assert.equal(stream?.send(event), true);
+});
+
+test('a stream waits for room for a large message, and not for a small one', async (t) => {
+  stopTime(t);
+  const { table, seen } = testTable();
+  const { dial } = await serveTest({ account: new Account({ limitBytes: 4 * MIB }), tables: [table, ...reads] });
+  const [slow, watcher] = [await dial(), await dial()];
+  slow.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
+  await slow.outcome(3);
+  watcher.send(opening, openCall(1, STREAM));
+  await until('the stream is open', () => seen.streams.length === 1);
+  const [stream] = seen.streams;
+  let drained = 0;
+  stream?.onDrain(() => drained++);
+  assert.deepEqual([stream?.hasRoom?.(KIB), stream?.hasRoom?.(MIB)], [true, false]);
+  slow.send(readingAgain);
+  await until('the stream may send', () => drained === 1);
+  assert.equal(stream?.hasRoom?.(MIB), true);
 });
 
 test('a connection holds few decoded headers, whatever its client has sent', () => {
@@ -288,24 +288,40 @@ test('a small request does not keep the whole input buffer in memory', async () 
   await server.drain(SERVER_STOPPED);
 });
 
-test('reads from other clients after a chunk that took long', async (t) => {
+test('slow calls of many connections do not make a turn long, and a newcomer does not wait for all of them', async (t) => {
   const clock = stopTime(t);
-  const [near, far] = duplexPair();
-  const wasPaused: boolean[] = [];
+  let slowCalls = 0;
   const slow: UnaryHandler = (_request, _call, reply) => {
-    clock.jump(10);
-    process.nextTick(() => wasPaused.push(near.isPaused()));
-    reply(null, Buffer.alloc(0));
+    clock.jump(4);
+    slowCalls++;
+    reply(null);
   };
-  const server = grpcServer({ tables: [{ unary: new Map([[ECHO, slow]]), streams: new Map() }] });
-  server.accept(near);
-  const client = new RawClient(far);
-  client.send(opening, callOf(1, ECHO));
-  await client.outcome(1);
-  client.send(callOf(3, ECHO));
-  await client.outcome(3);
-  assert.deepEqual(wasPaused, [true, true]);
-  client.socket.end();
+  const before: UnaryHandler = (_request, _call, reply) => reply(null, Buffer.from(String(slowCalls)));
+  const unary = new Map([
+    [WAIT, slow],
+    [ECHO, before],
+  ]);
+  const server = grpcServer({ tables: [{ unary, streams: new Map() }] });
+  const dial = (): RawClient => {
+    const [near, far] = duplexPair();
+    server.accept(near);
+    return new RawClient(far);
+  };
+  const clients = Array.from({ length: 50 }, dial);
+  const calls = repeat(10, (place) => callOf(2 * place + 1, WAIT));
+  for (const client of clients) client.send(opening, calls);
+  const runUntil = async (count: number): Promise<void> => {
+    for (let last = slowCalls; last < count; last = slowCalls) {
+      await turn();
+      assert.ok(slowCalls - last <= 10, `${slowCalls - last} calls of 4 ms in one turn`);
+    }
+  };
+  await runUntil(200);
+  const [newcomer, arrivedAt] = [dial(), slowCalls];
+  newcomer.send(opening, callOf(1, ECHO));
+  await runUntil(500);
+  assert.ok(Number((await newcomer.outcome(1)).body.subarray(5)) - arrivedAt <= 10);
+  for (const client of [...clients, newcomer]) client.socket.end();
   await server.drain(SERVER_STOPPED);
 });
 

@@ -3,13 +3,12 @@ import { test } from 'node:test';
 import { type Outgoing, Sender, type SendingCall } from '../../src/http2/sender.js';
 import { Output, OutputPool } from '../../src/http2/output.js';
 import { ReplyHeaders } from '../../src/http2/reply-headers.js';
-import { ReplyMemory } from '../../src/http2/limits.js';
 import { heapBytes } from '../api/heap.js';
 import { duplexPair, message } from './raw-client.js';
 
 test('a larger connection window does not visit calls that wait for the window of their own stream', () => {
   const [near] = duplexPair();
-  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders(), new ReplyMemory());
+  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders());
   const finished: number[] = [];
   let looks = 0;
   const callOf = (id: number): SendingCall => {
@@ -48,7 +47,7 @@ test('a larger connection window does not visit calls that wait for the window o
 
 test('many small messages that the client does not read take little more memory than their content', () => {
   const [near, far] = duplexPair();
-  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders(), new ReplyMemory());
+  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders());
   sender.onInitialWindow(0, []);
   const outgoing = sender.open();
   const call: SendingCall = { id: 1, isStream: true, outgoing, onFlushed() {}, onFinished() {} };

@@ -9,6 +9,7 @@ import { ConnectionBudget } from '../../src/lib/listener.js';
 import { type MemberMeters, MaintenanceMeters } from '../../src/member/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
+import { Account } from '../../src/net/account.js';
 import { DiskMeters } from '../../src/storage/level-disk.js';
 import { PeerMeters } from '../../src/transport/peer-meters.js';
 import { FakeMember } from '../api/fake-member.js';
@@ -80,6 +81,7 @@ function pageOf(calls: CallMeters) {
     clientRequests: new Map(),
     logins: { failed: 0 },
     connections: new ConnectionBudget(Infinity),
+    account: new Account(),
     health: { successes: 0, failures: 0 },
   });
 }

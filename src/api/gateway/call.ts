@@ -1,40 +1,51 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
 import type { CallMeter } from '../../http2/call-meters.js';
-import { type CallStatus, Status, type UnaryContext } from '../../http2/handlers.js';
-import { addressOf } from '../../http2/peer-address.js';
-import { asError } from '../../lib/errors.js';
+import { type CallStatus, Status, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
+import type { FlowControl } from '../../member/api.js';
+import { SMALL_RESPONSE_BYTES, type Share } from '../../net/account.js';
 import { SERVER_STOPPED } from '../errors.js';
-import { sendJson } from '../http/http-server.js';
+import { connectionOf, type HttpConnection, sendJson } from '../http/http-server.js';
+import { ResponseWriter } from './response-writer.js';
 
 /** Headers with this prefix become gRPC metadata, as in grpc-gateway. */
 const METADATA_PREFIX = 'grpc-metadata-';
 
 /** A call over HTTP, as its handler sees it. */
-export class GatewayCall implements UnaryContext {
+export class GatewayCall implements UnaryContext, FlowControl {
   /** As in etcd, a client certificate does not authenticate calls of the gateway. */
   readonly peerCommonName = null;
   readonly peerAddress: string;
   readonly remainingMs = Infinity;
   isOver = false;
+  readonly writer: ResponseWriter;
+  readonly #connection: HttpConnection;
   readonly #begunAt: number;
   #onCancel: (() => void) | null = null;
+  /** The memory of the request. */
   #heldBytes = 0;
+  /** The size of the response for which the handler has asked for room. */
+  #wantedBytes = 0;
+  #stopWaiting: (() => void) | null = null;
 
-  /** @param memory what all calls hold, and the limit for it */
   constructor(
     readonly request: IncomingMessage,
     readonly response: ServerResponse,
     readonly meter: CallMeter,
-    private readonly memory: { bytes: number; readonly limit: number },
+    onError: (error: Error) => void,
   ) {
-    this.peerAddress = addressOf(request.socket);
+    this.#connection = connectionOf(request);
+    this.peerAddress = this.#connection.peerAddress;
+    this.writer = new ResponseWriter(response, this.share, onError);
     this.#begunAt = meter.begin();
     // Writing to a client that has disconnected is no error.
     response.on('error', () => undefined);
     response.once('close', () => {
-      this.hold(0);
       if (this.setOver(Status.CANCELLED)) this.#onCancel?.();
     });
+  }
+
+  get share(): Share {
+    return this.#connection.share;
   }
 
   metadata(key: string): string | undefined {
@@ -47,33 +58,89 @@ export class GatewayCall implements UnaryContext {
     this.#onCancel = listener;
   }
 
-  /** Sets how many bytes of the call are in memory. Returns false if all calls together need too much. */
-  hold(bytes: number): boolean {
-    const held = this.response.destroyed ? 0 : bytes;
-    this.memory.bytes += held - this.#heldBytes;
-    this.#heldBytes = held;
-    return held === 0 || this.memory.bytes <= this.memory.limit;
+  charge(bytes: number): void {
+    if (!this.isOver) this.share.add(bytes);
   }
 
-  /** Passes on the parts of the body. Rejects when `take` throws; then the rest is ignored. */
-  receive(take: (part: Buffer) => void): Promise<void> {
+  get mayGrow(): boolean {
+    return this.share.mayGrow;
+  }
+
+  onAuthenticated(): void {
+    this.share.authenticate();
+  }
+
+  /** Sets the memory of the request. May reject the call. */
+  hold(bytes: number): void {
+    const more = bytes - this.#heldBytes;
+    this.#heldBytes = bytes;
+    this.charge(more);
+  }
+
+  /** Sets whether `too many requests` would be true: nothing was executed, and nothing will be. */
+  setRejectable(isRejectable: boolean): void {
+    const reject = (): void => {
+      this.hold(0);
+      this.fail(TOO_MANY_REQUESTS);
+    };
+    this.#connection.rejectRequest = isRejectable && !this.isOver ? reject : null;
+  }
+
+  get flowControl(): FlowControl {
+    return this;
+  }
+
+  get isCancelled(): boolean {
+    return this.isOver || this.share.isClosed;
+  }
+
+  /** Whether the handler had room for a large response. */
+  get hadRoom(): boolean {
+    return this.#wantedBytes > SMALL_RESPONSE_BYTES;
+  }
+
+  hasRoom(bytes: number): boolean {
+    this.#wantedBytes = bytes;
+    return this.share.hasRoom(bytes);
+  }
+
+  whenRoom(run: () => void): void {
+    if (this.isOver) return;
+    this.#stopWaiting ??= this.share.account.whenRoom(
+      () => this.share.hasRoom(this.#wantedBytes),
+      () => {
+        this.#stopWaiting = null;
+        run();
+      },
+    );
+  }
+
+  /**
+   * Passes on the parts of the body in the turns of the client. `take` returns the steps of its
+   * work. Resolves at the end of the body or of the call. Rejects when `take` throws.
+   */
+  async receive(take: (part: Buffer) => Iterator<void, void>): Promise<void> {
     const { request } = this;
-    return new Promise((resolve, reject) => {
-      request.once('end', resolve).on('data', (part: Buffer) => {
-        try {
-          take(part);
-        } catch (thrown) {
-          request.removeAllListeners('data').resume();
-          reject(asError(thrown));
-        }
-      });
-    });
+    const parts = request.iterator({ destroyOnReturn: false }) as AsyncGenerator<Buffer, void>;
+    try {
+      for (;;) {
+        // Reading fails only when the connection has ended. That cancels the call.
+        const next = await parts.next().catch(() => this.share.evict());
+        if (!next || next.done || this.isCancelled) return;
+        await this.share.account.turns.finish(take(next.value));
+      }
+    } finally {
+      await parts.return();
+      request.resume();
+    }
   }
 
   /** Returns false if the call had ended before. */
   setOver(status: Status): boolean {
     if (this.isOver) return false;
     this.isOver = true;
+    this.setRejectable(false);
+    this.#stopWaiting?.();
     this.meter.end(status, this.#begunAt);
     return true;
   }
@@ -82,7 +149,7 @@ export class GatewayCall implements UnaryContext {
     if (!this.setOver(status.code)) return;
     // The client may still be sending the body.
     if (!this.request.complete && !this.response.headersSent) this.response.setHeader('connection', 'close');
-    sendFailure(this.response, status, this.meter.kind !== 'unary');
+    this.writer.afterMessages(() => sendFailure(this.response, status, this.meter.kind !== 'unary'));
     this.#onCancel?.();
   }
 

@@ -1,12 +1,11 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { pipeline } from 'node:stream';
 import type { CallMeters } from '../../http2/call-meters.js';
 import {
+  type ServerStream,
   type ServiceTable,
   Status,
   type StreamHandler,
   type StreamListener,
-  TOO_MANY_REQUESTS,
   type UnaryHandler,
 } from '../../http2/handlers.js';
 import { ReceiveLimit } from '../../http2/limits.js';
@@ -18,7 +17,7 @@ import { EMPTY } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { StatusError, statusOf } from '../errors.js';
 import { GatewayCall, sendFailure } from './call.js';
-import { encodeJson, inTurns, jsonOf, parseJson, PIECE_BYTES } from './json.js';
+import { encodeJson, jsonOf, parseJson, PIECE_BYTES } from './json.js';
 
 export interface GatewayOptions {
   /** The services that clients can call. */
@@ -29,16 +28,12 @@ export interface GatewayOptions {
   readonly logger: Logger;
   /** Resolves when the member can serve calls. Calls wait until then. */
   readonly serving?: Promise<void>;
-  /** Memory for the incomplete requests and unread responses of all clients. */
-  readonly maxHeldBytes?: number;
 }
 
 /** Methods by HTTP path, from the option `http` in the proto files. */
 const ROUTES: ReadonlyMap<string, Method> = new Map(
   [...METHODS.values()].flatMap((method) => method.http.map((path) => [path, method] as const)),
 );
-
-const MAX_HELD_BYTES = 128 * 1024 * 1024;
 
 const HEADERS = { 'content-type': 'application/json', 'grpc-metadata-content-type': 'application/grpc' };
 
@@ -58,13 +53,11 @@ export class Gateway {
   readonly #streams: ReadonlyMap<string, StreamHandler>;
   readonly #limit: ReceiveLimit;
   readonly #open = new Set<GatewayCall>();
-  readonly #memory: { bytes: number; readonly limit: number };
 
   constructor(private readonly options: GatewayOptions) {
     this.#unary = new Map(options.tables.flatMap(({ unary }) => [...unary]));
     this.#streams = new Map(options.tables.flatMap(({ streams }) => [...streams]));
     this.#limit = new ReceiveLimit(options.maxRequestBytes);
-    this.#memory = { bytes: 0, limit: options.maxHeldBytes ?? MAX_HELD_BYTES };
   }
 
   /** Handles a request. @returns false when the path does not belong to the gateway */
@@ -87,7 +80,10 @@ export class Gateway {
   async #call(method: Method, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const stream = this.#streams.get(method.path);
     const unary = this.#unary.get(method.path);
-    const call = new GatewayCall(request, response, this.options.meters.of(method.path, !unary), this.#memory);
+    const { meters, logger } = this.options;
+    const call = new GatewayCall(request, response, meters.of(method.path, !unary), (err) =>
+      logger.error({ err, method: method.path }, 'failed to convert a response to JSON'),
+    );
     this.#open.add(call);
     response.once('close', () => this.#open.delete(call));
     try {
@@ -95,76 +91,61 @@ export class Gateway {
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);
+      if (call.isCancelled) return;
       if (stream) await this.#callStream(method, stream, call);
       else if (unary) await this.#callUnary(method, unary, call);
     } catch (thrown) {
-      call.fail(statusOf(asError(thrown), this.options.logger));
+      call.fail(statusOf(asError(thrown), logger));
     }
   }
 
   async #callUnary(method: Method, handler: UnaryHandler, call: GatewayCall): Promise<void> {
-    const { request, response } = call;
-    const message = await this.#messageIn(method, call);
-    // The client may wait for a lock, for example.
-    request.socket.setTimeout(0);
-    const reply = await new Promise<Uint8Array>((resolve, reject) => {
-      handler(message, call, (failure, bytes = EMPTY) => {
+    call.setRejectable(true);
+    await this.#receiveMessage(method, call, (message) => {
+      call.setRejectable(false);
+      // The client may wait for a lock, for example.
+      call.request.socket.setTimeout(0);
+      handler(message, call, (failure, reply = EMPTY) => {
         call.onCancel(null);
-        if (failure) reject(new StatusError(failure));
-        else resolve(bytes);
+        if (failure) call.fail(failure);
+        else sendReply(method, call, reply);
       });
     });
-    if (!call.hold(reply.length)) throw new StatusError(TOO_MANY_REQUESTS);
-    if (!call.setOver(Status.OK)) return;
-    call.meter.onSent(reply.length);
-    request.socket.setTimeout(UNREAD_MS);
-    for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value);
-    const json = jsonOf(method.response, reply);
-    if (reply.length <= PIECE_BYTES) response.end([...json].join(''));
-    else pipeline(inTurns(json), response, () => undefined);
   }
 
   /** The response has one line for each message. */
   async #callStream(method: Method, handler: StreamHandler, call: GatewayCall): Promise<void> {
-    const { request, response } = call;
-    request.socket.setTimeout(0);
-    const listener = handler(
-      {
-        send(message) {
-          if (call.isOver) return true;
-          const line = `{"result":${[...jsonOf(method.response, message)].join('')}}\n`;
-          call.meter.onSent(message.length);
-          if (!response.headersSent) response.writeHead(200, HEADERS);
-          if (call.hold(response.writableLength + line.length)) return response.write(line);
-          response.destroy();
-          return true;
-        },
-        onDrain: (onDrain) => void response.on('drain', onDrain),
-        end(status) {
-          call.onCancel(null);
-          if (status) call.fail(status);
-          else if (call.setOver(Status.OK)) response.end();
-        },
-      },
-      call,
-    );
+    call.request.socket.setTimeout(0);
+    const listener = handler(streamOf(method, call), call);
     call.onCancel(() => listener.onCancel());
     if (method.clientStreams) await this.#receiveObjects(method, call, listener);
-    else listener.onMessage(await this.#messageIn(method, call));
-    if (!call.isOver) listener.onEnd();
+    else await this.#receiveMessage(method, call, (message) => listener.onMessage(message));
+    if (!call.isCancelled) listener.onEnd();
   }
 
   /** Reads a body with one message. An empty body is a message without fields. */
-  async #messageIn(method: Method, call: GatewayCall): Promise<Buffer> {
+  async #receiveMessage(method: Method, call: GatewayCall, onMessage: (message: Buffer) => void): Promise<void> {
     const maxBytes = JSON_FACTOR * this.#limit.bytes + JSON_OVERHEAD_BYTES;
+    const announcedBytes = Number(call.request.headers['content-length'] ?? maxBytes);
     const body = new GrowingBuffer();
-    await call.receive((part) => {
-      body.append(part);
-      if (body.length > maxBytes) throw tooLarge(maxBytes);
-      if (!call.hold(body.length)) throw new StatusError(TOO_MANY_REQUESTS);
-    });
-    call.hold(0);
-    return this.#encode(method, body.length === 0 ? {} : parseJson(body.take()), call);
+    const encode = (json: unknown): Buffer => this.#encode(method, json, call);
+    function* append(part: Buffer): Generator<void, void> {
+      if (body.length + part.length > maxBytes) throw tooLarge(maxBytes);
+      body.append(part, Math.min(announcedBytes, maxBytes));
+      call.hold(body.capacity);
+      yield;
+    }
+    function* pass(): Generator<void, void> {
+      if (call.isCancelled) return;
+      const message = encode(body.length === 0 ? {} : parseJson(body.take()));
+      call.hold(message.length);
+      yield;
+      if (!call.isCancelled) onMessage(message);
+    }
+    // A rejected call must release its body, also if the client sends nothing more.
+    call.response.once('close', () => body.take());
+    await call.receive(append);
+    await call.share.account.turns.finish(pass());
   }
 
   /** Reads a body with any number of messages. It need not end: each message is passed on as soon as it is complete. */
@@ -172,18 +153,26 @@ export class Gateway {
     let rest = '';
     const pass = (text: string): void => {
       const message = this.#encode(method, parseJson(Buffer.from(text, 'latin1')), call);
-      if (!call.isOver) listener.onMessage(message);
+      if (!call.isCancelled) listener.onMessage(message);
     };
-    await call.receive((part) => {
-      const objects = (rest + part.toString('latin1')).split(BETWEEN_OBJECTS);
-      rest = objects.pop() ?? '';
-      for (const object of objects) pass(object);
+    await call.receive(function* (part) {
+      const text = rest + part.toString('latin1');
+      const objects = text.split(BETWEEN_OBJECTS);
+      call.hold(text.length);
+      // A copy, because a part of a string keeps the whole in memory.
+      rest = Buffer.from(objects.pop() ?? '', 'latin1').toString('latin1');
+      for (const object of objects) {
+        if (call.isCancelled) return;
+        yield pass(object);
+      }
       if (rest.length > MAX_OBJECT_BYTES) throw tooLarge(MAX_OBJECT_BYTES);
-      if (!isJson(rest)) return;
-      pass(rest);
-      rest = '';
+      if (isJson(rest)) {
+        pass(rest);
+        rest = '';
+      }
+      call.hold(rest.length);
     });
-    if (rest.trim() !== '') pass(rest);
+    if (rest.trim() !== '' && !call.isCancelled) pass(rest);
   }
 
   /** @throws StatusError */
@@ -194,6 +183,51 @@ export class Gateway {
     call.meter.onReceived(message.length);
     return message;
   }
+}
+
+function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
+  const { request, response, writer } = call;
+  if (!call.setOver(Status.OK)) return;
+  call.meter.onSent(reply.length);
+  request.socket.setTimeout(UNREAD_MS);
+  for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value);
+  const json = jsonOf(method.response, reply);
+  if (reply.length <= PIECE_BYTES) {
+    response.end([...json].join(''));
+    return;
+  }
+  writer.write(reply.length, json, call.hadRoom);
+  writer.afterMessages(() => response.end());
+}
+
+function streamOf(method: Method, call: GatewayCall): ServerStream {
+  const { response, writer } = call;
+  function* lineOf(message: Uint8Array): Generator<string, void> {
+    yield '{"result":';
+    yield* jsonOf(method.response, message);
+    yield '}\n';
+  }
+  return {
+    send(message) {
+      if (call.isOver) return true;
+      call.meter.onSent(message.length);
+      if (!response.headersSent) response.writeHead(200, HEADERS);
+      return writer.write(message.length, lineOf(message), call.hadRoom);
+    },
+    hasRoom(bytes) {
+      if (call.isOver || call.hasRoom(bytes)) return true;
+      call.whenRoom(() => writer.onDrain?.());
+      return false;
+    },
+    onDrain(listener) {
+      writer.onDrain = listener;
+    },
+    end(status) {
+      call.onCancel(null);
+      if (status) call.fail(status);
+      else if (call.setOver(Status.OK)) writer.afterMessages(() => response.end());
+    },
+  };
 }
 
 function tooLarge(maxBytes: number): StatusError {

@@ -2,7 +2,6 @@
  * proto3's JSON mapping, as in etcd's gateway: bytes in base64, 64-bit integers as strings, enums by name, no zero values.
  */
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Status } from '../../http2/handlers.js';
 import { bytesOf } from '../../kv/key.js';
 import type { Field, MessageType } from '../../rpc/message.js';
@@ -19,7 +18,9 @@ export class JsonError extends StatusError {
 /** The limit for the values in one text. More would block the event loop for long. An operation of a transaction has about five. */
 const MAX_VALUES = 50_000;
 /** Before each value, except the first one, stands one of these characters. */
-const SEPARATORS: ReadonlySet<number> = new Set(Buffer.from(',[{'));
+const SEPARATORS = Buffer.from(',[{');
+/** The limit for messages within messages. Each level copies all levels within it. */
+const MAX_DEPTH = 64;
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** Every shorter number is exact in JavaScript. */
@@ -27,9 +28,7 @@ const EXACT_DIGITS = 15;
 
 /** Parses JSON. Long numbers become strings, because they would be rounded. @throws JsonError */
 export function parseJson(json: Buffer): unknown {
-  let separators = 0;
-  for (const byte of json) if (SEPARATORS.has(byte)) separators++;
-  if (separators > MAX_VALUES) throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
+  if (hasTooManyValues(json)) throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
   const text = json.toString();
   try {
     const value: unknown = JSON.parse(text);
@@ -41,6 +40,16 @@ export function parseJson(json: Buffer): unknown {
   }
 }
 
+function hasTooManyValues(json: Buffer): boolean {
+  let count = 0;
+  for (const separator of SEPARATORS) {
+    for (let at = json.indexOf(separator); at >= 0; at = json.indexOf(separator, at + 1)) {
+      if (++count > MAX_VALUES) return true;
+    }
+  }
+  return false;
+}
+
 /**
  * Encodes the message that `json` represents. Integers may be strings, and enums may be names or numbers. Fields may have their name in the
  * proto file or its lowerCamelCase form. Unknown fields and unknown names of enum values are ignored.
@@ -49,11 +58,12 @@ export function parseJson(json: Buffer): unknown {
  */
 export function encodeJson(type: MessageType<unknown>, json: unknown): Buffer {
   const writer = new WireWriter();
-  writeMessage(writer, type, json);
+  writeMessage(writer, type, json, 0);
   return writer.finish();
 }
 
-function writeMessage(writer: WireWriter, type: MessageType<unknown>, json: unknown): void {
+function writeMessage(writer: WireWriter, type: MessageType<unknown>, json: unknown, depth: number): void {
+  if (depth > MAX_DEPTH) throw new JsonError(`messages are nested deeper than ${MAX_DEPTH} levels`);
   if (typeof json !== 'object' || json === null || Array.isArray(json)) throw invalid(type.name, json);
   const given = json as Readonly<Record<string, unknown>>;
   const oneofs = new Set<string>();
@@ -65,16 +75,17 @@ function writeMessage(writer: WireWriter, type: MessageType<unknown>, json: unkn
     }
     if (field.oneof !== undefined) oneofs.add(field.oneof);
     if (field.isRepeated && !Array.isArray(value)) throw invalid(field.name, value);
-    for (const one of field.isRepeated ? (value as readonly unknown[]) : [value]) writeValue(writer, field, one);
+    for (const one of field.isRepeated ? (value as readonly unknown[]) : [value]) writeValue(writer, field, one, depth);
   }
 }
 
-function writeValue(writer: WireWriter, field: Field, json: unknown): void {
+function writeValue(writer: WireWriter, field: Field, json: unknown, depth: number): void {
   const { number, kind, message } = field;
   // A zero value has a meaning there.
   const isPresent = field.isRepeated === true || field.oneof !== undefined;
   if (message) {
-    writer.message(number, { write: (inner: WireWriter, value: unknown) => writeMessage(inner, message, value) }, json);
+    const write = (inner: WireWriter, value: unknown): void => writeMessage(inner, message, value, depth + 1);
+    writer.message(number, { write }, json);
   } else if (kind === 'bool') {
     if (typeof json !== 'boolean') throw invalid(field.name, json);
     writer.bool(number, json, isPresent);
@@ -97,8 +108,8 @@ function base64In({ name }: Field, text: string): Buffer {
 
 /** Undefined for an unknown name of an enum value. */
 function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | undefined {
-  const text = String(json);
-  const isInteger = /^-?\d{1,20}$/.test(text) && (typeof json === 'number' || typeof json === 'string');
+  const text = typeof json === 'number' || typeof json === 'string' ? String(json) : '';
+  const isInteger = /^-?\d{1,20}$/.test(text);
   if (enumType && typeof json === 'string' && !isInteger) {
     const number = Object.hasOwn(enumType.values, json) ? enumType.values[json] : undefined;
     return number === undefined ? undefined : BigInt(number);
@@ -110,9 +121,11 @@ function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | und
   return integer;
 }
 
-/** The value is shortened, since it can be large. */
+/** The value is shortened, since it can be large or deeply nested. */
 function invalid(name: string, json: unknown): JsonError {
-  return new JsonError(`invalid value for ${name}: ${JSON.stringify(json).slice(0, 100)}`);
+  let values = 0;
+  const shortened = JSON.stringify(json, (_key, value: unknown) => (values++ < MAX_DEPTH ? value : undefined));
+  return new JsonError(`invalid value for ${name}: ${shortened.slice(0, 100)}`);
 }
 
 /** Messages up to this size are converted in one step, which takes a few milliseconds. */
@@ -124,7 +137,7 @@ export const PIECE_BYTES = 64 * 1024;
  *
  * @throws MalformedMessageError
  */
-export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generator<string> {
+export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generator<string, void> {
   if (bytes.length <= PIECE_BYTES) {
     yield JSON.stringify(fieldsOf(type, type.decode(bytes)));
     return;
@@ -149,19 +162,6 @@ export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generato
   }
   const rest = JSON.stringify(fieldsOf(type, type.decode(Buffer.concat(others))));
   yield last ? endOf(last) + (rest === '{}' ? '}' : `,${rest.slice(1)}`) : rest;
-}
-
-/** Joins `pieces` into larger ones. Between them, other calls are answered. */
-export async function* inTurns(pieces: Iterable<string>): AsyncGenerator<string> {
-  let text = '';
-  for (const piece of pieces) {
-    text += piece;
-    if (text.length < PIECE_BYTES) continue;
-    yield text;
-    text = '';
-    await nextTurn();
-  }
-  yield text;
 }
 
 const endOf = ({ isRepeated }: Field): string => (isRepeated ? ']' : '');

@@ -1,6 +1,7 @@
-import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { IdleSockets } from '../../lib/listener.js';
+import { addressOf } from '../../http2/peer-address.js';
+import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
 
 /** A connection whose request makes no progress for this time is closed. Idle connections have no limit, as in etcd. */
 const STALL_MS = 60_000;
@@ -8,46 +9,117 @@ const STALL_MS = 60_000;
 /** Browsers send the cookies of all programs on this machine to localhost. */
 const MAX_HEADER_BYTES = 64 * 1024;
 
+/** What a string needs besides its characters. */
+const STRING_BYTES = 32;
+
+const connections = new WeakMap<Socket, HttpConnection>();
+
+/** The connection of a request that an HttpServer has received. */
+export function connectionOf({ socket }: IncomingMessage): HttpConnection {
+  return connections.get(socket) as HttpConnection;
+}
+
+/** A connection of HTTP/1.1. It has at most one request, so all that it holds belongs to that. */
+export class HttpConnection implements Holder {
+  readonly peerAddress: string;
+  readonly share: Share;
+  /** Set by the handler while it has not executed the request. */
+  rejectRequest: (() => void) | null = null;
+
+  constructor(
+    private readonly socket: Socket,
+    account: Account,
+  ) {
+    this.peerAddress = addressOf(socket);
+    this.share = account.open(this);
+  }
+
+  rejectRequests(): void {
+    this.rejectRequest?.();
+  }
+
+  evict(): void {
+    this.socket.destroy();
+  }
+}
+
 /** Serves HTTP/1.1 on connections that a listener has accepted. */
 export class HttpServer {
-  readonly idle = new IdleSockets();
   readonly #server: Server;
-  /** Connections with a request in progress. */
+  /** Connections without and with a request in progress. The oldest first. */
+  readonly #idle = new Set<Socket>();
   readonly #busy = new Set<Socket>();
   #onIdle: (() => void) | null = null;
 
-  constructor(listener: RequestListener) {
+  constructor(
+    private readonly listener: RequestListener,
+    private readonly account: Account,
+  ) {
     // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
-    this.#server = createServer(limits, (request, response) => {
-      const { socket } = request;
-      // Node does not report when a client that has sent several requests at once disconnects, so their calls would never end.
-      if (this.#busy.has(socket)) {
-        socket.destroy();
-        return;
-      }
-      this.#busy.add(socket);
-      this.idle.delete(socket);
-      socket.setTimeout(STALL_MS);
-      response.once('close', () => {
-        socket.setTimeout(0);
-        this.#busy.delete(socket);
-        if (!socket.destroyed) this.idle.add(socket);
-        if (this.#busy.size === 0) this.#onIdle?.();
-      });
-      if (this.#onIdle) response.setHeader('connection', 'close');
-      listener(request, response);
-    });
+    this.#server = createServer(limits, (request, response) => this.#onRequest(request, response));
     // Node enforces the timeout for headers only after this event. The server itself does not listen.
     this.#server.emit('listening');
   }
 
   accept(socket: Socket): void {
+    const connection = new HttpConnection(socket, this.account);
+    connections.set(socket, connection);
     // A client may half-close the connection after its request.
     socket.allowHalfOpen = true;
-    this.idle.add(socket);
-    socket.once('close', () => this.idle.delete(socket));
+    this.#idle.add(socket);
+    socket.once('close', () => {
+      this.#idle.delete(socket);
+      connection.share.close();
+    });
     this.#server.emit('connection', socket);
+    // Node's parser has seen these bytes. They are the incomplete headers of the next request.
+    socket.on('data', (chunk: Buffer) => {
+      if (this.#idle.has(socket)) connection.share.add(chunk.length);
+    });
+  }
+
+  /** Closes the oldest connection without a request, or else without credentials. False: there is none. */
+  closeIdle(): boolean {
+    const [idle] = this.#idle;
+    const isAnonymous = (socket: Socket): boolean =>
+      !socket.destroyed && connections.get(socket)?.share.isAuthenticated === false;
+    const oldest = idle ?? [...this.#busy].find(isAnonymous);
+    if (!oldest) return false;
+    this.#idle.delete(oldest);
+    oldest.destroy();
+    return true;
+  }
+
+  #onRequest(request: IncomingMessage, response: ServerResponse): void {
+    const { socket } = request;
+    // Node does not report when a client that has sent several requests at once disconnects, so their calls would never end.
+    if (this.#busy.has(socket)) {
+      socket.destroy();
+      return;
+    }
+    const { share } = connectionOf(request);
+    this.#busy.add(socket);
+    this.#idle.delete(socket);
+    socket.setTimeout(STALL_MS);
+    // The handler has ended the response. What the operating system has not taken stays in memory.
+    response.once('prefinish', () => process.nextTick(() => share.add(socket.writableLength)));
+    response.once('close', () => {
+      socket.setTimeout(0);
+      share.releaseAll();
+      this.#busy.delete(socket);
+      if (!socket.destroyed) this.#idle.add(socket);
+      if (this.#busy.size === 0) this.#onIdle?.();
+    });
+    if (this.#onIdle) response.setHeader('connection', 'close');
+    share.releaseAll();
+    this.account.turns.run(() => {
+      if (socket.destroyed) return false;
+      this.listener(request, response);
+      return false;
+    });
+    // After the handler has begun, so that /metrics does not count its own request.
+    share.add(STREAM_BYTES + headerBytesOf(request));
   }
 
   /** Resolves when all requests have been answered. */
@@ -58,6 +130,10 @@ export class HttpServer {
       if (this.#busy.size === 0) resolve();
     });
   }
+}
+
+function headerBytesOf({ url = '', rawHeaders }: IncomingMessage): number {
+  return rawHeaders.reduce((sum, text) => sum + text.length + STRING_BYTES, url.length);
 }
 
 export function sendText(response: ServerResponse, status: number, text: string): void {

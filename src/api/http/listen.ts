@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcServer, type GrpcServerOptions } from '../../http2/server.js';
 import { type ConnectionBudget, peek } from '../../lib/listener.js';
 import type { Logger } from '../../lib/logger.js';
+import { Account } from '../../net/account.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
 import { peerCommonNameOf } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';
@@ -19,6 +20,8 @@ export interface HttpListenerOptions {
   readonly tls?: ServerTls | null;
   /** No limit by default. */
   readonly connections?: ConnectionBudget;
+  /** What clients take is charged to it. May be shared with other ports. */
+  readonly account?: Account;
   readonly logger: Logger;
 }
 
@@ -42,8 +45,8 @@ export interface OpenListener {
 
 /** Listens for HTTP without gRPC (`--listen-metrics-urls`, `--listen-client-http-urls`). @throws ListenError */
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
-  const { listenUrls, tls, connections, logger } = options;
-  const http = new HttpServer(options.http);
+  const { listenUrls, tls, connections, logger, account = new Account({ logger }) } = options;
+  const http = new HttpServer(options.http, account);
   const accept = httpAcceptor(http, connections);
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
@@ -57,9 +60,9 @@ export async function listenForHttp(options: HttpListenerOptions): Promise<OpenL
  * @throws ListenError
  */
 export async function listenForClients(options: ClientListenerOptions): Promise<OpenListener> {
-  const { listenUrls, tls, connections, logger, serving } = options;
-  const server = new GrpcServer({ ...options, statusOf: (error) => statusOf(error, logger) });
-  const http = new HttpServer(options.http);
+  const { listenUrls, tls, connections, logger, serving, account = new Account({ logger }) } = options;
+  const server = new GrpcServer({ ...options, account, statusOf: (error) => statusOf(error, logger) });
+  const http = new HttpServer(options.http, account);
   const acceptHttp = httpAcceptor(http, connections);
   connections?.servers.push(server);
   const acceptGrpc = async (socket: Socket, peerCommonName: string | null): Promise<void> => {
@@ -97,7 +100,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
 
 /** Adds `http` to the servers of the budget. Returns the function that gives it a connection. */
 function httpAcceptor(http: HttpServer, connections: ConnectionBudget | undefined): (socket: Socket) => void {
-  connections?.servers.push(http.idle);
+  connections?.servers.push(http);
   return (socket) => {
     connections?.handOver(socket);
     http.accept(socket);

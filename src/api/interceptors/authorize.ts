@@ -1,4 +1,4 @@
-import { type CallContext, type CallStatus, TOO_MANY_REQUESTS } from '../../http2/handlers.js';
+import type { CallContext, CallStatus } from '../../http2/handlers.js';
 import { KvError, userEmpty } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
@@ -15,9 +15,7 @@ const BEARER = /^Bearer +/i;
 
 type Access = Method['access'];
 
-/** Limits the requests that wait until their token is verified. */
-const MAX_WAITING_BYTES = 64 * 1024 * 1024;
-/** What such a request counts in addition to its bytes. */
+/** What a message of a stream needs besides its bytes while its token is verified. */
 const OVERHEAD_BYTES = 1024;
 
 /** Null: the call may begin. A promise only if the token cannot be verified at once, since every call comes through here. */
@@ -25,8 +23,6 @@ type Decision = CallStatus | null | Promise<CallStatus | null>;
 
 /** Authenticates callers, and checks the option `access` of methods. */
 export class Authorizer {
-  #waitingBytes = 0;
-
   constructor(
     private readonly member: Pick<MemberApi, 'auth'>,
     private readonly tokens: TokenScheme,
@@ -38,33 +34,29 @@ export class Authorizer {
   /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
   checkRequest({ name, access }: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     // Clients may send their expired token when they log in again.
-    if (!this.member.auth.view.isEnabled || name === 'Authenticate') return null;
+    if (name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
     const needed = request.length === 0 && access === 'KEYS' ? 'ANYBODY' : access;
-    const decision = this.check(needed, call, call.caller, call);
-    return decision instanceof Promise ? this.limit(request.length, decision) : decision;
-  }
-
-  /** Rejects the request if too many wait for a decision. */
-  limit(requestBytes: number, decision: Promise<CallStatus | null>): Decision {
-    if (this.#waitingBytes > MAX_WAITING_BYTES) return TOO_MANY_REQUESTS;
-    const bytes = requestBytes + OVERHEAD_BYTES;
-    this.#waitingBytes += bytes;
-    return decision.finally(() => (this.#waitingBytes -= bytes));
+    return this.check(needed, call, call.caller, call);
   }
 
   /** @param known the caller, if it is known from the start: inside the process */
   check(access: Access, call: CallContext, known: Credentials | null | undefined, waiting: WaitingCall): Decision {
-    if (!this.member.auth.view.isEnabled) return null;
+    if (!this.member.auth.view.isEnabled) {
+      call.onAuthenticated?.();
+      return null;
+    }
     if (known !== undefined) return this.#refusalOf(access, known);
     const token = call.metadata(TOKEN) ?? call.metadata(AUTHORIZATION)?.replace(BEARER, '');
     if (token === undefined) {
       const user = this.usesCertificates ? call.peerCommonName : null;
       call.caller = user === null ? null : { user, revision: null };
+      if (user !== null) call.onAuthenticated?.();
       return this.#refusalOf(access, call.caller);
     }
     const decide = (caller: Credentials | null): CallStatus | null => {
       call.caller = caller;
+      if (caller !== null) call.onAuthenticated?.();
       return caller === null ? INVALID_AUTH_TOKEN : this.#refusalOf(access, caller);
     };
     const found = this.tokens.verify(token, waiting);
@@ -120,12 +112,12 @@ export class AuthorizedMessages implements WaitingCall {
     };
     const decision = this.#last ? this.#last.then(check) : check();
     if (!(decision instanceof Promise)) return act(decision);
-    const limited = this.authorizer.limit(bytes, decision);
-    if (!(limited instanceof Promise)) return this.#refuse(TOO_MANY_REQUESTS);
-    const last = limited
+    this.call.charge?.(bytes + OVERHEAD_BYTES);
+    const last = decision
       .then(act)
       .catch((thrown: unknown) => this.#refuse(statusOf(asError(thrown), this.logger)))
       .then(() => {
+        this.call.charge?.(-bytes - OVERHEAD_BYTES);
         if (this.#last === last) this.#last = null;
       });
     this.#last = last;

@@ -28,8 +28,9 @@ import type { Tracing } from './tracing.js';
 export const HAS_LEADER = 'hasleader';
 /** Metadata key of etcd's clients with the version of their API, such as `3.7`. */
 const CLIENT_API_VERSION = 'client-api-version';
-/** Clients choose the version, and each needs memory. Further ones are counted as `other`. */
+/** Clients choose the version, and each needs memory. Further ones, and other texts, are counted as `other`. */
 const MAX_VERSIONS = 100;
+const VERSION = /^[\w.+-]{1,32}$/;
 
 export interface InterceptorParts {
   readonly member: MemberApi;
@@ -131,7 +132,12 @@ export class Interceptors {
       };
       const messages = new AuthorizedMessages(authorizer, method, call, abort, logger);
       const listener = handle(
-        { send: (message) => stream.send(message), onDrain: (onDrain) => stream.onDrain(onDrain), end },
+        {
+          send: (message) => stream.send(message),
+          hasRoom: (bytes) => stream.hasRoom?.(bytes) ?? true,
+          onDrain: (onDrain) => stream.onDrain(onDrain),
+          end,
+        },
         call,
       );
       const onCancel = (): void => {
@@ -153,7 +159,8 @@ export class Interceptors {
     const known = this.#clientRequests.get(version);
     if (known) known[type]++;
     else {
-      const name = this.#clientRequests.size < MAX_VERSIONS ? version : 'other';
+      const isListed = this.#clientRequests.size < MAX_VERSIONS && VERSION.test(version);
+      const name = isListed ? version : 'other';
       const counts = this.#clientRequests.get(name) ?? { unary: 0, stream: 0 };
       this.#clientRequests.set(name, { ...counts, [type]: counts[type] + 1 });
     }

@@ -104,6 +104,7 @@ export function authService(
       }),
       unary(AuthService.Authenticate, logger, async (request, call) => {
         const { token, revision } = await login(request, call);
+        call.onAuthenticated?.();
         return encoder.encode(revision, AuthenticateResponse.encode({ token }));
       }),
       unary(AuthService.UserAdd, logger, async (request, call) => {

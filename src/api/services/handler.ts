@@ -22,13 +22,13 @@ import { StatusError, statusOf } from '../errors.js';
 export function unary<Request>(
   method: Method<Request, unknown>,
   logger: Logger,
-  handle: (request: Request, context: UnaryContext) => Promise<Uint8Array>,
+  handle: (request: Request, context: UnaryContext, requestBytes: number) => Promise<Uint8Array>,
 ): [path: string, handler: UnaryHandler] {
   const respond = async (bytes: Buffer, context: UnaryContext): Promise<Uint8Array> => {
     const request = method.request.decode(bytes);
     // The deadline may have passed while the request waited in a queue: then it must not be executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
-    return handle(request, context);
+    return handle(request, context, bytes.length);
   };
   const handler: UnaryHandler = (bytes, context, reply) => {
     respond(bytes, context).then(
@@ -57,7 +57,9 @@ export function responseStream<Request>(
     let resume: () => void = () => undefined;
     stream.onDrain(() => resume());
     const send: SendResponse = async (response) => {
-      if (!isOver && !stream.send(response)) await new Promise<void>((resolve) => (resume = resolve));
+      // The next response probably has the same size.
+      const mustWait = !isOver && (!stream.send(response) || stream.hasRoom?.(response.length) === false);
+      if (mustWait) await new Promise<void>((resolve) => (resume = resolve));
       return !isOver;
     };
     const end = (status: CallStatus | null): void => {

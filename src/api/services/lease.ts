@@ -52,6 +52,9 @@ export function leaseService(member: MemberApi, encoder: ResponseEncoder, logger
 /** Responses of one stream that may wait for the member, for earlier responses, or for a client that does not read. */
 export const MAX_WAITING_RESPONSES = 10_000;
 
+/** The memory of a renewal in progress. */
+const RENEWAL_BYTES = 1024;
+
 /** A renewal in progress. `response` is null until the member has answered. */
 interface Renewal {
   response: Buffer | null;
@@ -76,13 +79,16 @@ export function keepAliveStream(
     stream.end(status);
   };
   const sendReady = () => {
-    while (!isOver && !isBlocked && renewals[0]?.response)
+    while (!isOver && !isBlocked && renewals[0]?.response) {
+      context.charge?.(-RENEWAL_BYTES);
       isBlocked = !stream.send(renewals.shift()?.response as Buffer);
+    }
     if (hasClientEnded && renewals.length === 0) end(null);
   };
   const renew = (id: bigint) => {
     const renewal: Renewal = { response: null };
     renewals.push(renewal);
+    context.charge?.(RENEWAL_BYTES);
     // The stream's deadline does not limit how long the member may wait for the leader.
     member.leaseKeepAlive(id, { caller: context.caller ?? null }).then(
       ({ ttlSeconds, revision }) => {

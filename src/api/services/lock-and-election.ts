@@ -17,8 +17,8 @@ import {
   ResignResponse,
 } from '../../rpc/generated/v3electionpb.js';
 import { LockResponse, LockService, UnlockResponse } from '../../rpc/generated/v3lockpb.js';
-import { type ResponseEncoder, responseStream } from './handler.js';
-import { deleteOp, putOp, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
+import { type ResponseEncoder, responseStream, type SendResponse } from './handler.js';
+import { deleteOp, putOp, recipeBytes, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
 
 /** v3lockpb.Lock: clients in any language take a lock with one call. */
 export function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
@@ -88,21 +88,20 @@ function readLeader(store: RecipeStore, name: Key): Promise<RangeResponse> {
 /** Observe: sends the leader whenever it has changed or proclaimed a value, until the client cancels. A slow client misses values. */
 function observe(recipes: Recipes) {
   const { parts } = recipes;
-  return responseStream(ElectionService.Observe, parts.logger, ({ name }, send, context, signal) =>
-    recipes.withStatus(
-      recipes.waiting(async () => {
-        const store = new RecipeStore(parts, context, signal);
-        for (let sent = 0; !signal.aborted;) {
-          const { header, kvs } = await readLeader(store, name);
-          const [kv] = kvs;
-          if (kv && kv.modRevision !== sent) await send(LeaderResponse.encode({ header, kv }));
-          sent = kv?.modRevision ?? 0;
-          const range = kv ? { key: kv.key } : candidatesOf(name);
-          await store.untilEvent(range, (header?.revision ?? 0) + 1, () => true);
-        }
-      }),
-    ),
-  );
+  const run = async (name: Key, store: RecipeStore, send: SendResponse, signal: AbortSignal): Promise<void> => {
+    for (let sent = 0; !signal.aborted;) {
+      const { header, kvs } = await readLeader(store, name);
+      const [kv] = kvs;
+      if (kv && kv.modRevision !== sent) await send(LeaderResponse.encode({ header, kv }));
+      sent = kv?.modRevision ?? 0;
+      const range = kv ? { key: kv.key } : candidatesOf(name);
+      await store.untilEvent(range, (header?.revision ?? 0) + 1, () => true);
+    }
+  };
+  return responseStream(ElectionService.Observe, parts.logger, ({ name }, send, context, signal) => {
+    context.charge?.(recipeBytes(name.length));
+    return recipes.withStatus(run(name, new RecipeStore(parts, context, signal), send, signal));
+  });
 }
 
 export function recipeServices(parts: RecipeParts, encoder: ResponseEncoder): readonly ServiceTable[] {

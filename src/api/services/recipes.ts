@@ -3,13 +3,7 @@ import { toBuffer } from '../../client/ranges.js';
 import type { Txn, TxnResponse } from '../../client/types.js';
 import { enqueue, exclusive, keyIn, type QueueStore, waitForOwnership } from '../../coordination/recipes/lock-queue.js';
 import type { KeySelector } from '../../coordination/values.js';
-import {
-  type CallContext,
-  type CallStatus,
-  Status,
-  TOO_MANY_REQUESTS,
-  type UnaryHandler,
-} from '../../http2/handlers.js';
+import { type CallContext, type CallStatus, Status, type UnaryHandler } from '../../http2/handlers.js';
 import { bytesOf, type Key, keyOf } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -34,8 +28,9 @@ import { unary } from './handler.js';
  * keys are those of Go's package `concurrency`.
  */
 
-/** Calls that may wait at one member at a time: for a lock, to be elected, or for the next leader. */
-const MAX_WAITING_CALLS = 10_000;
+/** The memory of a call that waits for a lock or an election, with its watch. */
+const RECIPE_BYTES = 16 * 1024;
+const NAME_COPIES = 4;
 /** The TTL of the lease that a call without a lease gets. As in etcd, no one renews it. */
 const DEFAULT_TTL_SECONDS = 60;
 
@@ -134,6 +129,11 @@ export class RecipeStore implements QueueStore {
   }
 }
 
+/** The memory of a recipe. Its name is part of several keys, ranges and requests. */
+export function recipeBytes(requestBytes: number): number {
+  return RECIPE_BYTES + NAME_COPIES * requestBytes;
+}
+
 /** A recipe fails with a text of etcd's client library. */
 export class RecipeError extends Error {}
 
@@ -149,7 +149,6 @@ export interface OwnedKey {
 
 /** Runs the calls of the services Lock and Election. */
 export class Recipes {
-  #waiting = 0;
   /** The latest call for each key. Only that call removes the key, and the next one waits for the removal. */
   readonly #latest = new Map<string, { removal?: Promise<unknown> }>();
 
@@ -159,9 +158,10 @@ export class Recipes {
     method: Method<Request, unknown>,
     run: (request: Request, store: RecipeStore, signal: AbortSignal) => Promise<Uint8Array>,
   ): [string, UnaryHandler] {
-    return unary(method, this.parts.logger, (request, context) => {
+    return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
+      context.charge?.(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);
       return this.withStatus(run(request, store, cancelled.signal));
     });
@@ -183,13 +183,6 @@ export class Recipes {
     return message === SERVER_STOPPED.message ? SERVER_STOPPED : { code: Status.UNKNOWN, message };
   }
 
-  /** Counts a call that waits for other clients. @throws StatusError when too many wait */
-  async waiting<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#waiting >= MAX_WAITING_CALLS) throw new StatusError(TOO_MANY_REQUESTS);
-    this.#waiting++;
-    return work().finally(() => this.#waiting--);
-  }
-
   leaseFor(lease: LeaseId, store: RecipeStore): Promise<LeaseId> | LeaseId {
     if (lease !== 0n) return lease;
     return store.call(LeaseService.LeaseGrant, { TTL: DEFAULT_TTL_SECONDS }).then(({ ID }) => ID);
@@ -201,39 +194,37 @@ export class Recipes {
    * @param value null: a key that exists keeps its value
    * @param lost the text of the error if the key is deleted while it waits
    */
-  own(
+  async own(
     store: RecipeStore,
     signal: AbortSignal,
     { name, lease: given, value }: { readonly name: Key; readonly lease: LeaseId; readonly value: Buffer | null },
     lost: string,
   ): Promise<OwnedKey> {
-    return this.waiting(async () => {
-      const lease = await this.leaseFor(given, store);
-      const rule = exclusive(bytesOf(name));
-      const key = keyOf(keyIn(rule, lease));
-      await this.#latest.get(key)?.removal;
-      const own: { removal?: Promise<unknown> } = {};
-      this.#latest.set(key, own);
+    const lease = await this.leaseFor(given, store);
+    const rule = exclusive(bytesOf(name));
+    const key = keyOf(keyIn(rule, lease));
+    await this.#latest.get(key)?.removal;
+    const own: { removal?: Promise<unknown> } = {};
+    this.#latest.set(key, own);
+    try {
+      const entry = await enqueue(store, rule, lease, value ?? '');
+      const { createRevision, revision, found } = entry;
       try {
-        const entry = await enqueue(store, rule, lease, value ?? '');
-        const { createRevision, revision, found } = entry;
-        try {
-          if (value && found && !found.value.equals(value)) {
-            await store.changeIfCreatedAt(key, createRevision, putOp(key, lease, value));
-          }
-          const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
-          if (ownerRevision === null) throw new RecipeError(lost);
-          // A key that existed before this call stays.
-          if (signal.aborted && found === null) throw new StatusError(CANCELLED);
-          return { key, createRevision, lease, entryRevision: revision, ownerRevision };
-        } catch (thrown) {
-          if (this.#latest.get(key) === own) await (own.removal = this.#remove(store, key, createRevision));
-          throw thrown;
+        if (value && found && !found.value.equals(value)) {
+          await store.changeIfCreatedAt(key, createRevision, putOp(key, lease, value));
         }
-      } finally {
-        if (this.#latest.get(key) === own) this.#latest.delete(key);
+        const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
+        if (ownerRevision === null) throw new RecipeError(lost);
+        // A key that existed before this call stays.
+        if (signal.aborted && found === null) throw new StatusError(CANCELLED);
+        return { key, createRevision, lease, entryRevision: revision, ownerRevision };
+      } catch (thrown) {
+        if (this.#latest.get(key) === own) await (own.removal = this.#remove(store, key, createRevision));
+        throw thrown;
       }
-    });
+    } finally {
+      if (this.#latest.get(key) === own) this.#latest.delete(key);
+    }
   }
 
   /** Never rejects: without a majority, the key exists until its lease expires. */

@@ -1,4 +1,5 @@
 import { type Clock, every } from '../../lib/clock.js';
+import { Condition } from '../../lib/condition.js';
 import { EtcdError } from '../../rpc/status.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
@@ -66,6 +67,9 @@ export const MAX_WATCHES_PER_STREAM = 100_000;
 /** The limit for the events of one revision, for a watch without `fragment`. */
 export const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
+/** What a watch needs besides its keys. */
+const WATCH_BYTES = 2000;
+
 /** The watch id in responses for rejected watches, and for the progress of the whole stream. */
 const NO_WATCH = -1n;
 const EMPTY_KEY = '\0';
@@ -74,6 +78,7 @@ const REFUSALS = {
   emptyRange: 'mvcc: watcher range is empty',
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
+  memory: 'etcdserver: the watches and requests of this connection take too much memory',
   tooMany: `etcdserver: too many watches on this stream, at most ${MAX_WATCHES_PER_STREAM}`,
   tooLarge: (revision: number) =>
     `etcdserver: the events of revision ${revision} have more than ${MAX_WHOLE_RESPONSE_BYTES} bytes, watch with the option fragment`,
@@ -127,8 +132,8 @@ export class WatchStream implements StreamListener {
   #isBlocked = false;
   #unreadAnswerBytes = 0;
   #transfer: Transfer | null = null;
-  /** Called when the client has read the whole responses so far. */
-  readonly #onRead: (() => void)[] = [];
+  /** Notified when there may be room again, and when a transfer has ended. */
+  readonly #changed = new Condition();
   #waitsForWholeResponses = false;
   #nextId = 0n;
   #stopProgress: (() => void) | null = null;
@@ -167,8 +172,10 @@ export class WatchStream implements StreamListener {
   sendEvents(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
     if (!this.canSend(watch)) return false;
     if (isPartial || this.#transfer !== null) return this.#sendPart(watch, events, revision, isPartial);
+    const responses = this.context.responses.encode(events, revision, watch);
+    if (!this.#hasRoomFor(responses)) return this.canSend(watch);
     watch.hadEvents = true;
-    for (const response of this.context.responses.encode(events, revision, watch)) this.#send(response);
+    for (const response of responses) this.#send(response);
     return true;
   }
 
@@ -183,16 +190,26 @@ export class WatchStream implements StreamListener {
     return canSend;
   }
 
+  /** If there is none, the stream is blocked until `#onDrain`. */
+  #hasRoomFor(buffers: readonly Buffer[]): boolean {
+    const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
+    const hasRoom = this.stream.hasRoom?.(bytes) ?? true;
+    if (!hasRoom) this.#isBlocked = true;
+    return hasRoom;
+  }
+
   #sendPart(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
     const { responses, whole } = this.context;
     if (this.#transfer === null && !watch.fragment && whole.isBusy) {
       this.#waitForWholeResponses(watch);
       return false;
     }
+    const fragments = watch.fragment ? responses.encode(events, revision, watch, isPartial) : [];
+    if (watch.fragment && !this.#hasRoomFor(fragments)) return this.canSend(watch);
     watch.hadEvents = true;
     const transfer = (this.#transfer ??= { watch, parts: [], bytes: 0, isComplete: false, answers: [] });
     if (watch.fragment) {
-      for (const response of responses.encode(events, revision, watch, isPartial)) this.#send(response);
+      for (const fragment of fragments) this.#send(fragment);
       if (!isPartial) this.#endTransfer();
       return true;
     }
@@ -213,10 +230,11 @@ export class WatchStream implements StreamListener {
     this.context.whole.add({
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
-      send: (response, onRead) => {
-        this.#onRead.push(onRead);
+      untilRoom: async () => {
+        while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) await this.#changed.wait();
+      },
+      send: (response) => {
         this.#send(response);
-        if (!this.#isBlocked) this.#reportRead();
         this.#endTransfer();
       },
       fail: (thrown) => this.fail(asError(thrown)),
@@ -236,6 +254,7 @@ export class WatchStream implements StreamListener {
   #endTransfer(): void {
     const answers = this.#transfer?.answers ?? [];
     this.#transfer = null;
+    this.#changed.notifyAll();
     for (const answer of answers) this.#send(answer);
     if (!this.#isBlocked) this.#unreadAnswerBytes = 0;
     this.#resumeWaiting();
@@ -285,12 +304,14 @@ export class WatchStream implements StreamListener {
     this.#activeCount++;
     if (watch.progressNotify) this.#startProgress();
     this.#answer(watch.watchId, { created: true }, revision);
+    this.call.charge?.(watch.sizeBytes);
   }
 
   #refusalOf({ key, rangeEnd, watchId }: WatchCreateRequest): string | null {
     const from = key === '' ? EMPTY_KEY : key;
     if (rangeEnd !== '' && rangeEnd !== FROM_KEY && rangeEnd <= from) return REFUSALS.emptyRange;
     if (watchId !== 0n && this.#watches.has(watchId)) return REFUSALS.duplicateId;
+    if (this.call.mayGrow === false) return REFUSALS.memory;
     return this.#watches.size >= MAX_WATCHES_PER_STREAM ? REFUSALS.tooMany : null;
   }
 
@@ -336,6 +357,7 @@ export class WatchStream implements StreamListener {
   #cancelWith(watch: Subscription, cancelReason: string): void {
     watch.source.cancel();
     this.#watches.delete(watch.watchId);
+    this.call.charge?.(-watch.sizeBytes);
     this.#waiting.delete(watch);
     this.#unchecked.delete(watch);
     if (!watch.isCompacted) this.#activeCount--;
@@ -390,13 +412,9 @@ export class WatchStream implements StreamListener {
 
   #onDrain(): void {
     this.#isBlocked = false;
-    this.#reportRead();
+    this.#changed.notifyAll();
     if (this.#transfer === null) this.#unreadAnswerBytes = 0;
     this.#resumeWaiting();
-  }
-
-  #reportRead(): void {
-    for (const onRead of this.#onRead.splice(0)) onRead();
   }
 
   #resumeWaiting(): void {
@@ -432,7 +450,7 @@ export class WatchStream implements StreamListener {
     this.#waiting.clear();
     this.#unchecked.clear();
     this.#transfer = null;
-    this.#reportRead();
+    this.#changed.notifyAll();
   }
 }
 
@@ -464,6 +482,11 @@ class Subscription implements WatchListener, EventStyle {
     this.prevKv = request.prevKv;
     this.fragment = request.fragment;
     this.progressNotify = request.progressNotify;
+  }
+
+  /** The memory that it takes. */
+  get sizeBytes(): number {
+    return WATCH_BYTES + this.range.key.length + this.range.rangeEnd.length;
   }
 
   onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {

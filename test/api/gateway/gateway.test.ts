@@ -14,6 +14,7 @@ import {
   type UnaryReply,
 } from '../../../src/http2/handlers.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
+import { Account } from '../../../src/net/account.js';
 import { KVService, WatchResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
 import { FakeMember } from '../fake-member.js';
@@ -31,14 +32,14 @@ interface Open {
 /** Starts a gateway with these handlers. */
 async function open(
   handlers: { unary?: Record<string, UnaryHandler>; streams?: Record<string, StreamHandler> },
-  options: Partial<GatewayOptions> = {},
+  { account = new Account(), ...options }: Partial<GatewayOptions> & { account?: Account } = {},
 ): Promise<Open> {
   const { unary = {}, streams = {} } = handlers;
   const tables = [{ unary: new Map(Object.entries(unary)), streams: new Map(Object.entries(streams)) }];
   const meters = new CallMeters();
   const gateway = new Gateway({ tables, maxRequestBytes: MAX_REQUEST_BYTES, meters, logger, ...options });
   const http = httpRoutes({ member: new FakeMember(), logger, version: '1.2.3', gateway });
-  const { hostAndPort, server } = await serve({ tables, http, onDrain: () => gateway.drain() });
+  const { hostAndPort, server } = await serve({ tables, http, account, onDrain: () => gateway.drain() });
   return { port: Number(hostAndPort.split(':')[1]), meters, close: () => server.close(60_000) };
 }
 
@@ -207,13 +208,60 @@ test('disconnects clients that read nothing when the unread messages of all take
     opened.push(stream);
     return { onMessage() {}, onEnd() {}, onCancel: () => cancelled++ };
   };
-  const gateway = await open({ streams: { [WATCH]: handler } }, { maxHeldBytes: 30_000_000 });
+  const gateway = await open({ streams: { [WATCH]: handler } }, { account: new Account({ limitBytes: 40_000_000 }) });
   for (let client = 0; client < 3; client++) begin(gateway, '/v3/watch').end('{}');
   await until('all streams are open', () => opened.length === 3);
   const message = WatchResponse.encode({ cancelReason: 'x'.repeat(20_000_000) });
   for (const stream of opened) stream.send(message);
   await until('some are closed', () => cancelled > 0);
   assert.ok(cancelled < 3);
+});
+
+test('a stream holds nothing once its client has read its messages', async () => {
+  const { events, streams, stream } = recording();
+  const account = new Account();
+  const responded = responseTo(begin(await open({ streams }, { account }), '/v3/watch').end('{}'));
+  await until('the request ends', () => events.includes('end'));
+  const idleBytes = account.bytes;
+  stream().send(WatchResponse.encode({ cancelReason: 'x'.repeat(1_000_000) }));
+  assert.ok(account.bytes > 1_000_000);
+  const response = (await responded).resume();
+  await until('the message is released', () => account.bytes === idleBytes);
+  response.destroy();
+  await until('the stream is released', () => account.bytes === 0);
+});
+
+test('a call that was executed never gets "too many requests", however large its response is', async () => {
+  const response = KVService.Range.response.encode({
+    kvs: [{ key: Buffer.from('a'), value: Buffer.alloc(3_000_000) }],
+  });
+  const unary = { [RANGE]: ((_request, _context, reply) => reply(null, response)) as UnaryHandler };
+  const gateway = await open({ unary }, { account: new Account({ limitBytes: 1_000_000 }) });
+  const { status, text } = await post(gateway, '/v3/kv/range', '{}');
+  assert.equal(status, 200);
+  assert.ok(text.length > 4_000_000);
+});
+
+test('unfinished bodies and headers are evicted for a newcomer', async () => {
+  const account = new Account({ limitBytes: 1_000_000 });
+  let calls = 0;
+  const range: UnaryHandler = (_request, _context, reply) => {
+    calls++;
+    reply(null);
+  };
+  const gateway = await open({ unary: { [RANGE]: range } }, { account });
+  const head = 'POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\n';
+  for (const start of [`${head}content-length: 60000\r\n\r\n`, `${head}x: `]) {
+    const { evictions } = account;
+    const sockets = Array.from({ length: 40 }, () => connect(gateway.port, '127.0.0.1').on('error', () => undefined));
+    for (const socket of sockets) socket.write(start + ' '.repeat(50_000));
+    await until('the account is full', () => account.evictions >= evictions + 20);
+    const body = JSON.stringify({ key: Buffer.alloc(75_000).toString('base64') });
+    assert.equal((await post(gateway, '/v3/kv/range', body)).status, 200);
+    for (const socket of sockets) socket.destroy();
+    await until('everything is released', () => account.bytes === 0);
+  }
+  assert.equal(calls, 2);
 });
 
 test('when the server stops, waiting calls and streams end with status 503, and others may complete', async () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { encodeJson, inTurns, JsonError, jsonOf, parseJson } from '../../../src/api/gateway/json.js';
+import { encodeJson, JsonError, jsonOf, parseJson } from '../../../src/api/gateway/json.js';
 import { METHODS } from '../../../src/rpc/generated/methods.js';
 import type { Method } from '../../../src/rpc/service.js';
 import { protoMethods } from '../server.js';
@@ -96,14 +96,9 @@ test('converts a large message in pieces, and answers others between them', asyn
   const range = { header: { revision: 7 }, kvs, more: true, count: 10_000 };
   const responses = [{ response_range: range }, { response_put: {} }, { response_range: { kvs } }];
   const reply = method.responseSerialize({ header: { revision: 7 }, succeeded: true, responses });
-  let turns = 0;
-  let text = '';
-  for await (const piece of inTurns(jsonOf(methodAt('KV/Txn').response, reply))) {
-    assert.ok(piece.length < 100_000);
-    text += piece;
-    setImmediate(() => turns++);
-  }
-  assert.ok(turns > 2);
+  const pieces = [...jsonOf(methodAt('KV/Txn').response, reply)];
+  assert.ok(pieces.every((piece) => piece.length < 100_000));
+  const text = pieces.join('');
   const shown = kvs.map(({ key, version }) => ({ key: key.toString('base64'), version: String(version) }));
   const header = { revision: '7' };
   assert.deepEqual(JSON.parse(text), {
@@ -114,4 +109,12 @@ test('converts a large message in pieces, and answers others between them', asyn
       { response_range: { kvs: shown } },
     ],
   });
+});
+
+test('rejects deep nesting with an error for the client', () => {
+  const nested = (levels: number) => `${'{"success":[{"request_txn":'.repeat(levels)}{}${'}]}'.repeat(levels)}`;
+  assert.ok(encode('KV/Txn', nested(20)).length > 0);
+  assert.throws(() => encode('KV/Txn', nested(10_000)), JsonError);
+  const arrays = `${'['.repeat(40_000)}${']'.repeat(40_000)}`;
+  for (const name of ['key', 'limit']) assert.throws(() => encode('KV/Range', `{"${name}":${arrays}}`), JsonError);
 });

@@ -117,15 +117,21 @@ test('a watch stream stays open when a watch is denied', () => {
   assert.equal(client.ended, undefined);
 });
 
-test('limits the memory of requests whose token is being verified', async () => {
+test('charges messages while their token is verified, and reports valid credentials', async () => {
   const { outcome, open } = calling();
-  const request = Buffer.alloc(1024 * 1024);
-  const outcomes = await Promise.all(Array.from({ length: 70 }, () => outcome(PUT, withToken('late alice'), request)));
-  assert.equal(outcomes.filter((one) => one === 'too many requests').length, 6);
-  const { listener, end } = open(KEEP_ALIVE, withToken('late alice'));
-  for (let count = 0; count < 70; count++) listener.onMessage(request);
-  assert.equal(end(), 'too many requests');
-  await until('all memory is released', async () => (await outcome(PUT, withToken('late alice'))) === 'ok alice');
+  let [bytes, authenticated] = [0, 0];
+  const charged = (token: string): CallContext =>
+    Object.assign(withToken(token), {
+      charge: (more: number) => (bytes += more),
+      onAuthenticated: () => authenticated++,
+    });
+  await outcome(PUT, charged('void'));
+  assert.equal(authenticated, 0);
+  const { listener } = open(KEEP_ALIVE, charged('late alice'));
+  for (let count = 0; count < 3; count++) listener.onMessage(Buffer.alloc(100_000));
+  assert.ok(bytes > 300_000);
+  await until('all memory is released', () => bytes === 0);
+  assert.ok(authenticated > 0);
 });
 
 test('a learner serves only serializable reads and methods that concern itself', async () => {
@@ -190,4 +196,10 @@ test('counts calls by the API version of the client, up to a limit', async () =>
   for (let number = 0; number < 200; number++) await outcome(PUT, versioned(String(number)));
   assert.deepEqual(interceptors.clientRequests.get('3.7'), { unary: 1, stream: 1 });
   assert.deepEqual(interceptors.clientRequests.get('other'), { unary: 101, stream: 0 });
+});
+
+test('keeps no text of a client that is not a version', async () => {
+  const { outcome, interceptors } = calling({ isEnabled: false });
+  await outcome(PUT, new TestCall({ metadata: { 'client-api-version': '3'.repeat(60_000) } }));
+  assert.deepEqual([...interceptors.clientRequests.keys()], ['other']);
 });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_READ_WAIT_MS } from '../../../src/api/services/whole-responses.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';
@@ -346,24 +345,35 @@ test('without fragment a large revision is one response, before later events and
   );
 });
 
-test('builds whole responses no faster than clients read, but does not wait long for one', async () => {
-  const { member, clock, open } = await withKeys(17, 'v'.repeat(1024 * 1024));
-  const streams = [1, 2, 3].map(() => {
-    const { stream, create } = open();
-    create({ ...ALL_KEYS, prev_kv: true });
-    stream.isRead = false;
-    return stream;
+test('builds a whole response when the account has room for it', async () => {
+  const { member, open } = await withKeys(17, 'v'.repeat(1024 * 1024));
+  const [first, gone, last] = [0, 0, Infinity].map((roomBytes) => {
+    const opened = open();
+    opened.create({ ...ALL_KEYS, prev_kv: true });
+    opened.stream.roomBytes = roomBytes;
+    return opened;
   });
-  const served = () => streams.filter(({ sent }) => sent.length === 1).length;
+  assert.ok(first && gone && last);
   member.remove('k', 'l');
   member.catchUp();
-  await until('the first is served', () => served() === 1);
-  await clock.run(MAX_READ_WAIT_MS / 2);
-  assert.equal(served(), 1);
-  streams[0]?.drain();
-  await until('the second is served', () => served() === 2);
-  await clock.run(MAX_READ_WAIT_MS);
-  await until('the third is served', () => served() === 3);
+  for (let turns = 0; turns < 50; turns++) await settle();
+  assert.equal(first.stream.sent.length, 0);
+  gone.listener.onCancel();
+  first.stream.roomBytes = Infinity;
+  first.stream.drain();
+  await until('both are served', () => first.stream.sent.length === 1 && last.stream.sent.length === 1);
+});
+
+test('events wait until the account has room for them', async () => {
+  const { member, create, stream } = await watchedMember();
+  create({});
+  stream.roomBytes = 0;
+  member.put('a');
+  assert.deepEqual(stream.lines(), []);
+  stream.roomBytes = Infinity;
+  stream.drain();
+  member.catchUp();
+  assert.deepEqual(stream.lines(), ['0 @2 2+a']);
 });
 
 test('cancels a watch without fragment if a revision is too large for one response', async () => {

@@ -54,11 +54,17 @@ export class FakeStream implements ServerStream {
   readonly sent: Buffer[] = [];
   ended: CallStatus | null | undefined;
   isRead = true;
+  /** The size of the largest message for which the account has room. */
+  roomBytes = Infinity;
   #onDrain: () => void = () => undefined;
 
   send(message: Buffer): boolean {
     this.sent.push(message);
     return this.isRead;
+  }
+
+  hasRoom(bytes: number): boolean {
+    return bytes <= this.roomBytes;
   }
 
   onDrain(listener: () => void): void {

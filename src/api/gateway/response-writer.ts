@@ -1,0 +1,93 @@
+import type { ServerResponse } from 'node:http';
+import { asError } from '../../lib/errors.js';
+import { Queue } from '../../lib/queue.js';
+import type { Share } from '../../net/account.js';
+import { PIECE_BYTES } from './json.js';
+
+/** What a queued message needs besides its bytes. */
+const MESSAGE_BYTES = 512;
+
+interface QueuedMessage {
+  /** What is charged for it. */
+  readonly bytes: number;
+  readonly text: Iterator<string, void>;
+}
+
+/**
+ * Writes messages as JSON. They wait in their encoded form, which is smaller and may be shared with
+ * other calls. They are converted in the turns of the client, and no faster than it reads.
+ */
+export class ResponseWriter {
+  /** Called when all messages were sent. */
+  onDrain: (() => void) | null = null;
+  readonly #queue = new Queue<QueuedMessage>();
+  /** The charge of the messages that were not sent completely. */
+  #unsentBytes = 0;
+  #isWriting = false;
+  #end: (() => void) | null = null;
+
+  /** @param onError called if a message cannot be converted. The connection is closed then */
+  constructor(
+    private readonly response: ServerResponse,
+    private readonly share: Share,
+    private readonly onError: (error: Error) => void,
+  ) {}
+
+  /**
+   * @param encodedBytes the size of the message
+   * @param text its JSON, in pieces
+   * @param hadRoom see `Share.addUnread`
+   * @returns false: the caller should wait for `onDrain`
+   */
+  write(encodedBytes: number, text: Iterator<string, void>, hadRoom = false): boolean {
+    const bytes = encodedBytes + MESSAGE_BYTES;
+    this.#queue.push({ bytes, text });
+    this.#unsentBytes += bytes;
+    this.share.addUnread(bytes, hadRoom);
+    if (!this.#isWriting) this.#writeInTurn();
+    return this.#unsentBytes < PIECE_BYTES;
+  }
+
+  /** Calls `end` when all messages were sent. */
+  afterMessages(end: () => void): void {
+    if (this.#isWriting) this.#end = end;
+    else end();
+  }
+
+  #writeInTurn(): void {
+    this.#isWriting = true;
+    this.share.account.turns.run(() => {
+      try {
+        if (!this.response.destroyed) this.#writePiece();
+      } catch (thrown) {
+        this.response.destroy();
+        this.onError(asError(thrown));
+      }
+      return false;
+    });
+  }
+
+  /** Writes about `PIECE_BYTES`, and continues when the operating system has taken them. */
+  #writePiece(): void {
+    let piece = '';
+    let completedBytes = 0;
+    for (let first = this.#queue.first; first && piece.length < PIECE_BYTES; first = this.#queue.first) {
+      const next = first.text.next();
+      if (next.done) completedBytes += (this.#queue.shift() as QueuedMessage).bytes;
+      else piece += next.value;
+    }
+    const pieceBytes = piece.length;
+    this.response.write(piece, (error) => {
+      if (!error) this.#onSent(pieceBytes, completedBytes);
+    });
+  }
+
+  #onSent(pieceBytes: number, completedBytes: number): void {
+    this.#unsentBytes -= completedBytes;
+    this.share.removeUnread(completedBytes);
+    this.share.onRead(pieceBytes);
+    if (this.#queue.length > 0) return this.#writeInTurn();
+    this.#isWriting = false;
+    (this.#end ?? this.onDrain)?.();
+  }
+}

@@ -1,0 +1,90 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
+import { Account, type Share } from '../../src/net/account.js';
+import { stopTime } from '../manual-clock.js';
+import { until } from '../until.js';
+
+const MIB = 1024 * 1024;
+
+/** An account whose holders have no requests to reject. `evicted` lists their names. */
+function accountOf(limitBytes: number, isAuthEnabled = false) {
+  const account = new Account({ limitBytes, isAuthEnabled: () => isAuthEnabled });
+  const evicted: string[] = [];
+  const open = (peerAddress: string, bytes = 0): Share => {
+    const share = account.open({ peerAddress, rejectRequests() {}, evict: () => evicted.push(peerAddress) });
+    share.add(bytes);
+    return share;
+  };
+  return { account, evicted, open };
+}
+
+test('the largest holder pays for a newcomer', () => {
+  const { account, evicted, open } = accountOf(400);
+  const large = open('large', 200);
+  open('small', 90);
+  open('newcomer', 20);
+  assert.deepEqual([evicted, account.bytes], [['large'], 110]);
+  large.add(-200);
+  assert.equal(account.bytes, 110, 'a closed share changes nothing');
+});
+
+test('many small holders do not keep out a larger newcomer, but a very large one pays itself', () => {
+  const { evicted, open } = accountOf(400);
+  for (let count = 0; count < 30; count++) open('small', 10);
+  open('newcomer', 40);
+  open('greedy', 60);
+  assert.deepEqual(evicted, ['small', 'small', 'small', 'small', 'greedy']);
+});
+
+test('callers without credentials get a quarter, and pay among themselves', () => {
+  const { account, evicted, open } = accountOf(400, true);
+  const user = open('user', 10);
+  user.authenticate();
+  user.add(140);
+  open('stranger', 95);
+  open('newcomer', 10);
+  assert.deepEqual([evicted, account.bytes], [['stranger'], 160]);
+});
+
+test('a client that reads fast enough keeps a response beyond the limit, and a slower one pays', async (t) => {
+  const clock = stopTime(t);
+  const { account, evicted, open } = accountOf(4 * MIB);
+  const [fast, trickling, waiting] = [open('fast'), open('trickling'), open('waiting')];
+  fast.addUnread(50 * MIB, true);
+  trickling.addUnread(10 * MIB, true);
+  let hasRun = false;
+  account.whenRoom(
+    () => waiting.hasRoom(MIB),
+    () => (hasRun = true),
+  );
+  for (let seconds = 0; seconds < 5; seconds++) {
+    clock.jump(1000);
+    fast.onRead(2 * MIB);
+    trickling.onRead(1000);
+  }
+  await until('a client is evicted', () => evicted.length > 0);
+  assert.deepEqual([evicted, hasRun], [['trickling'], false]);
+  fast.removeUnread(50 * MIB);
+  await until('the waiting response is built', () => hasRun);
+  assert.equal(account.bytes, 0);
+});
+
+test('the newest and the oldest waiting response take turns', async () => {
+  const { account, open } = accountOf(4 * MIB);
+  const holder = open('holder');
+  holder.addUnread(2 * MIB);
+  const order: number[] = [];
+  const waits = [1, 2, 3, 4, 5, 6].map((place) =>
+    account.whenRoom(
+      () => account.hasReserve,
+      () => order.push(place),
+    ),
+  );
+  waits[2]?.();
+  await turn();
+  assert.deepEqual(order, []);
+  holder.close();
+  await until('all have run', () => order.length === 5);
+  assert.deepEqual(order, [6, 1, 5, 2, 4]);
+});
