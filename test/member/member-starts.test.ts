@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { CommandKind } from '../../src/kv/commands.js';
+import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { isPublished } from '../../src/member/background-tasks.js';
 import { MemberStarts } from '../../src/member/membership/member-starts.js';
@@ -13,7 +13,16 @@ import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
-import { agreeingPeers, memberHome, peers, type Started, startLeader, write } from './support.js';
+import {
+  agreeingPeers,
+  lead,
+  LONG_ELECTION_TIMEOUT,
+  memberHome,
+  peers,
+  type Started,
+  startLeader,
+  write,
+} from './support.js';
 import { until } from '../until.js';
 
 const PEER: Start = { number: 1, id: 5n };
@@ -216,4 +225,26 @@ test('knows the start of a peer after the loss of its key space', async (t) => {
   await member.stop();
   rmSync(join(home.path, 'kv-0'), { recursive: true });
   assertKnowsLaterStart(await home.start());
+});
+
+test('a member publishes its start only after its data directory has recorded it', async (t) => {
+  let published = 0;
+  let confirmRead = (): void => {};
+  const mayRead = new Promise<void>((resolve) => (confirmRead = resolve));
+  const transport = peers({
+    readIndex: (_peer, { term }) => mayRead.then(() => ({ term, readIndex: 1 })),
+    forwardProposals: async (_peer, { proposals }) => {
+      published += proposals.filter((payload) => decodeCommand(payload).kind === CommandKind.publishMember).length;
+      return null;
+    },
+  });
+  const { member, disk, clock } = await (await memberHome(t, [1n, 2n, 3n])).start(transport, LONG_ELECTION_TIMEOUT);
+  await lead(member, 2n, 1, 1);
+  disk.writes = 'wait';
+  confirmRead();
+  await clock.sleep(500);
+  const publishedEarly = published;
+  disk.writes = 'succeed';
+  assert.equal(publishedEarly, 0);
+  await until('the start is sent to the leader', () => published === 1);
 });

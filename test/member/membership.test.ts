@@ -4,6 +4,7 @@ import { memberChangeMessage } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
 import { type Started, startLeader } from './support.js';
+import type { Entry } from '../../src/raft/messages.js';
 import type { PeerAddress } from '../../src/raft/ports.js';
 import { until } from '../until.js';
 
@@ -59,6 +60,18 @@ test('applies a repeated change once, also after a restart of the leader', async
   await until('it leads', () => second.member.isLeader);
   assert.deepEqual(await ask(second, true), { case: 'done', value: true });
   assert.equal(second.member.members().length, 2);
+});
+
+test('a leader checks a change only after it has applied the one before', async (t) => {
+  const { member, clock, failures } = await startLeader(t);
+  const ask = (sequence: number, change: MemberChange) =>
+    member.membership.answer({ bootId: 5, sequence, isRepeated: false, change: memberChangeMessage(change) });
+  // The state machine is slow: the first change is committed long before it is applied.
+  const apply = member.applier.apply.bind(member.applier);
+  t.mock.method(member.applier, 'apply', (entries: readonly Entry[]) => clock.sleep(500).then(() => apply(entries)));
+  const [first, second] = await Promise.all([ask(1, learner), ask(2, { ...learner, id: 10n })]);
+  assert.equal(first?.result?.case, 'appended');
+  assert.deepEqual([second?.result?.value, failures], ['MEMBER_URL_EXISTS', []]);
 });
 
 test('a leader limits the number of pending changes', async (t) => {

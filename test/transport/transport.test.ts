@@ -217,6 +217,15 @@ test('sends a large batch, and no more than may be in flight', async (t) => {
   );
 });
 
+test('a request that has failed does not count for the limit of open requests any more', async (t) => {
+  const { me, peer } = await pair(t, new FakeHandler({ forwardProposals: async () => null }));
+  const args = { term: 7, originId: ME, proposals: [Buffer.alloc(MAX_OPEN_BYTES / 8)] };
+  for (let sent = 1; sent <= 9; sent++) {
+    assert.equal(await me.transport.forwardProposals(PEER, args), null);
+    assert.equal(peer.handler.asked.splice(0).length, 1, `request ${sent} has not arrived`);
+  }
+});
+
 test('listens on host names and IPv6 addresses', async (t) => {
   const peer = new TestMember(t, PEER);
   for (const listenUrl of ['http://localhost:0', 'http://[::1]:0']) {

@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
+import { KeySpace } from '../../src/member/member-disk.js';
+import type { Member } from '../../src/member/member.js';
+import { startElection } from '../../src/raft/rpc/request-vote.js';
+import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { settle } from '../manual-clock.js';
+import { until } from '../until.js';
+import { agreeingPeers, lead, LONG_ELECTION_TIMEOUT, memberHome, peers, put } from './support.js';
+import { RecordingListener, watchOf } from './watches/support.js';
+
+/* A snapshot replaces the state machine. All parts of a member must continue with the new one. */
+
+const CLUSTER = [1n, 2n, 3n];
+const LEADER = 2n;
+
+/** The leader of term 1, with the keys `a` and `b` at the revisions 2 and 3. */
+async function leaderWithKeys(t: TestContext): Promise<Member> {
+  const home = await memberHome(t, CLUSTER);
+  const { member } = await home.start(agreeingPeers, { memberId: LEADER });
+  startElection(member.node.raft);
+  await put(member, 'a');
+  await put(member, 'b');
+  return member;
+}
+
+/** Sends a snapshot of `leader` to `follower`. Resolves when it is installed. */
+async function install(leader: Member, follower: Member): Promise<void> {
+  const snapshot = await leader.applier.openSnapshot((index) => leader.node.raft.log.configurationAt(index));
+  const transfer = { term: leader.term, leaderId: LEADER, snapshot: snapshot.marker, transferId: 1 };
+  let offset = 0;
+  for (let data = await snapshot.nextChunk(); data;) {
+    const next = await snapshot.nextChunk();
+    await follower.peerHandler.installSnapshot({ ...transfer, offset, data, done: next === null });
+    offset += data.length;
+    data = next;
+  }
+  await snapshot.close();
+  assert.equal(follower.node.raft.lastApplied, snapshot.marker.index);
+}
+
+test('a watch that needs history during the installation of a snapshot waits for the new data', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const { member, failures } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
+  const { log } = leader.node.raft;
+  for (let index = 1; member.revision < 2; index++) await lead(member, LEADER, 1, index, log.at(index).payload);
+
+  const listener = new RecordingListener();
+  const loading = t.mock.method(KeySpace.prototype, 'loadSnapshot', async function (this: KeySpace) {
+    member.watch(watchOf({ key: 'a', rangeEnd: 'z', startRevision: 2 }), listener);
+    await settle();
+    loading.mock.restore();
+    return this.loadSnapshot();
+  });
+  await install(leader, member);
+  await until('the watch has its events', () => listener.received.length === 2 || listener.failure !== null);
+  assert.deepEqual([listener.take(), listener.failure, failures], ['2+a 3+b', null, []]);
+});
+
+test('does not forward a write again that an installed snapshot contains', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const forwarded: string[] = [];
+  const transport = peers({
+    // The leader appends the proposals, and its reply is lost.
+    forwardProposals: async (_peer, args) => {
+      const puts = args.proposals.map(decodeCommand).filter(({ kind }) => kind === CommandKind.put);
+      forwarded.push(...puts.map(({ request }) => PutRequest.decode(request).key));
+      await leader.peerHandler.forwardProposals(args);
+      return null;
+    },
+  });
+  const { member } = await (await memberHome(t, CLUSTER)).start(transport, LONG_ELECTION_TIMEOUT);
+  await lead(member, LEADER, 1, 1);
+  member.propose(CommandKind.put, PutRequest.encode({ key: 'once' }), {}, () => {});
+  await until('the leader has applied the write', () => leader.revision === 4);
+
+  await install(leader, member);
+  await lead(member, 3n, 2, member.node.raft.lastApplied + 1);
+  member.propose(CommandKind.put, PutRequest.encode({ key: 'later' }), {}, () => {});
+  await until('the later write is forwarded', () => forwarded.includes('later'));
+  assert.deepEqual(forwarded, ['once', 'later']);
+});
+
+test('leases expire on a leader that has installed a snapshot: its leases, and new ones', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const lasting = await leader.leaseGrant(1_000, 1n);
+  const old = await leader.leaseGrant(100, 2n);
+  const { member, clock } = await (await memberHome(t, CLUSTER)).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
+  await install(leader, member);
+  startElection(member.node.raft);
+  // The leader starts the time of the leases that it has, at the latest for this request.
+  await member.leaseKeepAlive(lasting.id);
+  const fresh = await member.leaseGrant(100, 3n);
+  for (const { id } of [old, fresh]) {
+    const { ttlSeconds } = await member.leaseTimeToLive(id, false);
+    assert.ok(ttlSeconds > 50 && ttlSeconds <= 110, `lease ${id} has ${ttlSeconds} s left`);
+  }
+  clock.jump(111_000);
+  await until('the leases have expired', () => member.leases().length === 1);
+  assert.deepEqual(member.leases(), [lasting.id]);
+});
