@@ -24,6 +24,9 @@ export function mismatchOf(
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
+  if (fromId === memberId && toId === memberId) {
+    return { code: Status.FAILED_PRECONDITION, message: `both ends claim to be member ${hex(memberId)}` };
+  }
   if (toId === memberId) return null;
   const message = `this is member ${hex(memberId)}, member ${hex(fromId)} looks for ${hex(toId)}`;
   return { code: Status.FAILED_PRECONDITION, message };

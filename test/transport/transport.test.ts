@@ -84,6 +84,14 @@ test('rejects a caller of another cluster, one that looks for another member, an
   assert.deepEqual(peer.handler.asked, []);
 });
 
+test('rejects a caller that has the id of the member itself', async (t) => {
+  const peer = new TestMember(t, PEER);
+  const caller = new TestMember(t, PEER);
+  caller.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen(knowing(PEER))] }]);
+  assert.equal(await caller.transport.readIndex(PEER, sampleArgs(PEER).readIndex), null);
+  assert.equal(peer.reasons[0], 'both ends claim to be member fd422379fda50e48');
+});
+
 test('a removed member learns of its removal, on an open connection and on a new one', async (t) => {
   let notices = 0;
   const me = new TestMember(t, ME, { onRemoved: () => notices++ });
