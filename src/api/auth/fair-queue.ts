@@ -1,4 +1,5 @@
 import { setImmediate } from 'node:timers/promises';
+import { LRUCache } from 'lru-cache';
 import { Status, type UnaryContext } from '../../http2/handlers.js';
 import { withoutPort } from '../../http2/peer-address.js';
 import { asError } from '../../lib/errors.js';
@@ -14,11 +15,13 @@ export type Work<T> = (endTurn: () => void) => Promise<T>;
 const CANCELLED = new StatusError({ code: Status.CANCELLED, message: 'context canceled' });
 /** A turn also ends after this number of cheap jobs. */
 const JOBS_PER_TURN = 100;
+/** Connections that are remembered for wrong credentials. */
+const MAX_FAILED = 10_000;
 
 interface Job {
   /** Never rejects. */
   readonly run: Work<void>;
-  readonly groups: () => readonly string[];
+  readonly group: string;
 }
 
 /** The jobs of one connection, in the order of their arrival. */
@@ -33,8 +36,9 @@ interface Connection {
 type Rotation = Map<string, Rotation | Connection>;
 
 /**
- * Runs work for callers that are not authenticated yet, one job at a time. Hosts take turns, and so
- * do the connections of a host, so that a flood of calls delays mostly its own sender.
+ * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
+ * delays mostly its own sender. Turns rotate on four levels: among hosts; between the connections
+ * of a host that have sent wrong credentials and its others; among groups; among connections.
  *
  * The queue has no limit that a flood could reach: the memory of a call is charged to its
  * connection, and a cancelled call leaves at once.
@@ -42,16 +46,16 @@ type Rotation = Map<string, Rotation | Connection>;
 export class FairQueue {
   readonly #connections = new Map<string, Connection>();
   readonly #rotation: Rotation = new Map();
+  readonly #failed = new LRUCache<string, true>({ max: MAX_FAILED });
   #isRunning = false;
 
   /**
    * Runs `work` in its turn. Rejects if the call is cancelled. Work that has begun runs to its end
    * all the same, and keeps the others waiting.
    *
-   * @param groups further levels of the rotation, between host and connection. Called when the job
-   *   is the next one of its connection. All jobs of a queue need the same number of levels.
+   * @param group connections whose next jobs have the same group share a turn
    */
-  run<T>(call: WaitingCall, work: Work<T>, groups: Job['groups'] = () => []): Promise<T> {
+  run<T>(call: WaitingCall, work: Work<T>, group = ''): Promise<T> {
     const address = call.peerAddress;
     const connection = this.#connections.get(address) ?? { address, jobs: new Set(), path: [] };
     return new Promise((resolve, reject) => {
@@ -67,7 +71,7 @@ export class FairQueue {
         }
         call.onCancel(null);
       };
-      const job = { run, groups };
+      const job = { run, group };
       call.onCancel(() => {
         call.onCancel(null);
         this.#remove(connection, job);
@@ -77,6 +81,11 @@ export class FairQueue {
       if (connection.jobs.size === 1) this.#place(connection, job);
       if (!this.#isRunning) void this.#runAll();
     });
+  }
+
+  /** Records that the caller has sent wrong credentials. */
+  onFailed({ peerAddress }: WaitingCall): void {
+    this.#failed.set(peerAddress, true);
   }
 
   async #runAll(): Promise<void> {
@@ -108,7 +117,7 @@ export class FairQueue {
   /** Puts the connection into the groups of its next job. It keeps its place if they stay the same. */
   #place(connection: Connection, next: Job): void {
     const { address, path: before } = connection;
-    const path = [withoutPort(address), ...next.groups(), address];
+    const path = [withoutPort(address), this.#failed.has(address) ? 'failed' : 'other', next.group, address];
     if (path.every((key, level) => key === before[level])) return;
     connection.path = path;
     this.#connections.set(address, connection);

@@ -85,10 +85,12 @@ export class JwtTokens implements TokenScheme {
       this.#cached(token) ??
       this.#verifying.run(call, async (endTurn) => {
         // An earlier call may have had the same token.
-        const caller = this.#cached(token);
-        if (caller) return caller;
+        const cached = this.#cached(token);
+        if (cached) return cached;
         endTurn();
-        return this.#verifySignature(token);
+        const caller = await this.#verifySignature(token);
+        if (caller === null) this.#verifying.onFailed(call);
+        return caller;
       })
     );
   }

@@ -30,8 +30,6 @@ const TOO_LONG: CallStatus = { code: Status.UNKNOWN, message: 'bcrypt: password 
 
 /** Passwords that are remembered as right. */
 const MAX_VERIFIED = 1_000;
-/** Connections that are remembered for a wrong password. */
-const MAX_FAILED = 10_000;
 
 /** Counters for the metrics. */
 export interface LoginCounts {
@@ -61,7 +59,6 @@ export class Passwords {
    * thousands of clients have logged in again after the restart of a member.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
-  readonly #failedConnections = new LRUCache<string, true>({ max: MAX_FAILED });
   readonly #secret = randomBytes(32);
   /** Stands in for a missing or unusable hash, so that it takes as long as a wrong password. */
   readonly #unknownHash: string;
@@ -98,17 +95,16 @@ export class Passwords {
       if (await this.#matches(password, hash, endTurn)) return { user: name, revision };
       const { peerAddress } = call;
       this.counts.failed++;
-      this.#failedConnections.set(peerAddress, true);
+      this.#queue.onFailed(call);
       // bcrypt limits the number of these lines.
       this.logger.warn({ user: shortText(name), peerAddress }, 'authentication failed');
       throw authFailed();
     });
   }
 
-  /** Within a host, all connections that have sent a wrong password share a turn, as do those for one user. */
+  /** Connections that ask for the same user share a turn, so guesses for one hardly delay others. */
   #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
-    const groups = () => [this.#failedConnections.has(call.peerAddress) ? 'failed' : 'other', shortText(name)];
-    return this.#queue.run(call, work, groups);
+    return this.#queue.run(call, work, shortText(name));
   }
 
   /** Root can store any text as a hash, and so can a backup. */

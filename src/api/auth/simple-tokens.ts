@@ -61,7 +61,12 @@ export class SimpleTokens implements TokenScheme {
     if (found) return found;
     // This member may not have applied the entry that created the token.
     const read = this.#reads.fromNow();
-    return this.#unknown.run(call, (endTurn) => read(endTurn).then(find));
+    return this.#unknown.run(call, async (endTurn) => {
+      await read(endTurn);
+      const caller = find();
+      if (caller === null) this.#unknown.onFailed(call);
+      return caller;
+    });
   }
 }
 

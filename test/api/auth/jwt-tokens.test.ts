@@ -32,7 +32,7 @@ function jwt(options: Partial<JwtTokenOptions> = {}) {
   const issue = async (revision = member.authStore.revision) =>
     (await tokens.issue({ user: 'alice', revision }, new TestCall())).token;
   const verify = async (token: string): Promise<Credentials | null> => tokens.verify(token, new TestCall());
-  return { member, issue, verify, time, lines, reasons: () => lines.map(({ fields }) => fields['reason']) };
+  return { member, tokens, issue, verify, time, lines, reasons: () => lines.map(({ fields }) => fields['reason']) };
 }
 
 const partsOf = (token: string): unknown[] =>
@@ -134,4 +134,18 @@ test('issues no token for an old auth revision or while authentication is disabl
 test('a member without the private key issues no tokens', async () => {
   const keys = keysOf('ES256');
   await assert.rejects(jwt({ ...keys, signing: null }).issue(), { code: 'KV_AUTH_VERIFY_ONLY' });
+});
+
+test('a new token does not wait for each connection that has sent a bad one', async () => {
+  const { tokens, issue } = jwt();
+  const token = await issue();
+  const order: (string | null)[] = [];
+  const verify = async (given: string, port: number): Promise<void> => {
+    const caller = await tokens.verify(given, new TestCall({ peerAddress: `10.0.0.1:${port}` }));
+    order.push(caller?.user ?? null);
+  };
+  const flood = () => Array.from({ length: 20 }, (_, port) => verify('a.b.c', port));
+  await Promise.all(flood());
+  await Promise.all([...flood(), verify(token, 100)]);
+  assert.ok([20, 21].includes(order.indexOf('alice')), order.join());
 });
