@@ -65,6 +65,10 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   MEMBER_BAD_TRANSFEREE: etcd(Status.FAILED_PRECONDITION, 'bad leader transferee'),
   MEMBER_REMOVED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DATA_LOST: etcd(Status.UNAVAILABLE, 'server stopped'),
+  MEMBER_BACKUP_EXPIRED: {
+    code: Status.ABORTED,
+    message: 'raftkv: the backup kept too much compacted history on disk; read it faster, or free disk space',
+  },
   MEMBER_REPAIRING: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DATA_DAMAGED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DISK_FULL: etcd(Status.UNAVAILABLE, 'server stopped'),

@@ -63,7 +63,7 @@ export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<Lo
   let bytes = 0;
   for await (const page of store.scan('revision')) {
     for (const [chunkKey, chunk] of page) {
-      chunks.add(chunkKey);
+      chunks.add(chunkKey, chunk.length);
       for (const { main, sub, kv: record } of decodeChunk(chunk)) {
         const { key, createRevision, version, lease } = decodeKeyValue(record);
         const size = storedBytes(record);

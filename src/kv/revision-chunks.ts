@@ -88,7 +88,11 @@ export function* chunkWrites(changes: Iterable<StoredChange>): Iterable<KvWrite>
 const MAIN = 0;
 const SUB = 1;
 const COUNT = 2;
-const STRIDE = 3;
+const BYTES = 3;
+const STRIDE = 4;
+
+/** What the store needs for a chunk besides its value: key, checksum, and the fields of LevelDB. */
+const CHUNK_OVERHEAD_BYTES = 32;
 
 /** Finds and removes the changes in the store. Has the keys of all chunks in memory, because LevelDB cannot search synchronously. */
 export class RevisionChunks {
@@ -104,7 +108,7 @@ export class RevisionChunks {
   constructor(private readonly store: Pick<KvStore, 'get'>) {}
 
   /** Adds the key of a chunk that comes after all others. */
-  add(key: Buffer): void {
+  add(key: Buffer, valueBytes: number): void {
     if (this.#end === this.#keys.length) {
       const larger = new Float64Array(2 * this.#end);
       larger.set(this.#keys);
@@ -113,7 +117,18 @@ export class RevisionChunks {
     this.#keys[this.#end + MAIN] = mainAt(key, 0);
     this.#keys[this.#end + SUB] = subAt(key, 0);
     this.#keys[this.#end + COUNT] = key.readUInt8(REVISION_BYTES);
+    this.#keys[this.#end + BYTES] = valueBytes;
     this.#end += STRIDE;
+  }
+
+  /** Bytes that the store needs for the chunks that start from `from` up to but not including `to`. */
+  storedBytes(from: Revision, to: Revision): number {
+    const last = this.#positionOf(to.main, to.sub - 1);
+    let bytes = 0;
+    for (let position = this.#positionOf(from.main, from.sub - 1) + STRIDE; position <= last; position += STRIDE) {
+      if (this.#keys[position + COUNT] !== 0) bytes += this.#keys[position + BYTES]! + CHUNK_OVERHEAD_BYTES;
+    }
+    return bytes;
   }
 
   /** A view of the KeyValue of a change, or null. A removed change may still be found. @throws when the store is damaged */
@@ -148,7 +163,7 @@ export class RevisionChunks {
     for (const position of Uint32Array.from(byChunk.keys()).sort())
       yield* this.#remove(position, byChunk.get(position)!);
     for (const write of chunkWrites(added)) {
-      this.add(write.key);
+      this.add(write.key, write.value!.length);
       yield write;
     }
   }
@@ -165,7 +180,9 @@ export class RevisionChunks {
       return [deletion];
     }
     this.#replaced.set(position, deletion.key);
-    return [deletion, { table: 'revision', key: this.#keyAt(position), value: encodeChunk(kept) }];
+    const value = encodeChunk(kept);
+    this.#keys[position + BYTES] = value.length;
+    return [deletion, { table: 'revision', key: this.#keyAt(position), value }];
   }
 
   #forgetDeleted(): void {

@@ -78,6 +78,7 @@ export class RevisionStore {
   #removals: Revision[] = [];
   #count: number;
   #bytes: number;
+  #removedBytes = 0;
 
   /**
    * @param revision the last revision in the store
@@ -106,6 +107,16 @@ export class RevisionStore {
   /** The size of all records, including unflushed ones. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The size of the records that were removed since the store was opened. */
+  get removedBytes(): number {
+    return this.#removedBytes;
+  }
+
+  /** See RevisionChunks.storedBytes. */
+  storedBytes(from: Revision, to: Revision): number {
+    return this.#chunks.storedBytes(from, to);
   }
 
   /** The size of all changes that are not in the store yet, including the batch that is being written. */
@@ -172,6 +183,7 @@ export class RevisionStore {
   remove(main: number, sub: number, bytes: number): void {
     this.#removals.push({ main, sub });
     this.#untakenBytes += REMOVAL_BYTES;
+    this.#removedBytes += bytes;
     this.#bytes -= bytes;
     this.#count--;
   }

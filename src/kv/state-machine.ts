@@ -15,7 +15,7 @@ import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from '.
 import { type MemberRecord, MemberTable } from './members.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { Mvcc } from './mvcc.js';
-import type { KvStore, KvWrite } from './ports.js';
+import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
 import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
@@ -151,6 +151,16 @@ export class KvStateMachine {
   /** The size of all keys with their history. The rest of the store is small in comparison. */
   get bytes(): number {
     return this.#mvcc.records.bytes;
+  }
+
+  /** The size of the history that compactions have removed since the store was opened. */
+  get removedBytes(): number {
+    return this.#mvcc.records.removedBytes;
+  }
+
+  /** See RevisionChunks.storedBytes. */
+  storedBytes(from: Revision, to: Revision): number {
+    return this.#mvcc.records.storedBytes(from, to);
   }
 
   /** See Mvcc. */

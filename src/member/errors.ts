@@ -55,6 +55,8 @@ export type MemberErrorCode =
   | 'MEMBER_DATA_DAMAGED'
   /** The disk is almost full, and the other members have a majority without this one. The member stops. */
   | 'MEMBER_DISK_FULL'
+  /** A backup was read so slowly that it kept too much compacted history on disk. */
+  | 'MEMBER_BACKUP_EXPIRED'
   /** The data directory is a copy, or an older state of it was restored. The member stops. */
   | 'MEMBER_DATA_COPIED'
   /** The cluster uses commands that this build does not understand. The member stops, or does not start. */

@@ -1,4 +1,4 @@
-import { type Alarm, type AlarmRequest, AlarmType, encodeAlarmCommand, noSpace } from '../kv/alarms.js';
+import { type Alarm, type AlarmRequest, AlarmType, encodeAlarmCommand } from '../kv/alarms.js';
 import { TRUSTED } from '../kv/auth/permissions.js';
 import { CommandKind } from '../kv/commands.js';
 import type { KvResult } from '../kv/results.js';
@@ -8,11 +8,13 @@ import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js'
 import { type CallContext, promised } from './api.js';
 import { CorruptionChecker } from './corruption-check.js';
 import { DiskSpace } from './disk-space.js';
-import { bytesToDefragment, NoSpaceAlarm } from './no-space-alarm.js';
+import { NoSpaceAlarm } from './no-space-alarm.js';
 import { MemberError } from './errors.js';
 import type { Member } from './member.js';
 import { MaintenanceMeters } from './meters.js';
+import type { OpenViews } from './open-views.js';
 import type { AutoCompaction } from './options.js';
+import type { SpaceReclaimer } from './space-reclaimer.js';
 
 /** How often a member runs its maintenance, in ms. */
 export const MAINTENANCE_POLL_MS = 500;
@@ -29,12 +31,13 @@ export class Maintenance {
 
   constructor(
     private readonly member: Member,
-    private readonly compact: () => Promise<void>,
+    private readonly reclaimer: SpaceReclaimer,
+    private readonly views: OpenViews,
     peerClient: PeerClient | null,
   ) {
     this.disk = new DiskSpace(member, peerClient);
     this.corruption = new CorruptionChecker(member, peerClient);
-    this.noSpaceAlarm = new NoSpaceAlarm(member, this.disk, () => this.#defragmentOnce());
+    this.noSpaceAlarm = new NoSpaceAlarm(member, this.disk);
     const { autoCompaction } = member.options;
     this.#compactor = autoCompaction === undefined ? null : new AutoCompactor(member, autoCompaction);
   }
@@ -70,15 +73,11 @@ export class Maintenance {
     return promised((done) => this.member.propose(CommandKind.alarm, command, call, done));
   }
 
-  /** Rejects with KV_NO_SPACE if the disk has too little free space for it. */
-  async defragment(): Promise<void> {
-    await this.member.measure();
-    if (this.member.freeBytes < bytesToDefragment(this.member.applier.kv.bytes)) throw noSpace();
-    await this.#defragmentOnce();
-  }
-
-  /** Callers during a defragmentation wait for the same one. */
-  #defragmentOnce(): Promise<void> {
+  /**
+   * Rejects with KV_NO_SPACE if the disk has too little free space for it. Callers during a
+   * defragmentation wait for the same one.
+   */
+  defragment(): Promise<void> {
     return (this.#defragmentation ??= this.#defragment().finally(() => (this.#defragmentation = null)));
   }
 
@@ -86,7 +85,7 @@ export class Maintenance {
     const { clock } = this.member;
     const startedAt = clock.now();
     await this.member.applier.flush();
-    await this.compact();
+    await this.reclaimer.defragment();
     this.meters.defragmentations.observe((clock.now() - startedAt) / 1000);
     await this.member.measure();
   }
@@ -99,7 +98,18 @@ export class Maintenance {
       this.#compactor?.step();
       this.corruption.step();
       await this.disk.step();
-      await this.noSpaceAlarm.step();
+      this.noSpaceAlarm.step();
+      await this.views.limit(this.member.clock.now(), this.disk.isLow);
+    }
+  }
+
+  /** Runs until the member stops. Separate from run(), which must not wait for it. */
+  async runReclaimer(): Promise<void> {
+    const { member } = this;
+    while (!member.isStopped) {
+      await member.clock.sleep(MAINTENANCE_POLL_MS);
+      if (member.isStopped || member.applier.isInstalling) continue;
+      if (await this.reclaimer.reclaim()) await member.measure();
     }
   }
 }

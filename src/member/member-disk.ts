@@ -4,6 +4,7 @@ import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
+import { SnapshotExpiredError } from '../raft/errors.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
@@ -16,6 +17,7 @@ import { snapshotChunks, SnapshotWriter } from '../storage/snapshot.js';
 import type { Backup } from './api.js';
 import { backupChunks } from './backup.js';
 import { MemberError } from './errors.js';
+import { OpenView, OpenViews } from './open-views.js';
 import type { MemberOptions } from './options.js';
 
 type Identity = Pick<MemberOptions, 'memberId' | 'clusterId' | 'initialMembers' | 'joinedMembers'>;
@@ -78,6 +80,10 @@ function createMember(
 
 const unavailable = () => new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
 
+function backupExpired(reason: string): MemberError {
+  return new MemberError('MEMBER_BACKUP_EXPIRED', `the backup was ended because ${reason}; start it again`);
+}
+
 const NO_DATA: KvStore = { get: () => undefined, write: () => Promise.reject(unavailable()), async *scan() {} };
 
 /** Called before the log switches to a snapshot: afterwards there is no way back. */
@@ -101,6 +107,7 @@ export class KeySpace {
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
   /** Called when a read finds damage later. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
+  readonly views = new OpenViews();
   #store: KvStoreOnDisk | null = null;
 
   constructor(
@@ -137,13 +144,13 @@ export class KeySpace {
     const view = this.#view();
     const { appliedIndex: index, appliedTerm: term } = await loadState(view).catch(this.#rethrow);
     const marker = { index, term, configuration: configurationAt(index) };
-    return { marker, ...this.#stream(view, snapshotChunks(view)) };
+    return { marker, ...this.#stream(view, snapshotChunks(view), (reason) => new SnapshotExpiredError(reason)) };
   }
 
   /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
   openBackup(recordBytes: number): Backup {
     const view = this.#view();
-    return this.#stream(view, backupChunks(view, recordBytes));
+    return this.#stream(view, backupChunks(view, recordBytes), backupExpired);
   }
 
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
@@ -162,17 +169,17 @@ export class KeySpace {
     return this.disk.sizeOf(kvDatabase(this.generation));
   }
 
-  /** Returns the space of removed data to the file system. Reads and writes continue. */
-  async compact(): Promise<void> {
+  /** Runs a task on the database of `kv`. Resolves to null if the database is closed before its end. */
+  async withStore<T>(task: (store: KvStoreOnDisk) => Promise<T>): Promise<T | null> {
     const store = this.#store;
-    await store?.compact().catch((thrown: unknown) => {
-      if (store === this.#store) this.#rethrow(thrown); // else nothing is left of what was to be compacted
-    });
+    if (store === null) return null;
+    return task(store).catch((thrown: unknown) => (store === this.#store ? this.#rethrow(thrown) : null));
   }
 
   async close(): Promise<void> {
     const store = this.#store;
     this.#store = null;
+    this.views.clear();
     await store?.close();
   }
 
@@ -191,14 +198,26 @@ export class KeySpace {
     return this.#store.view();
   }
 
-  #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>): Backup {
+  /** @param expired makes the error for the reader of a view that has kept too much */
+  #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>, expired: (reason: string) => Error): Backup {
     const store = this.#store;
+    const open: OpenView = new OpenView(this.kv, async () => {
+      this.views.delete(open);
+      await chunks.return(undefined);
+      await view.close();
+    });
+    this.views.add(open);
     // The installation of a snapshot closes the database with its views. That is no fault of the disk.
     const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : unavailable());
-    return {
-      nextChunk: () => chunks.next().then(({ value }) => value ?? null, onError),
-      close: () => chunks.return(undefined).then(() => view.close()),
+    const nextChunk = async (): Promise<Buffer | null> => {
+      if (open.expiry !== null) throw expired(open.expiry);
+      open.onRead();
+      const { value } = await chunks.next().catch(onError);
+      // A peer may need long to install the last chunk.
+      if (value === undefined) await open.close();
+      return value ?? null;
     };
+    return { nextChunk, close: open.close };
   }
 
   readonly #rethrow = (thrown: unknown): never => {

@@ -48,6 +48,7 @@ import { DEFAULT_MAX_LEARNERS, DEFAULT_TOKEN_TTL_MS, requestTimeoutMs, type Memb
 import { OWN_COMMANDS, PendingProposals, writeRefusal } from './proposals.js';
 import { Queries, ReadBarrier, runHash } from './reads.js';
 import { metricNameOf, RequestDurations } from './request-durations.js';
+import { SpaceReclaimer } from './space-reclaimer.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
 
@@ -68,6 +69,7 @@ export class Member implements MemberApi {
   /** For the member's background tasks and the simulator. */
   readonly watches: WatchHub;
   readonly auth: AuthApi;
+  readonly #reclaimer: SpaceReclaimer;
   readonly maintenance: Maintenance;
   readonly membership: Membership;
   readonly starts: MemberStarts;
@@ -114,7 +116,12 @@ export class Member implements MemberApi {
     const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
     keySpace.kv.auth.listener = tokens;
     this.auth = authOf(this.applier, tokens);
-    this.maintenance = new Maintenance(this, () => keySpace.compact(), peerClient);
+    this.#reclaimer = new SpaceReclaimer(
+      keySpace,
+      () => ports.disk.freeBytes(),
+      () => this.isStopped,
+    );
+    this.maintenance = new Maintenance(this, this.#reclaimer, keySpace.views, peerClient);
     this.#clusterStatus = new StatusReporter(this, peerClient);
     const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
     this.membership = new Membership(this, this.#pending, { isStrict, maxLearners }, onPeers);
@@ -160,6 +167,7 @@ export class Member implements MemberApi {
         this.#leases.run(),
         runWatchCatchUp(this),
         this.maintenance.run(),
+        this.maintenance.runReclaimer(),
         this.ports.peerClient ? this.starts.introduce(this.ports.peerClient) : Promise.resolve(),
       ].map((task) => task.catch((error: unknown) => this.node.raft.fail(error))),
     );
@@ -429,7 +437,7 @@ export class Member implements MemberApi {
   }
 
   async measureFreeSpace(): Promise<void> {
-    this.#freeBytes = await this.ports.disk.freeBytes();
+    this.#freeBytes = await this.#reclaimer.freeBytes();
   }
 
   /** Stops, fails pending requests, and closes the disk, even if it rejects. All acknowledged writes are durable. Idempotent. */

@@ -9,8 +9,6 @@ import type { Member } from './member.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
-/** Above this part of the quota, the size is measured more often. */
-const MEASURE_ABOVE = 0.75;
 /** Below this part of the quota and of the maximum memory, the member clears its alarm. */
 const CLEAR_BELOW = 0.9;
 /** A write is stored in the log, in the key space, and there again by compactions of LevelDB. */
@@ -19,33 +17,21 @@ const COPIES = 3;
 const TIMEOUTS_UNTIL_DOWN = 10;
 /** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
 const MAX_WAITING_WRITES = 16;
-const MIB = 1024 * 1024;
 
 /**
- * Free space that defragmentation needs. It copies the data in parts and temporarily needs up to 60 MiB, whatever the size of the store
- * (LevelDatabase.compact). Concurrent reads can double that.
- */
-export function bytesToDefragment(bytesInUse: number): number {
-  return Math.min(16 * MIB + bytesInUse, 96 * MIB);
-}
-
-/**
- * Raises the alarm NOSPACE when the keys of this member need more disk space than the quota or more memory than permitted, or when its disk
+ * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory than permitted, or when its disk
  * is almost full and the cluster needs this member. Clears it afterwards. While the alarm is active, the cluster rejects writes that need
  * space. The alarm is replicated, so that all members reject the same writes.
  */
 export class NoSpaceAlarm {
   /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
   #waiting: (() => void)[] | null = null;
-  /** The last compaction whose space was returned by a defragmentation. */
-  #reclaimedThrough = -1;
   /** Size of the writes that were accepted since the free space was measured. */
   #acceptedBytes = 0;
 
   constructor(
     private readonly member: Member,
     private readonly disk: DiskSpace,
-    private readonly defragment: () => Promise<void>,
   ) {}
 
   /** Reserves space for a write before it is appended to the log. Returns the error if there is too little, and may raise the alarm. */
@@ -72,12 +58,10 @@ export class NoSpaceAlarm {
   }
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */
-  async step(): Promise<void> {
+  step(): void {
     const { member } = this;
     if (member.isLeader) this.#clearForMembersDown();
     const isRaised = this.#alarm?.isAutomatic === true;
-    if (isRaised || this.disk.isLow) await this.#reclaim();
-    if (isRaised || this.#shortage(MEASURE_ABOVE) !== null) await member.measure();
     this.#acceptedBytes = 0;
     this.#raiseAbove(1);
     if (isRaised && this.#shortage(CLEAR_BELOW) === null) this.#set(AlarmAction.deactivate);
@@ -89,11 +73,10 @@ export class NoSpaceAlarm {
 
   /** What the member lacks if it may use this part of each limit; null: nothing. */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
-    const { dbSizeBytes, applier, options } = this.member;
+    const { applier, options } = this.member;
     const { quotaBytes = Infinity, maxMemoryBytes = Infinity } = options;
-    // The size of the files is measured periodically and includes compacted data. The size of the records is always known.
-    const sizeBytes = Math.max(dbSizeBytes + applier.kv.pendingBytes, applier.kv.bytes);
-    if (sizeBytes + moreBytes >= part * quotaBytes) return 'quota';
+    // Compacted history does not count: SpaceReclaimer removes it from the files.
+    if (applier.kv.bytes + moreBytes >= part * quotaBytes) return 'quota';
     if (applier.kv.memoryBytes >= part * maxMemoryBytes) return 'memory';
     return this.disk.isLow && this.disk.isNeeded ? 'disk' : null;
   }
@@ -101,15 +84,6 @@ export class NoSpaceAlarm {
   #raiseAbove(part: number): void {
     const reason = this.#shortage(part);
     if (reason !== null && this.#alarm === null) this.#set(AlarmAction.activate, { reason });
-  }
-
-  /** Compacted history still uses space on disk until the store is defragmented. */
-  async #reclaim(): Promise<void> {
-    const { compaction, bytes } = this.member.applier.kv;
-    const { flushed } = compaction; // a later compaction may end during the defragmentation
-    if (flushed <= this.#reclaimedThrough || this.member.freeBytes < bytesToDefragment(bytes)) return;
-    await this.defragment();
-    this.#reclaimedThrough = flushed;
   }
 
   /**
@@ -133,7 +107,8 @@ export class NoSpaceAlarm {
     const { member } = this;
     const { logger, dbSizeBytes, freeBytes, options, applier } = member;
     const { quotaBytes, maxMemoryBytes } = options;
-    const sizes = { dbSizeBytes, quotaBytes, memoryBytes: applier.kv.memoryBytes, maxMemoryBytes, freeBytes };
+    const { bytes: inUseBytes, memoryBytes } = applier.kv;
+    const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: memberId.toString(16), ...why, ...sizes };
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
     const call = { caller: TRUSTED, remainingMs: member.electionTimeoutMs };

@@ -37,6 +37,11 @@ export class TransferError extends RaftkvError {
   readonly code = 'RAFT_TRANSFER';
 }
 
+/** The state machine has closed a snapshot before it was read to its end. The leader opens another one. */
+export class SnapshotExpiredError extends RaftkvError {
+  readonly code = 'RAFT_SNAPSHOT_EXPIRED';
+}
+
 /** An invariant of Raft does not hold, because of a bug or undetected damage. The member must stop. */
 export class InvariantError extends RaftkvError {
   readonly code = 'RAFT_INVARIANT';

@@ -4,6 +4,7 @@ import type { Entry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
 import type { Raft } from './raft.js';
 import { announceCommitIndex, replicateTo, sendHeartbeatTo } from './rpc/append-entries.js';
+import { discardNeedlessTransfer } from './rpc/install-snapshot.js';
 import { forwardWaiting } from './rpc/forward-proposals.js';
 import { requestReadIndex, beginReadRound } from './rpc/read-index.js';
 import { startElection } from './rpc/request-vote.js';
@@ -132,6 +133,7 @@ function onApplied(raft: Raft, entries: readonly Entry[]): void {
   raft.lastApplied += entries.length;
   raft.applied.notifyAll();
   compactIfDue(raft);
+  discardNeedlessTransfer(raft);
 }
 
 async function installPending(raft: Raft): Promise<void> {

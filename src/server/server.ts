@@ -22,6 +22,8 @@ import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import { openDataDirectory } from '../storage/level-disk.js';
 import { waitForDiskSpace } from '../storage/files.js';
+import { removeGarbage } from '../storage/garbage.js';
+import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { logIgnoredOptions, otherClusterError, ownIdentity, type OwnIdentity } from './identity.js';
 import { otherPeerUrls } from './join-cluster.js';
@@ -302,13 +304,16 @@ async function openServices(
   });
 }
 
-/** Waits for free disk space, and opens the data directory. */
+/** Removes garbage if the disk is full, waits for free disk space, and opens the data directory. */
 async function openDirectory(
   { dataDir, walDir, unsafeNoFsync }: ServerConfig,
   logger: Logger,
   signal: AbortSignal | undefined,
 ): ReturnType<typeof openDataDirectory> {
-  for (const path of [dataDir, ...(walDir === null ? [] : [walDir])]) await waitForDiskSpace(path, logger, signal);
+  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir);
+  for (const path of [dataDir, ...(walDir === null ? [] : [walDir])]) {
+    await waitForDiskSpace(path, logger, signal, makeRoom);
+  }
   return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync });
 }
 

@@ -6,6 +6,9 @@ export function kvDatabase(generation: number): string {
   return `kv-${generation % 2}`;
 }
 
+/** See Database.compact. */
+export const PART_BYTES = 16 * 1024 * 1024;
+
 /** One change of a batch. A null value deletes the key. */
 export interface BatchOperation {
   readonly key: Buffer;
@@ -34,8 +37,15 @@ export interface Database {
   write(operations: Iterable<BatchOperation>): Promise<void>;
   /** A consistent view that does not show later writes. */
   snapshot(): DatabaseView;
-  /** Returns the space of deleted keys to the file system. Reads and writes continue meanwhile. */
-  compact(): Promise<void>;
+  /** Moves the latest writes from the write-ahead log into a table, and removes obsolete files. */
+  writeTables(): Promise<void>;
+  /** Approximate bytes of a range in the tables, including deleted and replaced values. */
+  sizeOf(range: ScanRange): Promise<number>;
+  /**
+   * Rewrites a range of at most PART_BYTES without its deleted and replaced values, unless a view
+   * is older than their removal. Reads and writes continue. Neither bound may be the key of a record.
+   */
+  compact(range: ScanRange): Promise<void>;
   /** Waits for writes under way. Also closes open views. */
   close(): Promise<void>;
 }

@@ -40,11 +40,21 @@ const POLLS_PER_LOG_LINE = 60;
 /**
  * Resolves when the disk has enough free space to start. So a member that has stopped because of a full disk, and is restarted automatically,
  * continues when there is space again. Rejects with the reason of `signal`.
+ *
+ * @param makeRoom called before each wait, until it resolves to true
  */
-export async function waitForDiskSpace(dataDir: string, logger: Logger, signal?: AbortSignal): Promise<void> {
+export async function waitForDiskSpace(
+  dataDir: string,
+  logger: Logger,
+  signal?: AbortSignal,
+  makeRoom = () => Promise.resolve(true),
+): Promise<void> {
+  const measure = async () => (await freeBytesAt(dataDir).catch(nullIfMissing)) ?? Infinity;
+  let hasMadeRoom = false;
   for (let polls = 0; ; polls++) {
     signal?.throwIfAborted();
-    const freeBytes = (await freeBytesAt(dataDir).catch(nullIfMissing)) ?? Infinity;
+    if (!hasMadeRoom && (await measure()) < MIN_FREE_BYTES_TO_START) hasMadeRoom = await makeRoom();
+    const freeBytes = await measure();
     if (freeBytes >= MIN_FREE_BYTES_TO_START) return;
     if (polls % POLLS_PER_LOG_LINE === 0) {
       logger.error({ dataDir, freeBytes, neededBytes: MIN_FREE_BYTES_TO_START }, 'the disk is full, waiting for space');

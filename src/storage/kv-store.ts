@@ -1,7 +1,7 @@
-import type { KvStore, KvWrite, Table } from '../kv/ports.js';
+import type { KvStore, KvWrite, Revision, Table } from '../kv/ports.js';
 import { crc32 } from '../lib/crc32.js';
 import { seal, unseal } from './checksums.js';
-import type { BatchOperation, Database, DatabaseView, Disk } from './disk.js';
+import { type BatchOperation, type Database, type DatabaseView, type Disk, PART_BYTES } from './disk.js';
 import { DamageError } from './errors.js';
 
 /*
@@ -82,6 +82,26 @@ export class KvView extends KvReader<DatabaseView> {
   }
 }
 
+/** The revisions from `from` up to but not including `to`. */
+export interface RevisionPart {
+  readonly from: Revision;
+  readonly to: Revision;
+  /** Their size in the files, including removed ones. */
+  readonly fileBytes: number;
+  /** See Database.compact. */
+  readonly compact: () => Promise<void>;
+}
+
+/** A position is a revision as one number: `main`, followed by the 32 bits of `sub`. */
+function revisionAt(position: bigint): Revision {
+  return { main: Number(position >> 32n), sub: Number(BigInt.asUintN(32, position)) };
+}
+
+/** The key of a record begins with these 12 bytes, and is longer (kv/revision-chunks.ts). */
+function boundAt(position: bigint): Buffer {
+  return tableKey('revision', Buffer.from(position.toString(16).padStart(24, '0'), 'hex'));
+}
+
 /** The state machine's data in a database. */
 export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   #lastWrite: Promise<void> = Promise.resolve();
@@ -110,9 +130,35 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     return new KvView(this.path, this.source.snapshot());
   }
 
-  /** Returns the space of deleted keys to the file system. Reads and writes continue meanwhile. */
-  compact(): Promise<void> {
-    return this.source.compact();
+  /** See Database.writeTables. */
+  writeTables(): Promise<void> {
+    return this.source.writeTables();
+  }
+
+  /** Divides the revisions through `last` into parts. Measures each when the caller asks for it. */
+  async *revisionParts(last: number): AsyncIterable<RevisionPart> {
+    const end = BigInt(last + 1) << 32n;
+    for (let from = 0n; from < end;) {
+      const { to, fileBytes } = await this.#endOfPart(from, end);
+      const range = { gte: boundAt(from), lt: boundAt(to) };
+      yield { from: revisionAt(from), to: revisionAt(to), fileBytes, compact: () => this.source.compact(range) };
+      from = to;
+    }
+  }
+
+  /** Searches for an end that gives the part between half of PART_BYTES and all of it. */
+  async #endOfPart(from: bigint, end: bigint): Promise<{ to: bigint; fileBytes: number }> {
+    for (let low = from, high = end, to = end; ; to = (low + high + 1n) / 2n) {
+      const fileBytes = await this.source.sizeOf({ gte: boundAt(from), lt: boundAt(to) });
+      if (fileBytes > PART_BYTES && high - low > 1n) high = to;
+      else if (fileBytes < PART_BYTES / 2 && to < high) low = to;
+      else return { to, fileBytes };
+    }
+  }
+
+  /** Compacts everything but the revisions. */
+  compactOtherTables(): Promise<void> {
+    return this.source.compact({ gte: Buffer.of(TABLES.indexOf('revision') + 2), lt: Buffer.of(0xff) });
   }
 
   /** Waits for writes under way. */

@@ -13,6 +13,7 @@ export type BufferLevel = Level<Buffer, Buffer>;
 /** Methods of `level` that exist everywhere except in browsers, and are therefore missing in its types. */
 interface Compactable {
   compactRange(start: Buffer, end: Buffer): Promise<void>;
+  approximateSize(start: Buffer, end: Buffer): Promise<number>;
 }
 type LevelSnapshot = ReturnType<BufferLevel['snapshot']>;
 
@@ -20,17 +21,11 @@ type LevelSnapshot = ReturnType<BufferLevel['snapshot']>;
 const PAGE_PAIRS = 1000;
 const PAGE_BYTES = 1024 * 1024;
 
-/** All keys of all tables lie between these two. */
+/** No record has this key, and all others come after it. */
 const FIRST_KEY = Buffer.of(0x00);
-const LAST_KEY = Buffer.of(0xff);
-/** A write without effect: no record has this key. */
-const DELETE_UNUSED_KEY: readonly BatchOperation[] = [{ key: FIRST_KEY, value: null }];
 
 /** More operations are added to a batch in several turns of the event loop. */
 const OPERATIONS_PER_TURN = 1000;
-
-/** compact() rewrites at most this many bytes at a time. It removes the old files after each part. */
-const PART_BYTES = 16 * 1024 * 1024;
 
 /**
  * After a change this recent, another one could have the same modification time, because of the resolution of the file
@@ -45,7 +40,6 @@ export class LevelDatabase implements Database {
   /** Settles when all writes have ended. Null: none is under way. */
   #lastWrite: Promise<void> | null = null;
   #failure: Error | null = null;
-  #isClosing = false;
   /** Modification time of the directory at the last sync of its file names. */
   #syncedChangeMs = 0;
 
@@ -78,38 +72,35 @@ export class LevelDatabase implements Database {
     return new LevelView(this.#level, this.#level.snapshot());
   }
 
-  /**
-   * LevelDB rewrites a table only to merge it with newer data from the level above. It never rewrites the last level
-   * alone, even if that contains deleted data. So this writes a small table above each part in turn, which repeats the
-   * first and the last key of that part. The memtable must become a table first: otherwise the small table would
-   * contain it, and the merge would cover the whole database.
-   */
-  async compact(): Promise<void> {
-    let last: Buffer = FIRST_KEY;
-    while (last !== LAST_KEY) {
-      if (this.#isClosing) return;
-      const first = last;
-      last = await this.#endOfPart(first);
-      await this.#compactRange(FIRST_KEY, FIRST_KEY);
-      await this.#inTurn(() => [first, last].map((key) => ({ key, value: this.get(key) ?? null })));
-      await this.#compactRange(first, last);
-    }
-    // Syncs the names of the new files. If the compaction failed, the next write reports the error.
-    await this.write(DELETE_UNUSED_KEY);
+  async writeTables(): Promise<void> {
+    await this.#compactRange(FIRST_KEY, FIRST_KEY);
+    // Syncs the names of the new files. If LevelDB could not write them, this reports the error.
+    await this.write([{ key: FIRST_KEY, value: null }]);
   }
 
-  async #endOfPart(first: Buffer): Promise<Buffer> {
+  async sizeOf({ gte, lt }: ScanRange): Promise<number> {
+    try {
+      return await (this.#level as BufferLevel & Compactable).approximateSize(gte, lt);
+    } catch (thrown) {
+      throw storageFailure(this.#location, 'read', thrown);
+    }
+  }
+
+  /**
+   * LevelDB rewrites a table only to merge it with newer data from the level above. It never
+   * rewrites the last level alone, even if that contains deleted data. So this writes a small table
+   * above the range, which deletes its two bounds. The view keeps LevelDB from dropping these
+   * deletions before they have reached the last level.
+   */
+  async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
     try {
-      let bytes = 0;
-      for await (const page of view.pages({ gte: Buffer.concat([first, FIRST_KEY]), lt: LAST_KEY })) {
-        for (const [key, value] of page) bytes += key.length + value.length;
-        if (bytes >= PART_BYTES) return page.at(-1)?.[0] ?? LAST_KEY;
-      }
-      return LAST_KEY;
+      await this.write([gte, lt].map((key) => ({ key, value: null })));
+      await this.#compactRange(gte, lt);
     } finally {
       await view.close();
     }
+    await this.writeTables();
   }
 
   async #compactRange(first: Buffer, last: Buffer): Promise<void> {
@@ -121,7 +112,6 @@ export class LevelDatabase implements Database {
   }
 
   async close(): Promise<void> {
-    this.#isClosing = true;
     await this.#lastWrite;
     await this.#level.close();
   }
@@ -188,20 +178,23 @@ class LevelView implements DatabaseView {
     }
   }
 
-  async *pages(range: ScanRange): AsyncIterable<[Buffer, Buffer][]> {
-    const iterator = this.#level.iterator({ ...range, snapshot: this.#snapshot, highWaterMarkBytes: PAGE_BYTES });
+  async *pages({ gte, lt }: ScanRange): AsyncIterable<[Buffer, Buffer][]> {
+    for (let page = await this.#page({ gte, lt }); page.length > 0;) {
+      // Another thread reads the next page while the caller works on this one.
+      const next = this.#page({ gt: page.at(-1)![0], lt });
+      next.catch(() => undefined); // the caller may stop before it
+      yield page;
+      page = await next;
+    }
+  }
+
+  /** Each page has its own iterator, because an open iterator keeps all files that LevelDB replaces. */
+  async #page(range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer }): Promise<[Buffer, Buffer][]> {
     try {
-      for (let page = await iterator.nextv(PAGE_PAIRS); page.length > 0;) {
-        // Another thread reads the next page while the caller works on this one.
-        const next = iterator.nextv(PAGE_PAIRS);
-        next.catch(() => undefined); // the caller may stop before it
-        yield page;
-        page = await next;
-      }
+      const iterator = this.#level.iterator({ ...range, snapshot: this.#snapshot, highWaterMarkBytes: PAGE_BYTES });
+      return await iterator.nextv(PAGE_PAIRS).finally(() => iterator.close());
     } catch (thrown) {
       throw storageFailure(this.#level.location, 'read', thrown);
-    } finally {
-      await iterator.close();
     }
   }
 

@@ -15,8 +15,11 @@ const MIB = 1024 * 1024;
 const COMMON = { compression: false, keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
 /** The log is written once, read once at start and thrown away: big buffers so that most of it never becomes a table. */
 const RAFT_TUNING = { writeBufferSize: 16 * MIB, maxFileSize: 16 * MIB, cacheSize: MIB, maxOpenFiles: 64 };
-/** The state machine's values are read at random behind a cache of their own. */
-const KV_TUNING = { writeBufferSize: 8 * MIB, maxFileSize: 8 * MIB, cacheSize: 32 * MIB, maxOpenFiles: 256 };
+/**
+ * The state machine's values are read at random behind a cache of their own. One merge of LevelDB
+ * covers up to 25 files, so their size limits how long it takes and how much free space it needs.
+ */
+const KV_TUNING = { writeBufferSize: 8 * MIB, maxFileSize: 2 * MIB, cacheSize: 32 * MIB, maxOpenFiles: 1000 };
 
 /** The buckets of etcd, in seconds. */
 const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -87,6 +89,20 @@ onSmallDisk(
   },
 );
 
+onSmallDisk('a start on a full disk removes the garbage of the member first', 1, async (cluster, disk, member) => {
+  await put(member, 'key', 'value');
+  await member.kill();
+  // The output of a merge, and a part of a snapshot. Neither frees enough alone.
+  mkdirSync(join(member.dataDir, 'kv-1'));
+  for (const name of ['kv-0', 'kv-1']) writeFileSync(join(member.dataDir, name, '000900.ldb'), Buffer.alloc(40 * MIB));
+  disk.fillUp(0);
+  member.start();
+  await cluster.ready();
+  assert.doesNotMatch(member.log, /waiting for space/);
+  const { kvs } = await callOnce(member.clientPort, methods.range, { key: 'key' });
+  assert.equal((kvs as unknown[]).length, 1);
+});
+
 onSmallDisk(
   'a write that fails stops the member, and no acknowledged write is lost',
   1,
@@ -136,7 +152,7 @@ onSmallDisk(
     assert.equal(await member.terminate(), 0);
     await cluster.ready();
     await removeLarge(other);
-    // Enough to start, and less than the reserve of 128 MiB below which a member frees space.
+    // Enough to start and to free space, and less than the reserve of 128 MiB.
     disk.fillUp(100 * MIB);
     member.start();
     await cluster.ready();

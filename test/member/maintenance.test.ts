@@ -54,7 +54,8 @@ test('a rejected write does not wait for the alarm while there is no leader', as
 });
 
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
-  const { member, home } = await startLeader(t);
+  const { member, home, disk } = await startLeader(t);
+  disk.freeBytes = 0; // otherwise the member would free the space by itself
   for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
   await member.applier.flush(); // a revision that is compacted before its flush never reaches the disk
   const size = async () => {
@@ -68,6 +69,7 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
   const compacted = await size();
   assert.ok(compacted.dbSizeBytes > 10 * expected, `${compacted.dbSizeBytes} bytes after compaction`);
   assert.ok(compacted.dbSizeInUseBytes >= expected && compacted.dbSizeInUseBytes < 1.1 * expected);
+  disk.freeBytes = 2 ** 40;
   await member.maintenance.defragment();
   const left = await size();
   assert.ok(left.dbSizeInUseBytes >= expected && left.dbSizeBytes < 1.1 * left.dbSizeInUseBytes, JSON.stringify(left));

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { SnapshotExpiredError } from '../../src/raft/errors.js';
+import { answerInstallSnapshot } from '../../src/raft/rpc/install-snapshot.js';
 import type { Cluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
 import type { Message } from './support/network.js';
@@ -79,6 +81,68 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
     await cluster.run(100);
     assert.ok(cluster.raft('n1').log.sizeBytes < 6 * options.maxLogBytes);
   });
+});
+
+const SHORT_LOG = { snapshotCount: 10, snapshotCatchupEntries: 0, preVote: true };
+
+test('the leader opens no snapshot for a peer that is down, and closes it when the peer falls silent', async (t) => {
+  const cluster = await clusterWith({ n1: [], n2: [], n3: [] }, SHORT_LOG);
+  await cluster.elect(cluster.member('n1'));
+  await cluster.settle();
+  const leader = cluster.raft('n1');
+  const opened = t.mock.method(leader.ports.stateMachine, 'openSnapshot').mock;
+  cluster.isolate(cluster.member('n3'));
+  await cluster.run(4 * T);
+  for (let count = 0; count < 20; count++) cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  await cluster.run(2 * T);
+  assert.equal(opened.callCount(), 0);
+
+  cluster.heal();
+  for (let passed = 0; passed < T; passed += 10) {
+    await cluster.advance(10);
+    await cluster.deliverAll((message) => kindOf(message) !== 'snapshot');
+  }
+  assert.equal(leader.outgoingSnapshots.size, 1);
+  cluster.isolate(cluster.member('n3'));
+  await cluster.run(6 * T);
+  assert.deepEqual([opened.callCount(), leader.outgoingSnapshots.size], [1, 0]);
+
+  cluster.heal();
+  await cluster.run(2 * T);
+  assert.equal(cluster.member('n3').applied.length, 20);
+});
+
+test('the leader sends another snapshot when the state machine has closed the first one', async (t) => {
+  const cluster = await clusterWith({ n1: [], n2: [], n3: [] }, SHORT_LOG);
+  await cluster.elect(cluster.member('n1'));
+  await cluster.settle();
+  const leader = cluster.raft('n1');
+  t.mock.method(leader.ports.stateMachine, 'openSnapshot').mock.mockImplementationOnce(async () => ({
+    marker: leader.log.marker,
+    nextChunk: () => Promise.reject(new SnapshotExpiredError('it was read too slowly')),
+    close: async () => {},
+  }));
+  cluster.isolate(cluster.member('n3'));
+  await cluster.run(4 * T);
+  for (let count = 0; count < 20; count++) cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  await cluster.run(T);
+  cluster.heal();
+  await cluster.run(3 * T);
+  assert.deepEqual({ ...leader.counts.sentSnapshots }, { succeeded: 1, failed: 1 });
+});
+
+test('a follower discards an incomplete snapshot when it has caught up without it', async (t) => {
+  const cluster = await clusterWith({ n1: [], n2: [], n3: [] });
+  await cluster.elect(cluster.member('n1'));
+  await cluster.settle();
+  const { id: leaderId, currentTerm: term, log } = cluster.raft('n1');
+  const snapshot = { index: log.lastIndex + 1, term, configuration: log.configuration };
+  const chunk = { term, leaderId, snapshot, transferId: 1, offset: 0, data: Buffer.alloc(8), done: false };
+  await answerInstallSnapshot(cluster.raft('n3'), chunk);
+  const abandoned = t.mock.method(cluster.raft('n3').incomingTransfer!.incoming, 'abandon').mock;
+  cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  await cluster.run(T);
+  assert.equal(abandoned.callCount(), 1);
 });
 
 test('a compaction that has begun earlier leaves the log alone while a snapshot is installed', async (t) => {

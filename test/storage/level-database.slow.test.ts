@@ -3,7 +3,10 @@ import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Level } from 'level';
+import type { KvWrite } from '../../src/kv/ports.js';
+import { encodeRevision } from '../../src/kv/revision-chunks.js';
 import { StorageError } from '../../src/raft/errors.js';
+import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { LevelDatabase, storageFailure } from '../../src/storage/level-database.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { put, temporaryDirectory } from './fixtures.js';
@@ -53,49 +56,47 @@ test('syncs the name of a new file, also if the directory has the same time as a
   assert.deepEqual([await syncsOfWrite(), await syncsOfWrite(), await syncsOfWrite('later')], [1, 0, 1]);
 });
 
-test('space is given back with little room to spare, and nothing but what was removed is lost', async (t) => {
+test('space is given back with little room to spare, also during reads, and nothing else is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   t.after(() => directory.close());
-  const database = await directory.disk.open('some', { create: true });
-  const keyOf = (number: number) => `key ${String(number).padStart(4, '0')}`;
-  const isKept = (number: number) => number % 3 !== 0;
-  const numbers = Array.from({ length: 4_000 }, (_, number) => number);
-  const value = 'x'.repeat(MIB / 10);
-  for (let at = 0; at < numbers.length; at += 20)
-    await database.write(numbers.slice(at, at + 20).map((number) => put(keyOf(number), value)));
-  const removals = numbers
-    .filter((number) => !isKept(number))
-    .map((number) => ({ ...put(keyOf(number), ''), value: null }));
-  await database.write(removals);
-
-  const last = keyOf(3_998);
-  const compactWhileWriting = async (afterWrite: (written: string) => Promise<void> | void) => {
-    let isDone = false;
-    const compaction = database.compact().then(() => (isDone = true));
-    for (let count = 0; !isDone; count++) {
-      await database.write([put(last, `later ${count}`)]);
-      await afterWrite(`later ${count}`);
-    }
-    await compaction;
+  const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
+  const value = Buffer.alloc(MIB / 10);
+  const change = (main: number, to: Buffer | null): KvWrite => {
+    return { table: 'revision', key: Buffer.concat([encodeRevision(main, 0), Buffer.of(1)]), value: to };
   };
+  const isKept = (main: number) => main % 3 !== 0;
+  const mains = Array.from({ length: 2_000 }, (_, main) => main);
+  for (let at = 0; at < mains.length; at += 20) {
+    await store.write(mains.slice(at, at + 20).map((main) => change(main, value)));
+  }
+  await store.write(mains.filter((main) => !isKept(main)).map((main) => change(main, null)));
+  // This reader stalls after its first page.
+  const view = store.view();
+  const pages = view.scan('revision')[Symbol.asyncIterator]();
+  let found = ((await pages.next()).value as unknown[]).length;
 
   const before = await directory.disk.sizeOf('some');
   let most = before;
-  // Without reads: one that is running at the end of a merge keeps the old files until the end of the next merge.
-  await compactWhileWriting(async () => {
+  let isDone = false;
+  const compactAll = async () => {
+    await store.writeTables();
+    for await (const part of store.revisionParts(mains.length)) await part.compact();
+  };
+  const compaction = compactAll().finally(() => (isDone = true));
+  for (let count = 0; !isDone; count++) {
+    for (let main = 1; main < mains.length; main += 30) assert.ok(store.get('revision', change(main, null).key));
+    await store.write([{ table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) }]);
     most = Math.max(most, await directory.disk.sizeOf('some'));
-  });
+  }
+  await compaction;
   const after = await directory.disk.sizeOf('some');
   assert.ok(after < 0.75 * before, `${after} of ${before} bytes are left`);
-  assert.ok(most - before < 100 * MIB, `${most - before} bytes more were needed`);
-  // Whoever writes meanwhile is not undone.
-  await compactWhileWriting((written) => assert.equal(database.get(Buffer.from(last))?.toString(), written));
-  const found: string[] = [];
-  const view = database.snapshot();
-  for await (const page of view.pages({ gte: Buffer.of(0), lt: Buffer.of(255) }))
-    found.push(...page.map(([key]) => String(key)));
+  assert.ok(most - before < 64 * MIB, `${most - before} bytes more were needed`);
+  t.diagnostic(`${most - before} bytes more were needed`);
+  for (let page = await pages.next(); !page.done; page = await pages.next()) found += page.value.length;
+  assert.equal(found, mains.filter(isKept).length);
   await view.close();
-  assert.deepEqual(found, numbers.filter(isKept).map(keyOf));
+  await store.close();
 });
 
 test('an I/O error while reading is damage, which a peer can repair; while writing the disk is failing', () => {

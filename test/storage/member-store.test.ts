@@ -122,7 +122,8 @@ for (const [step, applied, database] of [
     await incoming.finish();
     if (step !== 'received') await member.raftStore.install(snapshot.marker, false);
     // A defragmentation of the old database ends without an error.
-    if (step === 'loaded') await Promise.all([member.keySpace.compact(), member.keySpace.loadSnapshot()]);
+    const compact = () => member.keySpace.withStore((store) => store.compactOtherTables());
+    if (step === 'loaded') await Promise.all([compact(), member.keySpace.loadSnapshot()]);
     await Promise.all([leader.close(), member.close()]);
     const again = await open(member.disk);
     assert.equal(again.keySpace.kv.appliedIndex, applied);

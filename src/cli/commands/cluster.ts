@@ -314,10 +314,7 @@ const maintenanceCommands: readonly Command[] = [
   {
     usage: 'alarm disarm',
     description: 'Disarms all alarms. Fix the cause first: free space, or replace the corrupt member.',
-    examples: [
-      'raftkv alarm disarm',
-      'raftkv compaction 1200 && raftkv defrag --cluster && raftkv alarm disarm  # after NOSPACE',
-    ],
+    examples: ['raftkv alarm disarm', 'raftkv compaction 1200 && raftkv alarm disarm  # after NOSPACE'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
         const alarms: AlarmMember[] = [];
@@ -335,7 +332,8 @@ const maintenanceCommands: readonly Command[] = [
   {
     usage: 'defrag',
     description:
-      'Defragments the storage of the endpoints in --endpoints. This frees disk space after a compaction. ' +
+      'Defragments the storage of the endpoints in --endpoints. Members free most space by themselves ' +
+      'after a compaction; this frees the rest. ' +
       'Endpoints are defragmented one after the other, and continue to serve requests.',
     flags: { cluster },
     examples: ['raftkv defrag --cluster --command-timeout 60s  # the whole cluster, with a lot of data'],

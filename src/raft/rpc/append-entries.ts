@@ -3,7 +3,7 @@ import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import { quorumReached } from '../configuration.js';
 import { checkLeader, checkNewEntries } from '../plausibility.js';
 import type { Raft } from '../raft.js';
-import { sendSnapshotTo } from './install-snapshot.js';
+import { isResponding, sendSnapshotTo } from './install-snapshot.js';
 
 /** Sends `peer` the entries that it lacks, as far as its window allows. */
 export function replicateTo(raft: Raft, peer: MemberId): void {
@@ -13,7 +13,8 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = raft.log.termAt(prevLogIndex);
     if (prevLogTerm === null) {
-      beginSnapshot(raft, peer, progress); // the entries that the peer needs were compacted
+      // The entries that the peer needs were compacted. If it is down, its next reply to a heartbeat leads here again.
+      if (isResponding(raft, progress)) beginSnapshot(raft, peer, progress);
       return;
     }
     const entries = raft.log.slice(progress.nextIndex, raft.options.maxAppendBytes);

@@ -1,5 +1,5 @@
 import type { InstallSnapshotArgs, InstallSnapshotReply, MemberId, SnapshotMarker } from '../messages.js';
-import { StorageError } from '../errors.js';
+import { SnapshotExpiredError, StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
 import type { OutgoingSnapshot } from '../ports.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
@@ -8,6 +8,14 @@ import type { Raft } from '../raft.js';
 
 /** After this many chunks in a row without a reply the transfer is aborted. The next probe starts another one. */
 const MAX_UNANSWERED_CHUNKS = 20;
+
+/** A peer that has not replied to anything, not even to heartbeats, for this many election timeouts is down. */
+const TIMEOUTS_UNTIL_DOWN = 3;
+
+/** Only a peer that responds gets a snapshot, because an open snapshot keeps removed data on the leader's disk. */
+export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
+  return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
+}
 
 /** Sender: sends `peer` a copy of the state machine (Figure 13). One task per transfer. */
 export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progress): Promise<void> {
@@ -18,6 +26,9 @@ export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progr
   try {
     installed = await sendChunks(raft, peer, progress, snapshot, term);
     if (installed && isCurrent(raft, peer, progress, term)) onInstalled(raft, progress, snapshot.marker);
+  } catch (error) {
+    if (!(error instanceof SnapshotExpiredError)) throw error;
+    raft.ports.logger.warn({ peer: peer.toString(16), reason: error.message }, 'aborted a snapshot transfer');
   } finally {
     raft.counts.sentSnapshots[installed ? 'succeeded' : 'failed']++;
     raft.outgoingSnapshots.delete(snapshot.marker);
@@ -66,6 +77,7 @@ async function sendChunks(
     const reply = await raft.ports.transport.installSnapshot(peer, args);
     if (!isCurrent(raft, peer, progress, term)) return false;
     if (!reply) {
+      if (!isResponding(raft, progress)) return false;
       unansweredChunks++;
       await raft.ports.clock.sleep(raft.options.electionTimeoutMs); // the connection to the peer may open again
       continue;
@@ -154,7 +166,17 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
   }
 }
 
-/** Called when the member stops, or needs the disk space. Waits for the chunk that is being written, and discards the snapshot. */
+/** Frees the disk space of an incomplete snapshot when the member has caught up without it, for example from another leader. */
+export function discardNeedlessTransfer(raft: Raft): void {
+  const transfer = raft.incomingTransfer;
+  if (transfer === null || raft.isReceivingSnapshot || !raft.hasStateThrough(transfer.marker.index)) return;
+  raft.incomingTransfer = null;
+  raft.isReceivingSnapshot = true;
+  raft.chunkUnderWay = transfer.incoming.abandon().finally(() => (raft.isReceivingSnapshot = false));
+  raft.spawn(() => raft.chunkUnderWay);
+}
+
+/** Called when the member stops. Waits for the chunk that is being written, and discards the snapshot. */
 export async function abandonTransfer(raft: Raft): Promise<void> {
   await raft.chunkUnderWay.catch(() => undefined); // answerInstallSnapshot handles the failure
   const transfer = raft.incomingTransfer;

@@ -194,6 +194,15 @@ class SimDatabase implements Database {
     return new SimView(this.#disk, this.#stored.visible.clone());
   }
 
+  writeTables(): Promise<void> {
+    return this.compact();
+  }
+
+  /** A simulated database has no tables. */
+  sizeOf(): Promise<number> {
+    return Promise.resolve(0);
+  }
+
   /** Only takes time: a simulated database has no obsolete data. */
   async compact(): Promise<void> {
     this.#checkOpen();

@@ -1,0 +1,62 @@
+import type { KvStateMachine } from '../kv/state-machine.js';
+
+const MIB = 1024 * 1024;
+/** A view that is being read may keep as much removed history as it has data, and this much more. */
+const KEPT_BYTES = 64 * MIB;
+/** What a view may keep when its reader has stalled, or the disk is almost full. */
+const LEAST_KEPT_BYTES = 4 * MIB;
+const STALLED_AFTER_MS = 30_000;
+
+type Sizes = Pick<KvStateMachine, 'bytes' | 'removedBytes' | 'compaction'>;
+
+/** A backup, or a snapshot for a peer, that is being read. */
+export class OpenView {
+  /** Why the member has closed the view. Null: it has not. */
+  expiry: string | null = null;
+  /** The last compaction that was complete when the view was opened. */
+  readonly compaction: number;
+  readonly #dataBytes: number;
+  readonly #removedBytes: number;
+  /** When (clock, ms) the first check after the last read was. */
+  #idleSince = Infinity;
+
+  constructor(
+    private readonly kv: Sizes,
+    readonly close: () => Promise<void>,
+  ) {
+    this.compaction = kv.compaction.flushed;
+    this.#dataBytes = kv.bytes;
+    this.#removedBytes = kv.removedBytes;
+  }
+
+  onRead(): void {
+    this.#idleSince = Infinity;
+  }
+
+  /** Closes the view if it keeps too much. Called periodically. */
+  async limit(now: number, isDiskLow: boolean): Promise<void> {
+    this.#idleSince = Math.min(this.#idleSince, now);
+    const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
+    const keptBytes = this.kv.removedBytes - this.#removedBytes;
+    if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) return;
+    const reason = isDiskLow ? 'the disk is almost full' : 'it was read too slowly';
+    this.expiry = `${reason}, and it kept ${Math.floor(keptBytes / MIB)} MiB of compacted history on disk`;
+    await this.close();
+  }
+}
+
+/**
+ * LevelDB keeps everything that is removed while a view is open, also what was written after the
+ * view was opened. So the member knows its views, and limits what they keep.
+ */
+export class OpenViews extends Set<OpenView> {
+  /** The last compaction whose space no view keeps. Infinity: there is no view. */
+  get compaction(): number {
+    return Math.min(...Array.from(this, (view) => view.compaction));
+  }
+
+  /** See OpenView.limit. */
+  async limit(now: number, isDiskLow: boolean): Promise<void> {
+    for (const view of this) await view.limit(now, isDiskLow);
+  }
+}

@@ -1,0 +1,97 @@
+import { noSpace } from '../kv/alarms.js';
+import type { KvStateMachine } from '../kv/state-machine.js';
+import type { KvStoreOnDisk } from '../storage/kv-store.js';
+import type { KeySpace } from './member-disk.js';
+
+const MIB = 1024 * 1024;
+/** Less garbage in the whole key space is not worth a search. */
+const MIN_GARBAGE_BYTES = MIB;
+/** A part is rewritten when this much of it is garbage. So at most three bytes are kept for each that is freed. */
+const MIN_GARBAGE_PART = 0.25;
+
+/**
+ * Free space that one step needs. LevelDB removes the old files of a merge when the new ones are
+ * complete, and a read that runs at that moment keeps them until the end of the next merge.
+ */
+function bytesForStep(bytesInUse: number): number {
+  return Math.min(16 * MIB + bytesInUse, 64 * MIB);
+}
+
+/**
+ * Returns the space of compacted history to the file system (docs/decisions/0024). It compares the
+ * files with the data in use, part by part, and rewrites the parts with much garbage. It stores
+ * nothing, so after a restart it finds what is left.
+ */
+export class SpaceReclaimer {
+  /** The last compaction whose space was returned. */
+  #done: { readonly kv: KvStateMachine; readonly compaction: number } | null = null;
+  /** The free space before the current step, and how much of it the step may use. */
+  #step: { readonly freeBytes: number; readonly neededBytes: number } | null = null;
+  #lastPass: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly keySpace: Pick<KeySpace, 'kv' | 'views' | 'sizeBytes' | 'withStore'>,
+    private readonly measureFreeBytes: () => Promise<number>,
+    private readonly isStopped: () => boolean,
+  ) {}
+
+  /**
+   * Free space, including what the current step uses and gives back at its end. Otherwise a step
+   * could raise an alarm, or stop the member.
+   */
+  async freeBytes(): Promise<number> {
+    const earlierStep = this.#step;
+    const measured = await this.measureFreeBytes();
+    const step = earlierStep ?? this.#step;
+    return step ? Math.max(measured, Math.min(step.freeBytes, measured + step.neededBytes)) : measured;
+  }
+
+  /**
+   * Returns the space of new compactions. Called periodically, so it continues when the disk had
+   * too little space, or a view kept the history. Resolves to whether the files may have changed.
+   */
+  async reclaim(): Promise<boolean> {
+    const { kv, views } = this.keySpace;
+    const compaction = Math.min(kv.compaction.flushed, views.compaction);
+    if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
+    const hasGarbage = (await this.keySpace.sizeBytes()) - kv.bytes >= MIN_GARBAGE_BYTES;
+    if (hasGarbage && !(await this.#inTurn((store) => this.#rewriteParts(store, MIN_GARBAGE_PART)))) return false;
+    this.#done = { kv, compaction };
+    return hasGarbage;
+  }
+
+  /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
+  async defragment(): Promise<void> {
+    const hadSpace = await this.#inTurn(
+      async (store) => (await this.#rewriteParts(store, -Infinity)) && this.#runStep(() => store.compactOtherTables()),
+    );
+    if (!hadSpace) throw noSpace();
+  }
+
+  /** One pass at a time. A pass resolves to false if it ended for lack of free space. */
+  #inTurn(pass: (store: KvStoreOnDisk) => Promise<boolean>): Promise<boolean> {
+    const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);
+    this.#lastPass = result.catch(() => undefined); // the caller of the pass receives the error
+    return result;
+  }
+
+  async #rewriteParts(store: KvStoreOnDisk, minGarbagePart: number): Promise<boolean> {
+    const { kv } = this.keySpace;
+    if (!(await this.#runStep(() => store.writeTables()))) return false;
+    for await (const { from, to, fileBytes, compact } of store.revisionParts(kv.revision)) {
+      if (this.isStopped()) break;
+      if (fileBytes - kv.storedBytes(from, to) <= minGarbagePart * fileBytes) continue;
+      if (!(await this.#runStep(compact))) return false;
+    }
+    return true;
+  }
+
+  /** Resolves to false, without running the step, if the disk has too little free space. */
+  async #runStep(run: () => Promise<void>): Promise<boolean> {
+    const step = { freeBytes: await this.measureFreeBytes(), neededBytes: bytesForStep(this.keySpace.kv.bytes) };
+    if (step.freeBytes < step.neededBytes) return false;
+    this.#step = step;
+    await run().finally(() => (this.#step = null));
+    return true;
+  }
+}

@@ -1,0 +1,48 @@
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { StorageError } from '../raft/errors.js';
+import { kvDatabase, RAFT_DATABASE } from './disk.js';
+import { LevelDisk, openDataDirectory } from './level-disk.js';
+import { removeObsoleteFiles } from './obsolete-files.js';
+import { RaftStoreOnDisk } from './raft-store.js';
+
+const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
+
+/**
+ * Removes what an earlier process has left in a data directory and no start needs: obsolete files
+ * of LevelDB, and a snapshot that was not installed. Opening the databases does the same, but needs
+ * free space. Resolves to false if the disk is too full for a part of the work.
+ *
+ * @throws DirectoryLockedError, DamageError
+ */
+export async function removeGarbage(path: string, logDir: string | null): Promise<boolean> {
+  const disk = new LevelDisk(path, logDir ?? path);
+  const locations = [RAFT_DATABASE, ...KV_DATABASES].map((name) => disk.locationOf(name));
+  const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
+  let directory = await lock();
+  if (directory === null) {
+    // The lock needs a few blocks. These files contain only messages of LevelDB.
+    for (const location of locations) {
+      for (const name of ['LOG', 'LOG.old']) await rm(join(location, name), { force: true });
+    }
+    directory = await lock();
+  }
+  if (directory === null) return false;
+  try {
+    for (const location of locations) await removeObsoleteFiles(location);
+    for (const name of KV_DATABASES) if (!(await disk.exists(name))) return true;
+    // Only the log knows which of the two is in use.
+    const store = await RaftStoreOnDisk.open(disk).catch(nullIfFull);
+    if (store === null) return false;
+    await store.close();
+    await disk.remove(kvDatabase(store.generation + 1));
+    return true;
+  } finally {
+    await directory.close();
+  }
+}
+
+function nullIfFull(thrown: unknown): null {
+  if (thrown instanceof StorageError && thrown.isFull) return null;
+  throw thrown;
+}
