@@ -1,5 +1,6 @@
 import { CommandKind, encodeCommand } from '../kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../kv/members.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 import { makeEntry } from '../raft/entry-codec.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, Entry, MemberId } from '../raft/messages.js';
@@ -17,6 +18,7 @@ export interface ForceOptions {
   readonly newClusterId: bigint;
   /** Random, below 2^48. Identifies the proposals, like the boot id of a running member. */
   readonly bootId: number;
+  readonly logger?: Logger;
 }
 
 /** `already`: an earlier start created the new cluster, and this call changed nothing. */
@@ -40,7 +42,7 @@ export interface Forced {
  *
  * Rejects with DamageError if the directory has no member, and with MEMBER_REMOVED if the member was removed from its cluster.
  */
-export async function forceNewCluster(disk: Disk, { newClusterId, bootId }: ForceOptions): Promise<Forced> {
+export async function forceNewCluster(disk: Disk, options: ForceOptions): Promise<Forced> {
   const marker = await readMemberMarker(disk);
   if (marker === null || !marker.created) {
     throw new DamageError(disk.path, 'no member has its data here', 'give the data directory of a member');
@@ -57,10 +59,10 @@ export async function forceNewCluster(disk: Disk, { newClusterId, bootId }: Forc
     };
   }
   const isBegun = previous?.stage === 'begun';
-  const clusterId = isBegun ? marker.clusterId : newClusterId;
+  const clusterId = isBegun ? marker.clusterId : options.newClusterId;
   const formerClusterId = isBegun ? previous.formerClusterId : marker.clusterId;
   const forced = (stage: 'begun' | 'done') => ({ ...marker, clusterId, forced: { formerClusterId, stage } });
-  const left = await removeOtherMembers(disk, marker, forced('begun'), bootId);
+  const left = await removeOtherMembers(disk, marker, forced('begun'), options);
   await writeMemberMarker(disk, forced('done'));
   return { kind: 'done', memberId, clusterId, formerClusterId, left };
 }
@@ -69,11 +71,10 @@ async function removeOtherMembers(
   disk: Disk,
   { memberId, clusterId }: MemberMarker,
   begun: MemberMarker,
-  bootId: number,
+  { bootId, logger = silentLogger }: ForceOptions,
 ): Promise<readonly MemberId[]> {
-  const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk);
+  const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk, { logger, isAlone: true });
   try {
-    if (store.keySpace.damage) throw store.keySpace.damage.error;
     const { hardState, snapshot, entries } = store.loaded;
     const log = new RaftLog(snapshot, entries);
     const { voters, learners } = log.configuration;

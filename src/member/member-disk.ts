@@ -5,10 +5,11 @@ import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
 import { SnapshotExpiredError } from '../raft/errors.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
-import { type Disk, kvDatabase } from '../storage/disk.js';
+import { damageFile, type Disk, kvDatabase } from '../storage/disk.js';
 import { DamageError, OtherMemberError, SnapshotStreamError } from '../storage/errors.js';
 import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
 import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
@@ -30,12 +31,19 @@ export interface MemberDisk {
   close(): Promise<void>;
 }
 
+export interface OpenOptions {
+  readonly logger?: Logger;
+  /** No leader will send a snapshot, although the log names other voters. */
+  readonly isAlone?: boolean;
+}
+
 /**
  * Opens the data of a member, or creates them in an empty data directory. Rejects if they are damaged. Exception: if only the
  * key space is damaged and there are other voters, a snapshot from the leader can replace it.
  */
-export async function openMemberDisk(identity: Identity, disk: Disk): Promise<MemberDisk> {
+export async function openMemberDisk(identity: Identity, disk: Disk, options: OpenOptions = {}): Promise<MemberDisk> {
   const { memberId, clusterId } = identity;
+  const { logger = silentLogger } = options;
   const marker = await readMemberMarker(disk);
   if (!marker?.created) await createMember(identity, disk);
   else if (marker.clusterId !== clusterId || marker.memberId !== memberId) {
@@ -45,13 +53,15 @@ export async function openMemberDisk(identity: Identity, disk: Disk): Promise<Me
     );
   }
   const raftStore = await RaftStoreOnDisk.open(disk);
-  const keySpace = new KeySpace(disk, raftStore.generation, await KvStateMachine.open(NO_DATA));
+  const keySpace = new KeySpace(disk, raftStore.generation, await KvStateMachine.open(NO_DATA), logger);
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {
     const loaded = await raftStore.load();
     const log = new RaftLog(loaded.snapshot, loaded.entries);
+    const isAlone = options.isAlone === true || log.configuration.voters.every((voter) => voter === memberId);
+    if (isAlone) await keySpace.rewriteIfDamaged(() => raftStore.install(log.marker, true));
     await keySpace.open(log);
-    if (keySpace.damage && log.configuration.voters.every((voter) => voter === memberId)) throw keySpace.damage.error;
+    if (keySpace.damage && isAlone) throw keySpace.damage.error;
     return { loaded, raftStore, keySpace, close };
   } catch (error) {
     await close();
@@ -103,23 +113,61 @@ function isDamage(error: unknown): error is DamageError | DamagedStoreError {
  * snapshot is written to the database of the next generation, and one write of the log (RaftStore.install) switches to it.
  */
 export class KeySpace {
-  /** Found at the start. Until a snapshot is installed, `kv` is empty and rejects reads, and `index` counts as applied. */
+  /** Found or recorded before the start. Until a snapshot is installed, `kv` is empty and rejects reads, and `index` counts as applied. */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
   /** Called when a read finds damage later. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
   readonly views = new OpenViews();
+  /**
+   * Resolves when damage that a read has found is on record. The process must not end earlier: the
+   * next start may not find it, for example if it is in a filter of LevelDB. Null: none was found.
+   */
+  damageRecorded: Promise<void> | null = null;
   #store: KvStoreOnDisk | null = null;
 
   constructor(
     private readonly disk: Disk,
     private generation: number,
     public kv: KvStateMachine,
+    private readonly logger: Logger,
   ) {}
+
+  /**
+   * For a member that nobody sends a snapshot: if damage is on record, takes a snapshot of its own
+   * database. That verifies every record, and builds the filters and indexes of LevelDB again.
+   *
+   * @param install switches the log to the next generation
+   * @throws DamageError when a record is damaged or missing. The database stays
+   */
+  async rewriteIfDamaged(install: () => Promise<void>): Promise<void> {
+    const found = await this.#recordedDamage();
+    if (found === null) return;
+    this.logger.warn({ found }, 'the key space was found damaged, copying its records to a new database');
+    const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), { create: false });
+    let copy: IncomingSnapshot | null = null;
+    try {
+      copy = await SnapshotWriter.open(this.disk, this.#otherDatabase, () => Promise.resolve());
+      for await (const chunk of snapshotChunks(store.view())) await copy.write(chunk);
+      await copy.finish();
+    } catch (error) {
+      await copy?.abandon();
+      throw error;
+    } finally {
+      await store.close();
+    }
+    await install();
+    this.generation++;
+  }
 
   /** Loads the state machine, or sets `damage`. Rejects if the log has lost entries: a snapshot does not bring them back. */
   async open({ marker, lastIndex }: RaftLog): Promise<void> {
     const { path } = this.disk;
     try {
+      const found = await this.#recordedDamage();
+      if (found !== null) {
+        const location = this.disk.locationOf(kvDatabase(this.generation));
+        throw new DamageError(location, 'damage was found before this start', found);
+      }
       const kv = await this.#load();
       const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
       if (kv.appliedIndex < marker.index || lacksMembers) {
@@ -181,11 +229,17 @@ export class KeySpace {
     this.#store = null;
     this.views.clear();
     await store?.close();
+    await this.damageRecorded;
   }
 
   /** That of the last generation, and of the next one. */
   get #otherDatabase(): string {
     return kvDatabase(this.generation + 1);
+  }
+
+  async #recordedDamage(): Promise<string | null> {
+    const content = await this.disk.readFile(damageFile(kvDatabase(this.generation)));
+    return content && content.toString().trim();
   }
 
   async #load(): Promise<KvStateMachine> {
@@ -227,8 +281,12 @@ export class KeySpace {
   /** Returns the error for the caller of a read or write that has failed. */
   #report(cause: Error): Error {
     if (!isDamage(cause)) return cause;
+    this.damageRecorded ??= this.disk
+      .writeFile(damageFile(kvDatabase(this.generation)), Buffer.from(`${cause.message}\n`))
+      .catch((err: unknown) => this.logger.error({ err }, 'the data directory does not record the damage'));
     const text =
-      'the key space is damaged; start the member again to replace it: see docs/operating.md, "Damaged data"';
+      'the key space is damaged; start the member again. It gets a copy from the leader. A single member ' +
+      'repairs it if all records are intact, and otherwise needs a backup: see docs/operating.md, "Damaged data"';
     const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
     this.onDamage(error);
     return error;

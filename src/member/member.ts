@@ -131,7 +131,7 @@ export class Member implements MemberApi {
 
   /** Opens the data directory, creates the member's data if it is empty, and starts. Rejects if the data are damaged beyond repair. */
   static async start(options: MemberOptions, ports: MemberPorts): Promise<Member> {
-    const disk = await openMemberDisk(options, ports.disk);
+    const disk = await openMemberDisk(options, ports.disk, { logger: ports.logger });
     try {
       if (disk.keySpace.kv.removedMembers.has(options.memberId)) throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
       requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
@@ -198,7 +198,11 @@ export class Member implements MemberApi {
 
   #onFailure(error: Error): void {
     this.#releaseClients();
-    this.ports.onFailure(error);
+    const report = () => this.ports.onFailure(error);
+    const { damageRecorded } = this.disk.keySpace;
+    // A daemon exits in onFailure. A damaged disk may also hang.
+    if (damageRecorded) void Promise.race([damageRecorded, this.clock.sleep(this.timeoutMs)]).then(report);
+    else report();
   }
 
   async #answerPeer(request: PeerRequest): Promise<PeerResponse | null> {

@@ -16,7 +16,7 @@ export async function applyForceNewCluster(config: ServerConfig, disk: Disk, log
   if (config.forceNewCluster) {
     const newClusterId = randomBytes(8).readBigUInt64BE();
     const bootId = randomBytes(6).readUIntBE(0, 6);
-    const { kind, clusterId, formerClusterId, left } = await forceNewCluster(disk, { newClusterId, bootId });
+    const { kind, clusterId, formerClusterId, left } = await forceNewCluster(disk, { newClusterId, bootId, logger });
     const ids = { clusterId: hexId(clusterId), formerClusterId: hexId(formerClusterId) };
     if (kind === 'already') {
       logger.warn(ids, '--force-new-cluster was already executed at an earlier start and has no effect; remove it');

@@ -9,6 +9,11 @@ export function kvDatabase(generation: number): string {
 /** See Database.compact. */
 export const PART_BYTES = 16 * 1024 * 1024;
 
+/** A file that says that damage was found in a database. It is removed with the database. */
+export function damageFile(database: string): string {
+  return `${database}/DAMAGED`;
+}
+
 /** One change of a batch. A null value deletes the key. */
 export interface BatchOperation {
   readonly key: Buffer;
@@ -71,7 +76,7 @@ export interface Disk {
   /** Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing or unreadable. */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
   exists(name: string): Promise<boolean>;
-  /** Removes a closed database, if it exists. */
+  /** Removes a closed database with its `damageFile`, if it exists. */
   remove(name: string): Promise<void>;
   /** null when there is none. */
   readFile(name: string): Promise<Buffer | null>;

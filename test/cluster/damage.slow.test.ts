@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { zeroFirstFilter } from '../storage/fixtures.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { callOnce, Cluster, type MemberProcess, electionTimeoutMs, program, TEST_TIMEOUT_MS } from './harness.js';
@@ -17,6 +18,8 @@ async function clusterWithKey(t: TestContext, members: number): Promise<Cluster>
   const cluster = await Cluster.start({ program, members, electionTimeoutMs });
   t.after(() => cluster.destroy());
   await callOnce(cluster.members[0]!.clientPort, methods.put, { key: 'key', value: valueOf('key') });
+  // So the key is not in the same block of a table as the records that every start looks up.
+  await callOnce(cluster.members[0]!.clientPort, methods.put, { key: 'large', value: 'v'.repeat(10_000) });
   // A restart moves data from LevelDB's log into tables, which are read again for every value that is not cached.
   for (const member of cluster.members) await read(member, 'key');
   await Promise.all(cluster.members.map((member) => member.terminate()));
@@ -63,6 +66,19 @@ test('two of three members stop at damaged data, and receive snapshots after a r
     assert.equal(await read(member, 'key'), valueOf('key'));
     await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
   }
+});
+
+test('a member that a damaged filter has stopped while it applied a put gets a snapshot', raftkvOnly, async (t) => {
+  const cluster = await clusterWithKey(t, 3);
+  const [leader, member] = [await cluster.leader(), (await cluster.followers())[0]!];
+  zeroFirstFilter(join(member.dataDir, 'kv-0'));
+  await callOnce(leader.clientPort, methods.put, { key: 'key', value: 'new', prev_kv: true });
+  assert.equal(await member.ended(), FAILED);
+  member.start();
+  await cluster.memberReady(member);
+  await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
+  assert.equal(await read(member, 'key'), 'new');
+  assert.ok(!readdirSync(member.dataDir).includes('kv-0'));
 });
 
 test('a single member with damaged data keeps them, and does not start again', raftkvOnly, async (t) => {

@@ -1,3 +1,5 @@
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -53,6 +55,43 @@ export function flipped(bytes: Buffer, position: number): Buffer {
   const copy = Buffer.from(bytes);
   copy[position]! ^= 1 << (position % 8);
   return copy;
+}
+
+/** Changes the files with this ending in place, as a failing disk does. `change` returns whether it has changed one. */
+function changeFiles(database: string, ending: string, change: (content: Buffer) => boolean): void {
+  let changed = 0;
+  for (const name of readdirSync(database).filter((file) => file.endsWith(ending))) {
+    const content = readFileSync(join(database, name));
+    if (!change(content)) continue;
+    writeFileSync(join(database, name), content, { flag: 'r+' });
+    changed++;
+  }
+  assert.ok(changed > 0, `no file ${ending} of ${database} was changed`);
+}
+
+function flipIn(content: Buffer, value: Buffer | string): boolean {
+  const at = content.indexOf(value);
+  if (at >= 0) content[at]! ^= 1;
+  return at >= 0;
+}
+
+export function changeInTable(database: string, value: Buffer | string): void {
+  changeFiles(database, '.ldb', (table) => flipIn(table, value));
+}
+
+/** Zeroes 8 bytes of the first Bloom filter of each table. Then a scan finds its first records, and a lookup does not. */
+export function zeroFirstFilter(database: string): void {
+  const name = 'filter.leveldb.BuiltinBloomFilter2';
+  changeFiles(database, '.ldb', (table) => {
+    // The offset of the filters follows their name, as a varint.
+    let offset = 0;
+    for (let at = table.lastIndexOf(name) + name.length, shift = 0; ; at++, shift += 7) {
+      offset |= (table[at]! & 0x7f) << shift;
+      if (table[at]! < 0x80) break;
+    }
+    table.fill(0, offset, offset + 8);
+    return true;
+  });
 }
 
 export function put(key: string, value: string): BatchOperation {

@@ -1,5 +1,6 @@
 import { StorageError } from '../../raft/errors.js';
 import type { Database, DatabaseView, Disk, ScanRange, BatchOperation } from '../../storage/disk.js';
+import { damageFile } from '../../storage/disk.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
   type Batch,
@@ -68,7 +69,10 @@ export class SimDisk implements Disk {
     const stored = this.#closed(name);
     if (stored === undefined) return;
     stored.isDamaged = true;
-    await this.#change('disk remove', () => this.#volume.databases.delete(name));
+    await this.#change('disk remove', () => {
+      this.#volume.databases.delete(name);
+      this.#volume.files.delete(damageFile(name));
+    });
   }
 
   async readFile(name: string): Promise<Buffer | null> {

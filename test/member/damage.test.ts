@@ -1,0 +1,101 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { CommandKind } from '../../src/kv/commands.js';
+import { promised } from '../../src/member/api.js';
+import { isPublished } from '../../src/member/background-tasks.js';
+import type { Member } from '../../src/member/member.js';
+import { CompactionRequest, PutRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { changeInTable, zeroFirstFilter } from '../storage/fixtures.js';
+import { until } from '../until.js';
+import { agreeingPeers, put, startLeader, write } from './support.js';
+
+const FIRST_VALUE = Buffer.from('the first value');
+
+/** A member whose revisions are in a table of LevelDB, and in no cache. */
+async function restarted(t: TestContext, ids: bigint[]) {
+  const { member: first, home } = await startLeader(t, {}, {}, ids);
+  await put(first, 'key', FIRST_VALUE);
+  await put(first, 'overwritten');
+  await put(first, 'overwritten');
+  await Promise.all(Array.from({ length: 50 }, (_, at) => put(first, `other${at}`, Buffer.alloc(200))));
+  await first.stop();
+  const database = join(home.path, 'kv-0');
+  /** Whether the damage was on record when the failure was reported. A daemon exits then. */
+  const failures: { readonly code: unknown; readonly isRecorded: boolean }[] = [];
+  const onFailure = (error: Error) =>
+    failures.push({ code: Reflect.get(error, 'code'), isRecorded: existsSync(join(database, 'DAMAGED')) });
+  const member = (await home.start(agreeingPeers, {}, { onFailure })).member;
+  await until('the start is published', () => isPublished(member));
+  const stopsAtDamage = async () => {
+    await until('the member has stopped', () => failures.length > 0);
+    await member.stop();
+    assert.deepEqual(failures, [{ code: 'MEMBER_DATA_DAMAGED', isRecorded: true }]);
+  };
+  return { member, home, database, stopsAtDamage };
+}
+
+const get = (member: Member) =>
+  promised<{ readonly body: Buffer }>((done) =>
+    member.range(RangeRequest.decode(RangeRequest.encode({ key: 'key', serializable: true })), {}, done),
+  );
+
+function watchHistory(member: Member): Promise<void> {
+  const request = { key: 'key', rangeEnd: '', startRevision: 2, prevKv: false, noPut: false, noDelete: false };
+  return new Promise((resolve, onFailed) => {
+    member.watch(request, { onEvents: () => (resolve(), true), onCompacted: () => resolve(), onFailed });
+  });
+}
+
+async function readBackup(member: Member): Promise<void> {
+  const backup = await member.openBackup();
+  try {
+    while ((await backup.nextChunk()) !== null);
+  } finally {
+    await backup.close();
+  }
+}
+
+const readers: Record<string, (member: Member) => Promise<unknown>> = {
+  'a read': get,
+  'a put with prev_kv': (member) => write(member, CommandKind.put, PutRequest.encode({ key: 'key', prevKv: true })),
+  'a watch': watchHistory,
+  'a hash': (member) => member.hashKV(0),
+  'a compaction': (member) => member.compact(CompactionRequest.encode({ revision: 10, physical: true })),
+  'a backup': readBackup,
+};
+
+for (const [name, read] of Object.entries(readers)) {
+  test(`after ${name} has found damage, the next start waits for a snapshot`, async (t) => {
+    const { member, home, database, stopsAtDamage } = await restarted(t, [1n, 2n, 3n]);
+    // A backup uses no filters.
+    if (read === readBackup) changeInTable(database, FIRST_VALUE);
+    else zeroFirstFilter(database);
+    await assert.rejects(read(member));
+    await stopsAtDamage();
+    assert.equal((await home.start()).member.applier.isDamaged, true);
+  });
+}
+
+test('a single member rewrites a key space whose records are intact', async (t) => {
+  const { member, home, database, stopsAtDamage } = await restarted(t, [1n]);
+  zeroFirstFilter(database);
+  await assert.rejects(get(member));
+  await stopsAtDamage();
+  for (let start = 0; start < 2; start++) {
+    const again = (await home.start()).member;
+    assert.ok((await get(again)).body.includes(FIRST_VALUE));
+    await again.stop();
+    assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [false, true]);
+  }
+});
+
+test('a single member keeps a key space with a damaged record, and does not start', async (t) => {
+  const { member, home, database, stopsAtDamage } = await restarted(t, [1n]);
+  changeInTable(database, FIRST_VALUE);
+  await assert.rejects(get(member));
+  await stopsAtDamage();
+  await assert.rejects(home.start(), { code: 'STORAGE_DAMAGE' });
+  assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [true, false]);
+});
