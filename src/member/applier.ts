@@ -272,7 +272,7 @@ export class Applier implements StateMachine {
   }
 }
 
-function decodeOrRefuse(payload: Buffer): Command | KvError {
+export function decodeOrRefuse(payload: Buffer): Command | KvError {
   try {
     return decodeCommand(payload);
   } catch (thrown) {

@@ -52,7 +52,7 @@ export async function openMemberDisk(identity: Identity, disk: Disk, options: Op
         `expected member ${hexId(memberId)} of cluster ${hexId(clusterId)}`,
     );
   }
-  const raftStore = await RaftStoreOnDisk.open(disk);
+  const raftStore = await RaftStoreOnDisk.open(disk, logger);
   const keySpace = new KeySpace(disk, raftStore.generation, await KvStateMachine.open(NO_DATA), logger);
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {
@@ -146,7 +146,7 @@ export class KeySpace {
     const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), { create: false });
     let copy: IncomingSnapshot | null = null;
     try {
-      copy = await SnapshotWriter.open(this.disk, this.#otherDatabase, () => Promise.resolve());
+      copy = await SnapshotWriter.open(this.disk, this.#otherDatabase);
       for await (const chunk of snapshotChunks(store.view())) await copy.write(chunk);
       await copy.finish();
     } catch (error) {

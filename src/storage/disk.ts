@@ -63,6 +63,16 @@ export interface DatabaseView {
   close(): Promise<void>;
 }
 
+/** The part of a write-ahead log from its first incomplete or damaged batch on. */
+export interface UnreadableEnd {
+  readonly path: string;
+  readonly offset: number;
+  readonly sizeBytes: number;
+  /** The bytes of the batches before `offset`, and from it on. See `findValues`. */
+  readonly before: Buffer;
+  readonly after: Buffer;
+}
+
 /**
  * The data directory of one member: databases and small files, by name.
  *
@@ -75,6 +85,8 @@ export interface Disk {
   locationOf(name: string): string;
   /** Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing or unreadable. */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
+  /** What `open` would discard without an error. The database must be closed. Changes nothing. */
+  unreadableEnds(name: string): Promise<UnreadableEnd[]>;
   exists(name: string): Promise<boolean>;
   /** Removes a closed database with its `damageFile`, if it exists. */
   remove(name: string): Promise<void>;

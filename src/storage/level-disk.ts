@@ -5,10 +5,11 @@ import { asError } from '../lib/errors.js';
 import { makeDirectory, replaceFile } from '../lib/files.js';
 import { exponentialBounds, Histogram } from '../lib/histogram.js';
 import { lockDirectory } from './directory-lock.js';
-import { type Database, type Disk, RAFT_DATABASE } from './disk.js';
+import { type Database, type Disk, RAFT_DATABASE, type UnreadableEnd } from './disk.js';
 import { DamageError } from './errors.js';
 import { errorCode, exists, freeBytesAt, nullIfMissing } from './files.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
+import { unreadableEndOf } from './write-ahead-log.js';
 
 const MIB = 1024 * 1024;
 
@@ -95,6 +96,22 @@ export class LevelDisk implements Disk {
     } catch (thrown) {
       throw storageFailure(location, 'opened', thrown);
     }
+  }
+
+  async unreadableEnds(name: string): Promise<UnreadableEnd[]> {
+    const location = this.locationOf(name);
+    const ends: UnreadableEnd[] = [];
+    try {
+      for (const file of await readdir(location)) {
+        if (!/^\d+\.log$/.test(file)) continue;
+        const path = join(location, file);
+        const end = unreadableEndOf(path, await readFile(path));
+        if (end) ends.push(end);
+      }
+    } catch (thrown) {
+      throw storageFailure(location, 'opened', thrown);
+    }
+    return ends;
   }
 
   exists(name: string): Promise<boolean> {

@@ -138,6 +138,18 @@ export class RaftChunks {
   }
 }
 
+/** The chunks that end after `index`. Earlier ones are not read. @throws CorruptRecordError */
+export async function* chunksAfter(database: Database, index: LogIndex): AsyncIterable<Entry[]> {
+  const view = database.snapshot();
+  try {
+    for await (const page of view.pages({ gte: chunkKey(index + 1), lt: CHUNK_RANGE.lt })) {
+      for (const [key, records] of page) yield decodeChunk(key, records);
+    }
+  } finally {
+    await view.close();
+  }
+}
+
 function decodeChunk(key: Buffer, records: Buffer | undefined): Entry[] {
   const entries = records ? decodeRecords(records) : [];
   const last = entries.at(-1);

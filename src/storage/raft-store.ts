@@ -1,26 +1,32 @@
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
 import type { Entry, HardState, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
+import { MalformedMessageError } from '../rpc/wire.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
-import { type BatchOperation, type Database, type Disk, RAFT_DATABASE } from './disk.js';
+import { type BatchOperation, type Database, type Disk, RAFT_DATABASE, type UnreadableEnd } from './disk.js';
 import { DamageError, LogElsewhereError } from './errors.js';
 import { RaftChunks } from './raft-chunks.js';
+import { findValues } from './write-ahead-log.js';
 
 /** The keys of LogState and KnownMembers. All other keys are those of chunks. */
 export const STATE_KEY = Buffer.from('s');
 const MEMBERS_KEY = Buffer.from('m');
 
 /**
- * LevelDB takes damage near the end of its write-ahead log for an interrupted write, and silently goes back to an earlier state. So this file
+ * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So this file
  * in the data directory records how many writes the log has at least. It is replaced before a change of term, vote, starts or generation is
  * acknowledged, and when the store is closed. For entries that would cost too much: docs/decisions/0003.
  */
 export const CHECKPOINT_FILE = 'log.json';
 type Checkpoint = Pick<LogState, 'serial' | 'writes'>;
+
+/** Enough for a LogState with more than 100 members. */
+const MAX_STATE_BYTES = 1024;
 
 /** Entries of one write. Limits how long the first of them waits for the last. */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
@@ -106,11 +112,19 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /** Call load() next. @throws DamageError, LogElsewhereError */
-  static async open(disk: Disk): Promise<RaftStoreOnDisk> {
+  static async open(disk: Disk, logger: Logger = silentLogger): Promise<RaftStoreOnDisk> {
     const path = disk.locationOf(RAFT_DATABASE);
-    const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
-    if (checkpoint === null) throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+    const checkpoint = await readCheckpoint(disk);
     if (!(await disk.exists(RAFT_DATABASE))) throw new LogElsewhereError(disk.path, `${path} does not exist`);
+    // First, because LevelDB deletes these files when it opens the database.
+    for (const end of await disk.unreadableEnds(RAFT_DATABASE)) {
+      assertOnlyLastWrite(end, checkpoint.serial);
+      logger.warn(
+        { path: end.path, offset: end.offset, sizeBytes: end.sizeBytes },
+        'discarding the unreadable end of the log. A crash during a write causes this, and then nothing ' +
+          'acknowledged is lost. If the disk is damaged, acknowledged writes may be lost: check it',
+      );
+    }
     const database = await disk.open(RAFT_DATABASE, { create: false });
     const read = (key: Buffer, what: string): Buffer => {
       const record = unseal(database.get(key) ?? Buffer.alloc(0));
@@ -119,7 +133,7 @@ export class RaftStoreOnDisk implements RaftStore {
     };
     try {
       const state = LogState.decode(read(STATE_KEY, 'term and vote'));
-      if (state.serial !== checkpoint.serial) throw new LogElsewhereError(disk.path, `${path} is that of another one`);
+      assertOwnLog(disk, state, checkpoint);
       if (state.writes < checkpoint.writes) {
         throw new DamageError(path, `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`);
       }
@@ -281,10 +295,51 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 }
 
+/** @throws DamageError */
+export async function readCheckpoint(disk: Disk): Promise<Checkpoint> {
+  const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
+  if (checkpoint === null) throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+  return checkpoint;
+}
+
+export function assertOwnLog(disk: Disk, state: LogState, checkpoint: Checkpoint): void {
+  if (state.serial === checkpoint.serial) return;
+  throw new LogElsewhereError(disk.path, `${disk.locationOf(RAFT_DATABASE)} is that of another one`);
+}
+
+/**
+ * A write begins when the one before it is synced. So a crash can leave only the last one incomplete,
+ * which was not acknowledged. If a later one follows, the disk has damaged a synced write.
+ *
+ * Each write contains its number in a LogState. No value of a client passes for one, because clients
+ * do not know the serial number.
+ */
+function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
+  const writesIn = (batches: Buffer): number[] => {
+    const numbers: number[] = [];
+    for (const record of findValues(batches, STATE_KEY, MAX_STATE_BYTES)) {
+      const state = decodeState(record);
+      if (state?.serial === serial) numbers.push(state.writes);
+    }
+    return numbers;
+  };
+  const [lastIntact, later] = [writesIn(before).at(-1), writesIn(after)];
+  const last = later.at(-1) ?? 0;
+  const firstUnreadable = lastIntact === undefined ? (later[0] ?? 0) : lastIntact + 1;
+  if (last <= firstUnreadable) return;
+  const found = `the write at byte ${offset} is damaged, and at least ${last - firstUnreadable} more follow it`;
+  throw new DamageError(path, `${found}, so acknowledged writes would be lost`);
+}
+
 /** Null when the record is damaged. */
 export function decodeState(record: Buffer): LogState | null {
   const content = unseal(record);
-  return content && LogState.decode(content);
+  try {
+    return content && LogState.decode(content);
+  } catch (thrown) {
+    if (thrown instanceof MalformedMessageError) return null;
+    throw thrown;
+  }
 }
 
 function fieldsOf({ index, term, configuration }: SnapshotMarker) {

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { promised } from '../../src/member/api.js';
+import { type KvResult, promised } from '../../src/member/api.js';
 import { isPublished } from '../../src/member/background-tasks.js';
 import type { Member } from '../../src/member/member.js';
 import { CompactionRequest, PutRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -37,7 +37,7 @@ async function restarted(t: TestContext, ids: bigint[]) {
 }
 
 const get = (member: Member) =>
-  promised<{ readonly body: Buffer }>((done) =>
+  promised<KvResult>((done) =>
     member.range(RangeRequest.decode(RangeRequest.encode({ key: 'key', serializable: true })), {}, done),
   );
 
@@ -85,7 +85,7 @@ test('a single member rewrites a key space whose records are intact', async (t) 
   await stopsAtDamage();
   for (let start = 0; start < 2; start++) {
     const again = (await home.start()).member;
-    assert.ok((await get(again)).body.includes(FIRST_VALUE));
+    assert.ok(Buffer.from((await get(again)).body).includes(FIRST_VALUE));
     await again.stop();
     assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [false, true]);
   }

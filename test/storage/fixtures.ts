@@ -79,6 +79,10 @@ export function changeInTable(database: string, value: Buffer | string): void {
   changeFiles(database, '.ldb', (table) => flipIn(table, value));
 }
 
+export function changeInWriteAheadLog(database: string, value: string): void {
+  changeFiles(database, '.log', (content) => flipIn(content, value));
+}
+
 /** Zeroes 8 bytes of the first Bloom filter of each table. Then a scan finds its first records, and a lookup does not. */
 export function zeroFirstFilter(database: string): void {
   const name = 'filter.leveldb.BuiltinBloomFilter2';

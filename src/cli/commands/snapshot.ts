@@ -20,14 +20,26 @@ const save: Command = {
   description:
     'Saves a snapshot of the member at the endpoint to a file. It contains keys with their history, leases, users and roles. ' +
     'The file appears only after it is complete, verified and synced to disk.',
-  examples: ['raftkv snapshot save backup.db  # restore it with raftkv snapshot restore'],
-  async run({ args: [path = ''], globals }) {
+  flags: {
+    'data-dir': value('save the data directory of a stopped member instead, also if its log is damaged'),
+    'wal-dir': value('with --data-dir: the separate directory of its Raft log'),
+  },
+  examples: [
+    'raftkv snapshot save backup.db  # restore it with raftkv snapshot restore',
+    'raftkv snapshot save backup.db --data-dir n1  # from a member that does not start',
+  ],
+  async run(call) {
+    const {
+      args: [path = ''],
+      globals,
+    } = call;
+    const [dataDir, walDir] = [call.text('data-dir'), call.text('wal-dir')];
+    if (dataDir !== '') return saveStopped(dataDir, walDir || null, path);
+    if (walDir !== '') throw new Failure(ExitCode.badArguments, '--wal-dir needs --data-dir');
     if (globals.endpoints.length > 1)
       throw new Failure(ExitCode.error, 'a snapshot is taken from one member; select one with --endpoints');
     try {
-      const directory = dirname(path);
-      if (!existsSync(directory))
-        throw new Failure(ExitCode.error, `directory ${directory} does not exist; create it first`);
+      requireDirectoryOf(path);
       let version = '';
       await replaceFile(path, async ({ fd }, partialPath) => {
         const onResponse = (response: SnapshotResponse): void => {
@@ -45,6 +57,20 @@ const save: Command = {
     }
   },
 };
+
+function requireDirectoryOf(path: string): void {
+  const directory = dirname(path);
+  if (existsSync(directory)) return;
+  throw new Failure(ExitCode.error, `directory ${directory} does not exist; create it first`);
+}
+
+async function saveStopped(dataDir: string, walDir: string | null, path: string): Promise<void> {
+  requireDirectoryOf(path);
+  const { saveDirectory } = await import('../../server/save-directory.js');
+  const { revision, loss } = await saveDirectory(dataDir, walDir, path);
+  if (loss !== null) note(`warning: the snapshot may lack acknowledged writes after revision ${revision}: ${loss}`);
+  await writeOut([`Snapshot saved at ${path}\n`]);
+}
 
 const skipHashCheck = toggle("accept a file with a wrong or missing hash, such as a copy of etcd's member/snap/db");
 

@@ -57,6 +57,11 @@ export class SimDisk implements Disk {
     return new SimDatabase(this, name, stored, this.#volume);
   }
 
+  /** A simulated database has no write-ahead log. */
+  async unreadableEnds(): Promise<never[]> {
+    return [];
+  }
+
   async exists(name: string): Promise<boolean> {
     return this.#volume.databases.has(name) || this.#volume.files.has(name);
   }

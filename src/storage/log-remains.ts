@@ -1,0 +1,57 @@
+import { CorruptRecordError } from '../raft/errors.js';
+import type { Entry, LogIndex } from '../raft/messages.js';
+import type { LogState } from '../rpc/generated/raftkv.store.js';
+import { type Database, type Disk, RAFT_DATABASE } from './disk.js';
+import { DamageError } from './errors.js';
+import { chunksAfter } from './raft-chunks.js';
+import { assertOwnLog, decodeState, readCheckpoint, STATE_KEY } from './raft-store.js';
+
+/** Reads what is readable of a log that may be damaged. Opening it discards the rest, so use a copy. */
+export class LogRemains {
+  private constructor(
+    private readonly database: Database,
+    readonly state: LogState,
+    /** Writes after `state` may be lost. */
+    readonly hasLostWrites: boolean,
+  ) {}
+
+  /** @throws DamageError if nothing is readable, LogElsewhereError if it is the log of another member */
+  static async open(disk: Disk): Promise<LogRemains> {
+    const path = disk.locationOf(RAFT_DATABASE);
+    const hasUnreadableEnd = (await disk.unreadableEnds(RAFT_DATABASE)).length > 0;
+    const database = await disk.open(RAFT_DATABASE, { create: false });
+    try {
+      const state = decodeState(database.get(STATE_KEY) ?? Buffer.alloc(0));
+      if (state === null) throw new DamageError(path, 'the record of term and vote is missing or damaged');
+      const checkpoint = await readCheckpoint(disk);
+      assertOwnLog(disk, state, checkpoint);
+      return new LogRemains(database, state, hasUnreadableEnd || state.writes < checkpoint.writes);
+    } catch (thrown) {
+      await database.close();
+      throw thrown;
+    }
+  }
+
+  /** The entries that follow the given one, up to the first that is damaged or missing. */
+  async entriesAfter(index: LogIndex, term: number): Promise<Entry[]> {
+    const found: Entry[] = [];
+    try {
+      for await (const chunk of chunksAfter(this.database, index)) {
+        for (const entry of chunk) {
+          if (entry.index <= index) continue;
+          const last = found.at(-1) ?? { index, term };
+          if (entry.index !== last.index + 1 || entry.term < last.term) return found;
+          found.push(entry);
+        }
+      }
+    } catch (thrown) {
+      // The caller sees from `state.lastIndex` what is missing.
+      if (!(thrown instanceof CorruptRecordError || thrown instanceof DamageError)) throw thrown;
+    }
+    return found;
+  }
+
+  close(): Promise<void> {
+    return this.database.close();
+  }
+}

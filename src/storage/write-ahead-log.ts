@@ -1,0 +1,77 @@
+import { crc32c } from './crc32c.js';
+import type { UnreadableEnd } from './disk.js';
+
+/*
+ * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or several
+ * if it crosses the end of a block. A record begins with a checksum (4 bytes, little-endian), its
+ * length (2) and its type (1). The rest of a block that is too short for this header is unused.
+ */
+const BLOCK_BYTES = 32 * 1024;
+const LENGTH_AT = 4;
+const TYPE_AT = 6;
+const HEADER_BYTES = 7;
+const WHOLE_BATCH = 1;
+const END_OF_BATCH = 4;
+
+/** Null if the file consists of complete batches with right checksums. */
+export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
+  const offset = endOfIntactBatches(content);
+  if (offset === content.length) return null;
+  return {
+    path,
+    offset,
+    sizeBytes: content.length - offset,
+    before: joinBlocks(content, 0, offset),
+    after: joinBlocks(content, offset, content.length),
+  };
+}
+
+function endOfIntactBatches(content: Buffer): number {
+  let intact = 0;
+  for (let at = 0, end; at + HEADER_BYTES <= content.length; at = nextRecordAt(end)) {
+    end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
+    if (end > content.length || content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) break;
+    const type = content[at + TYPE_AT];
+    if (type === WHOLE_BATCH || type === END_OF_BATCH) intact = end;
+  }
+  return intact;
+}
+
+function nextRecordAt(end: number): number {
+  const restOfBlock = BLOCK_BYTES - (end % BLOCK_BYTES);
+  return restOfBlock < HEADER_BYTES ? end + restOfBlock : end;
+}
+
+/** A checksum as LevelDB stores it. */
+function masked(checksum: number): number {
+  return (((checksum >>> 15) | (checksum << 17)) + 0xa282ead8) >>> 0;
+}
+
+/** A part of the file without the first header of each block, so that no value is interrupted. */
+function joinBlocks(content: Buffer, start: number, end: number): Buffer {
+  const parts: Buffer[] = [];
+  for (let block = start - (start % BLOCK_BYTES); block < end; block += BLOCK_BYTES) {
+    parts.push(content.subarray(Math.max(start, block + HEADER_BYTES), Math.min(end, block + BLOCK_BYTES)));
+  }
+  return Buffer.concat(parts);
+}
+
+/** A longer varint is not the length of a value that `findValues` looks for. */
+const MAX_LENGTH_BYTES = 2;
+const PUT = 1;
+
+/**
+ * Searches the bytes of batches, which may be damaged, for all that looks like a put of `key`. The
+ * caller must verify each value: the bytes can also be part of another value.
+ *
+ * @param key shorter than 128 bytes
+ */
+export function* findValues(batches: Buffer, key: Buffer, maxBytes: number): Iterable<Buffer> {
+  const put = Buffer.concat([Buffer.of(PUT, key.length), key]);
+  for (let at = batches.indexOf(put); at >= 0; at = batches.indexOf(put, at + 1)) {
+    const [low = 0, high = 0] = batches.subarray(at + put.length, at + put.length + MAX_LENGTH_BYTES);
+    const length = low < 0x80 ? low : (low & 0x7f) + high * 0x80;
+    const start = at + put.length + (low < 0x80 ? 1 : MAX_LENGTH_BYTES);
+    if (length <= maxBytes) yield batches.subarray(start, start + length);
+  }
+}
