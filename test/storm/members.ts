@@ -1,6 +1,7 @@
-import { readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { kvDatabase } from '../../src/storage/disk.js';
 import { Cluster, type MemberProcess } from '../cluster/harness.js';
 import { SmallDisk } from '../cluster/small-disk.js';
 import { anonymousMemoryOf, RunTime } from './processes.js';
@@ -52,9 +53,12 @@ export class Member {
 
   /** The size of the files of the key space. */
   get fileBytes(): number {
-    const folder = join(this.process.dataDir, 'kv');
-    const sizeOf = (file: string) => statSync(join(folder, file), { throwIfNoEntry: false })?.size ?? 0;
-    return readdirSync(folder).reduce((sum, file) => sum + sizeOf(file), 0);
+    const folders = [0, 1].map((generation) => join(this.process.dataDir, kvDatabase(generation)));
+    const files = folders
+      .filter((folder) => existsSync(folder))
+      .flatMap((folder) => readdirSync(folder).map((file) => join(folder, file)));
+    if (files.length === 0) throw new Error(`found no files in ${folders.join(' or ')}`);
+    return files.reduce((sum, file) => sum + (statSync(file, { throwIfNoEntry: false })?.size ?? 0), 0);
   }
 
   async start(extraArgs: readonly string[] = []): Promise<void> {
