@@ -18,9 +18,10 @@ const QUOTA_BYTES = 300 * MIB;
 /** The heap, the caches, the log and the account of the clients at their limits, and garbage. */
 const MAX_MEMORY_BYTES = 1024 * MIB;
 /** So long that a busy machine causes no election. The probe finds the turns that would. */
-const ELECTION_TIMEOUT_MS = 10_000;
+export const ELECTION_TIMEOUT_MS = 10_000;
 const PROBE = fileURLToPath(new URL('turn-probe.cjs', import.meta.url));
 const SAMPLE_MS = 50;
+const NATIVE_FRAMES = /^ ?\d+: 0x.*\n/gm;
 const SHOWN_LOG_CHARACTERS = 2_500;
 
 /** A member of a storm, and what can be measured from outside. */
@@ -28,6 +29,8 @@ export class Member {
   /** Whether it has to serve: it has started, and no fault keeps it away. */
   isOnDuty = false;
   longestTurnMs = 0;
+  /** The real time of the slowest turn. */
+  longestPauseMs = 0;
   peakMemoryBytes = 0;
   /** Null without the privilege to mount one. */
   readonly disk: SmallDisk | null;
@@ -68,9 +71,6 @@ export class Member {
     this.process.start(extraArgs, ['env', 'MALLOC_ARENA_MAX=1', nodeOptions, `STORM_TURNS=${this.#turnsFile}`]);
     this.#isStarted = true;
     await this.#becomeReady();
-    // Loading the program is a long turn, which no client causes.
-    writeFileSync(this.#turnsFile, '');
-    this.isOnDuty = true;
   }
 
   async kill(): Promise<void> {
@@ -88,7 +88,6 @@ export class Member {
   async thaw(): Promise<void> {
     this.process.resume();
     await this.#becomeReady();
-    this.isOnDuty = true;
   }
 
   /** The metrics without labels. */
@@ -101,7 +100,7 @@ export class Member {
   sample(): void {
     if (!this.#isStarted) return;
     if (!this.process.isRunning) {
-      const output = this.process.log.slice(-SHOWN_LOG_CHARACTERS);
+      const output = this.process.log.replace(NATIVE_FRAMES, '').slice(-SHOWN_LOG_CHARACTERS);
       this.verdict.abort('no member exits', `${this.name} has ended. Its last output:\n${output}`);
       return;
     }
@@ -111,15 +110,19 @@ export class Member {
       const evidence = `${this.name} uses ${mib(bytes)}, more than ${mib(MAX_MEMORY_BYTES)}`;
       this.verdict.abort('memory stays within its limit', evidence);
     }
-    if (this.isOnDuty) {
-      const turnsMs = readFileSync(this.#turnsFile, 'latin1').split('\n').map(Number);
-      this.longestTurnMs = Math.max(this.longestTurnMs, ...turnsMs);
+    if (!this.isOnDuty) return;
+    for (const [, cpuMs, realMs] of readFileSync(this.#turnsFile, 'latin1').matchAll(/(\d+) (\d+)\n/g)) {
+      this.longestTurnMs = Math.max(this.longestTurnMs, Number(cpuMs));
+      this.longestPauseMs = Math.max(this.longestPauseMs, Number(realMs));
     }
   }
 
   async #becomeReady(): Promise<void> {
     const what = `${this.name} becomes ready`;
     await this.verdict.eventually('the honest client is served', what, () => httpAt(this.port, '/readyz'));
+    // Loading the program and being frozen are long turns, which no client causes.
+    writeFileSync(this.#turnsFile, '');
+    this.isOnDuty = true;
   }
 }
 

@@ -1,10 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { checkAccountLimit, checkAtRest, checkFiles, checkNoAlarm, leadership } from './checks.js';
 import { HonestClient } from './honest-client.js';
 import { Ledger, LEDGER_FOLDER } from './ledger.js';
-import { type Member, prepareMembers, startAll } from './members.js';
+import { ELECTION_TIMEOUT_MS, type Member, prepareMembers, startAll } from './members.js';
 import type { Plan } from './plan.js';
 import { mib } from './requests.js';
 import { LARGE_KEYS, Scene, SMALL_KEYS, type Trouble } from './trouble.js';
@@ -114,17 +113,24 @@ class Storm {
     honest.expectsAlarm ||= troubles.some(({ raisesAlarm }) => raisesAlarm);
 
     await Promise.all(troubles.map((trouble, index) => trouble.run(scenes[index] as Scene)));
-    await sleep(HOLD_MS);
+    await verdict.wait(HOLD_MS);
     await honest.useEverything();
     await Promise.all(members.map((member) => checkAccountLimit(member, verdict)));
 
     this.close();
     await Promise.all(scenes.map((scene) => scene.repair()));
     const after = await leadership(members, verdict);
-    if (after.term !== term && !troubles.some(({ changesTerm }) => changesTerm)) {
-      verdict.report('no term changes without a fault', `${wave}: from ${term} to ${after.term}`);
-    }
     this.#checkMembers(wave);
+    if (after.term !== term && !troubles.some(({ changesTerm }) => changesTerm)) {
+      this.#onElection(`${wave}: from term ${term} to ${after.term}`);
+    }
+  }
+
+  /** A pause of a member is a fault too. If its own work is the cause, its turn is too long. */
+  #onElection(evidence: string): void {
+    const pauseMs = Math.max(...this.members.map((member) => member.longestPauseMs));
+    if (pauseMs < ELECTION_TIMEOUT_MS / 2) this.verdict.report('no term changes without a fault', evidence);
+    else this.#unchecked.add(`the election in ${evidence}, after a pause of ${pauseMs} ms`);
   }
 
   /** Checks the cluster after the last wave. */

@@ -1,6 +1,5 @@
 import type { ClientRequest } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
 import type { HonestClient } from './honest-client.js';
@@ -14,7 +13,7 @@ export const SMALL_KEYS = { folder: 'small/', count: 3_000, valueBytes: 100 };
 export const LARGE_KEYS = { folder: 'large/', count: 4, valueBytes: 1_000_000 };
 
 /** A member owes a hostile client no response. The client waits this long for it. */
-const HOSTILE_WAIT_MS = 3_000;
+const HOSTILE_WAIT_MS = 2_000;
 
 /** One kind of hostile or careless client, or of fault. */
 export interface Trouble {
@@ -110,7 +109,9 @@ export class Scene {
 
   /** Waits a while for requests that may fail, or may never end. */
   async waitFor(requests: readonly Promise<unknown>[]): Promise<void> {
-    await Promise.race([Promise.allSettled(requests), sleep(HOSTILE_WAIT_MS, null, { ref: false })]);
+    let isDone = false;
+    void Promise.allSettled(requests).then(() => (isDone = true));
+    await this.stage.verdict.wait(HOSTILE_WAIT_MS, () => isDone);
   }
 
   /** Waits a while for the member to take what was sent. */

@@ -1,13 +1,15 @@
-// Loaded into each member of a storm. Appends the length of each long turn of the event loop to the
-// file STORM_TURNS. The length is the CPU time of the main thread between two calls of a timer, so
-// the time in which the member waits for a busy machine does not count.
+// Loaded into each member of a storm. Appends a line for each long turn of the event loop to the file
+// STORM_TURNS: the CPU time of the main thread between two calls of a timer, and the real time. The
+// first does not include the time in which the member waits for a busy machine.
 'use strict';
 const { appendFileSync, readFileSync } = require('node:fs');
+const { performance } = require('node:perf_hooks');
 const process = require('node:process');
 const { setInterval } = require('node:timers');
 
-const INTERVAL_MS = 10;
-const MIN_RECORDED_MS = 50;
+const INTERVAL_MS = 20;
+const MIN_RECORDED_CPU_MS = 50;
+const MIN_RECORDED_REAL_MS = 1_000;
 /** The unit of times in /proc. */
 const TICK_MS = 10;
 
@@ -18,11 +20,15 @@ function cpuMs() {
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
-let beforeMs = cpuMs();
+const read = () => ({ cpuMs: cpuMs(), realMs: Math.round(performance.now()) });
+
+let before = read();
 setInterval(() => {
-  const nowMs = cpuMs();
-  if (nowMs - beforeMs >= MIN_RECORDED_MS) {
-    appendFileSync(process.env.STORM_TURNS, `${nowMs - beforeMs}\n`);
+  const now = read();
+  const turnCpuMs = now.cpuMs - before.cpuMs;
+  const turnRealMs = now.realMs - before.realMs;
+  if (turnCpuMs >= MIN_RECORDED_CPU_MS || turnRealMs >= MIN_RECORDED_REAL_MS) {
+    appendFileSync(process.env.STORM_TURNS, `${turnCpuMs} ${turnRealMs}\n`);
   }
-  beforeMs = nowMs;
+  before = now;
 }, INTERVAL_MS).unref();

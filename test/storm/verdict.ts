@@ -34,6 +34,12 @@ export class Verdict {
     this.#nowMs += ms;
   }
 
+  /** Resolves after this time, or when `isDone`, or when the storm is over. */
+  async wait(ms: number, isDone = () => false): Promise<void> {
+    const endMs = this.#nowMs + ms;
+    while (this.#nowMs < endMs && !isDone() && !this.#isOver) await sleep(POLL_MS);
+  }
+
   /** Records a violation after which the storm can go on. */
   report(assertion: Assertion, evidence: string): void {
     if (!this.#isOver && !this.violations.has(assertion)) {

@@ -6,9 +6,10 @@ import { KIB, type Metadata } from '../requests.js';
 /* Frames that an ordinary client would not send. */
 
 const MAX_FRAME_BYTES = 16 * KIB;
-const METHOD_AND_SCHEME = Buffer.of(0x83, 0x86);
+export const METHOD_AND_SCHEME = Buffer.of(0x83, 0x86);
 /** Refers to the field that was indexed last. */
 export const LATEST_FIELD = Buffer.of(0xbe);
+export const FIELD_BEFORE_LATEST = Buffer.of(0xbf);
 
 export const GZIP: Metadata = [['grpc-encoding', 'gzip']];
 export const gzipMessage = (content: Buffer): Buffer => message(gzipSync(content), 1);
@@ -16,9 +17,9 @@ export const gzipMessage = (content: Buffer): Buffer => message(gzipSync(content
 export const plainField = (name: string, value: string): Buffer => literalField(NOT_INDEXED, name, value);
 export const indexedField = (name: string, value: string): Buffer => literalField(INDEXED, name, value);
 
-/** The header block of a call. @param path the path, or its encoded field */
-export function headerBlock(path: string | Buffer, ...fields: Buffer[]): Buffer {
-  const pathField = typeof path === 'string' ? plainField(':path', path) : path;
+/** The header block of a call. */
+export function headerBlock(path: string, ...fields: Buffer[]): Buffer {
+  const pathField = plainField(':path', path);
   return Buffer.concat([METHOD_AND_SCHEME, pathField, plainField('content-type', 'application/grpc'), ...fields]);
 }
 

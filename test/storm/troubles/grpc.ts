@@ -8,11 +8,13 @@ import { below, callOn, KIB, type Metadata, metadataOf, MIB, times } from '../re
 import { LARGE_KEYS, SMALL_KEYS, type Trouble } from '../trouble.js';
 import {
   callFrames,
+  FIELD_BEFORE_LATEST,
   GZIP,
   gzipMessage,
   headerBlock,
   indexedField,
   LATEST_FIELD,
+  METHOD_AND_SCHEME,
   plainField,
   streamOfCall,
 } from './frames.js';
@@ -74,10 +76,11 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
     async run(scene) {
       const connections = scene.between('connections', 1, 4);
       const calls = scene.between('calls', 5_000, 10_000);
-      const letter = scene.pick('letter', ['x', '%', '\xe9']);
+      const letter = scene.pick('letter', ['%', '\xe9']);
       const path = `${scene.pick('service', ['/etcdserverpb.KV/', '/none/', ''])}${letter.repeat(3_900)}`;
-      const first = headerBlock(indexedField(':path', path));
-      const block = headerBlock(LATEST_FIELD);
+      const type = indexedField('content-type', 'application/grpc');
+      const first = Buffer.concat([METHOD_AND_SCHEME, indexedField(':path', path), type]);
+      const block = Buffer.concat([METHOD_AND_SCHEME, FIELD_BEFORE_LATEST, LATEST_FIELD]);
       const frames = Buffer.concat(times(calls, (call) => callFrames(call, call === 0 ? first : block)));
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames]).resume()));
     },

@@ -68,13 +68,16 @@ export const HTTP_TROUBLES: readonly Trouble[] = [
     name: 'json-transactions',
     description: 'JSON transactions that write a key and have a large response, which stays unread',
     async run(scene) {
-      const count = scene.between('requests', 40, 80);
+      const rounds = scene.between('rounds', 5, 7);
       const token = await scene.logIn();
       const send = (key: string) => {
-        const success = [{ request_put: { key: base64(key) } }, { request_range: LARGE_RANGE }];
+        const success = [{ request_put: { key: base64(key) } }, ...times(2, () => ({ request_range: LARGE_RANGE }))];
         return responseTo(scene.post('/v3/kv/txn', { success }, token));
       };
-      await scene.waitFor(times(count, () => scene.stage.ledger.write('json-transactions', send)));
+      // All at once, they would time out on a busy machine.
+      for (let round = 0; round < rounds; round++) {
+        await scene.waitFor(times(4, () => scene.stage.ledger.write('json-transactions', send)));
+      }
     },
   },
   {
