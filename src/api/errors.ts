@@ -15,6 +15,7 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   KV_VALUE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'value is provided'),
   KV_LEASE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'lease is provided'),
   KV_TOO_MANY_OPERATIONS: etcd(Status.INVALID_ARGUMENT, 'too many operations in txn request'),
+  KV_TXN_TOO_COSTLY: etcd(Status.INVALID_ARGUMENT, 'request is too large'),
   KV_DUPLICATE_KEY: etcd(Status.INVALID_ARGUMENT, 'duplicate key given in txn request'),
   KV_INVALID_SORT_OPTION: etcd(Status.INVALID_ARGUMENT, 'invalid sort option'),
   KV_COMPACTED: { code: Status.OUT_OF_RANGE, message: EtcdError.compacted },

@@ -8,6 +8,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
+import { DELIMITED, tagOf, WireReader } from '../rpc/wire.js';
 import { KvError } from './errors.js';
 import { compareKeys, FROM_KEY, type Key } from './key.js';
 import { KeySet } from './key-set.js';
@@ -53,6 +54,51 @@ export function checkTxn(request: TxnRequest, maxOps: number): void {
   checkOperations(request, maxOps);
   if (mayRepeatKeys(request.success)) checkBranch(request.success);
   if (mayRepeatKeys(request.failure)) checkBranch(request.failure);
+}
+
+/** With its nested ones, a transaction may have this many times `maxOps` conditions and operations. */
+const NESTED_OPS_FACTOR = 128;
+/** The tag and the length of an empty message. */
+const MIN_OPERATION_BYTES = 2;
+const COMPARE = tagOf(1, DELIMITED);
+const SUCCESS = tagOf(2, DELIMITED);
+const FAILURE = tagOf(3, DELIMITED);
+const REQUEST_TXN = tagOf(4, DELIMITED);
+
+/**
+ * Counts the operations of an encoded transaction before it is decoded. One request could otherwise
+ * fill the heap with 700,000 objects, and block the event loop.
+ *
+ * @throws KvError KV_TOO_MANY_OPERATIONS. @throws MalformedMessageError
+ */
+export function checkEncodedTxn(encoded: Uint8Array, maxOps: number): void {
+  const limit = NESTED_OPS_FACTOR * maxOps;
+  if (encoded.length <= MIN_OPERATION_BYTES * limit) return;
+  let count = 0;
+  const txn = {
+    read(reader: WireReader): void {
+      while (!reader.atEnd()) {
+        const tag = reader.tag('TxnRequest');
+        const isOperation = tag === SUCCESS || tag === FAILURE;
+        if ((isOperation || tag === COMPARE) && ++count > limit) {
+          const text = `the transaction has more than ${limit} operations with its nested ones`;
+          throw new KvError('KV_TOO_MANY_OPERATIONS', text);
+        }
+        if (isOperation) reader.message(operation);
+        else reader.skip(tag);
+      }
+    },
+  };
+  const operation = {
+    read(reader: WireReader): void {
+      while (!reader.atEnd()) {
+        const tag = reader.tag('RequestOp');
+        if (tag === REQUEST_TXN) reader.message(txn);
+        else reader.skip(tag);
+      }
+    },
+  };
+  txn.read(new WireReader(encoded));
 }
 
 /** False in the common case of one operation, which needs no further check. */
@@ -109,7 +155,7 @@ const STOP = { break: 1 };
  * The keys that one branch of a transaction puts and deletes, including nested transactions. As in etcd, a branch must not put a key
  * twice, or put and delete it.
  *
- * A request can contain a hundred thousand nested transactions. So merging always copies the smaller set into the larger one.
+ * A request can contain many thousand nested transactions. So merging always copies the smaller set into the larger one.
  */
 class BranchChanges {
   #puts = new BTree<Key, true>(undefined, compareKeys);

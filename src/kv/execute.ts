@@ -21,6 +21,7 @@ import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
 import { sortInSteps, type StepBudget, type Steps } from './steps.js';
 import { checkLease, deleteRange, put, runTxn } from './txn.js';
+import { TXN_COST_VERSION, TxnCost, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
 /**
@@ -60,7 +61,10 @@ export function execute(
       const decoded = TxnRequest.decode(request);
       alarms.admitTxn(decoded);
       permissions?.checkTxn(decoded);
-      return runTxn(mvcc, decoded, budget);
+      if (members.commandVersion < TXN_COST_VERSION) return runTxn(mvcc, decoded, budget);
+      const { refusal: tooCostly } = new TxnCost(mvcc.index, decoded, false);
+      if (tooCostly !== null) throw tooCostly;
+      return withinByteLimit(runTxn(mvcc, decoded, budget), budget);
     }
     case CommandKind.compact:
       permissions?.checkRoot();
@@ -153,6 +157,7 @@ function* removeLease(mvcc: Mvcc, lease: Lease, budget: StepBudget): Steps<Buffe
     budget.spend(0);
     if (budget.isOver) yield;
   }
+  yield* mvcc.leases.commitInSteps(budget);
   mvcc.leases.remove(lease.id);
   return EMPTY_BODY;
 }

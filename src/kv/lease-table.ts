@@ -2,6 +2,7 @@ import type { CheckedKeys } from './auth/checked-keys.js';
 import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
 import type { Key } from './key.js';
 import type { KvWrite } from './ports.js';
+import type { StepBudget, Steps } from './steps.js';
 
 /** Identifies a lease. The index of the entry that granted it is needed because the same id can be granted again later. */
 export interface LeaseIdentity {
@@ -69,6 +70,9 @@ interface Reattachment {
 const LEASE_MEMORY_BYTES = 400;
 const ATTACHED_KEY_BYTES = 60;
 
+/** So many keys change their lease without a pause, so that reads of leases rarely wait. */
+const KEYS_AT_ONCE = 1000;
+
 const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
 
 /**
@@ -84,6 +88,8 @@ export class LeaseTable {
   #reattachments: Reattachment[] = [];
   /** Ids of leases that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
+  /** Between the steps of commitInSteps(), the keys of leases are incomplete. */
+  isCommitting = false;
   /** Counters since the store was opened. */
   granted = 0;
   removed = 0;
@@ -172,15 +178,30 @@ export class LeaseTable {
 
   commit(): void {
     if (this.#reattachments.length === 0) return;
-    for (const { key, lease } of this.#reattachments) {
-      const before = this.#leaseOf.get(key);
-      if (before === lease) continue;
-      before?.keys.delete(key);
-      if (before?.checked?.isMostlyDetached) before.checked = undefined;
-      if (lease === undefined) this.#leaseOf.delete(key);
-      else this.#attach(key, lease);
+    for (const reattachment of this.#reattachments) this.#move(reattachment);
+    this.#reattachments = [];
+  }
+
+  /** Like commit(), for many keys. The command must not fail afterwards. */
+  *commitInSteps(budget: StepBudget): Steps<void> {
+    if (this.#reattachments.length === 0) return;
+    this.isCommitting = true;
+    for (const [place, reattachment] of this.#reattachments.entries()) {
+      if (place >= KEYS_AT_ONCE && budget.isOver) yield;
+      this.#move(reattachment);
+      budget.spend(0);
     }
     this.#reattachments = [];
+    this.isCommitting = false;
+  }
+
+  #move({ key, lease }: Reattachment): void {
+    const before = this.#leaseOf.get(key);
+    if (before === lease) return;
+    before?.keys.delete(key);
+    if (before?.checked?.isMostlyDetached) before.checked = undefined;
+    if (lease === undefined) this.#leaseOf.delete(key);
+    else this.#attach(key, lease);
   }
 
   rollback(): void {

@@ -114,6 +114,7 @@ export class Mvcc {
   *commitOrRollBack(steps: Steps<Buffer>, budget: StepBudget): Steps<ApplyOutcome> {
     try {
       const body = yield* steps;
+      yield* this.leases.commitInSteps(budget);
       this.commit();
       return { revision: this.#revision, body };
     } catch (error) {

@@ -21,7 +21,8 @@ import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
 import { StepBudget, type Steps } from './steps.js';
 import { openReadOnlyTxn } from './txn.js';
-import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import { copiedBytesOf, TxnCost } from './txn-cost.js';
+import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
@@ -266,6 +267,18 @@ export class KvStateMachine {
   /** Whether a command is applied in several steps, and not complete. */
   get isApplying(): boolean {
     return this.#applying !== null;
+  }
+
+  /** Whether such a command is changing the keys of leases. Reads of these must wait for its end. */
+  get isAttaching(): boolean {
+    return this.isApplying && this.#mvcc.leases.isCommitting;
+  }
+
+  /** What a write would cost now, for the check before its proposal. */
+  costOf(write: PutRequest | TxnRequest): Pick<TxnCost, 'copiedBytes' | 'refusal'> {
+    const { index } = this.#mvcc;
+    if ('compare' in write) return new TxnCost(index, write, true);
+    return { copiedBytes: write.ignoreValue ? copiedBytesOf(index, write.key) : 0, refusal: null };
   }
 
   /** Reads a range in steps, one in each turn of the event loop. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */

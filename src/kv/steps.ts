@@ -11,6 +11,8 @@ export const STEP_BYTES = 4 * 1024 * 1024;
 export class StepBudget {
   #keysLeft: number;
   #bytesLeft = STEP_BYTES;
+  /** Bytes of all steps. Those of a command must be the same on all members: they can reject it. */
+  spentBytes = 0;
 
   constructor(maxKeys: number) {
     this.#keysLeft = maxKeys;
@@ -30,6 +32,7 @@ export class StepBudget {
   spend(bytes: number, keys = 1): void {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
+    this.spentBytes += bytes;
   }
 }
 

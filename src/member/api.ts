@@ -7,7 +7,7 @@ import type { Key } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { DiskSpaceStatus } from './disk-space.js';
 import type { Maintenance } from './maintenance.js';
@@ -49,8 +49,9 @@ export interface MemberApi {
    * Appends a write to the log and calls back when this member has applied it.
    *
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
+   * @param copying the decoded request, if it is a put with `ignore_value`
    */
-  propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>): void;
+  propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>, copying?: PutRequest): void;
   /** Executes a range. Linearizable unless the request is serializable. */
   range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void;
   /**
@@ -89,12 +90,8 @@ export interface MemberApi {
   leaseKeepAlive(id: LeaseId, call?: CallContext): Promise<LeaseRenewed>;
   /** `withKeys` needs read permission for the keys of the lease. */
   leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: CallContext): Promise<LeaseTimeToLive>;
-  /**
-   * The leases that this member knows, in no particular order.
-   *
-   * @throws KvError KV_USER_EMPTY, KV_AUTH_OLD_REVISION, KV_PERMISSION_DENIED
-   */
-  leases(call?: CallContext): readonly LeaseId[];
+  /** The leases that this member knows, in no particular order, as a LeaseLeasesResponse. */
+  leases(call?: CallContext): Promise<KvResult>;
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
@@ -241,8 +238,8 @@ export interface LeaseTimeToLive {
   /** The remaining time, rounded down; -1: the lease does not exist. */
   readonly ttlSeconds: number;
   readonly grantedTtlSeconds: number;
-  /** Empty unless requested. */
-  readonly keys: readonly Key[];
+  /** The encoded field `keys` of a LeaseTimeToLiveResponse. Empty unless requested. */
+  readonly keys: Uint8Array;
   readonly revision: number;
 }
 

@@ -1,8 +1,11 @@
 import { CommandKind } from '../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
+import { bytesOf, type Key } from '../kv/key.js';
 import type { KvResult } from '../kv/results.js';
-import { LeaseGrantRequest, LeaseRevokeRequest } from '../rpc/generated/etcdserverpb.js';
+import { EMPTY_BODY, encodeInSteps } from '../kv/wire/responses.js';
+import { LeaseGrantRequest, LeaseRevokeRequest, LeaseStatus } from '../rpc/generated/etcdserverpb.js';
 import type { LeaseTimeRequest, LeaseTimesRequest } from '../rpc/generated/raftkv.raft.js';
+import type { WireWriter } from '../rpc/wire.js';
 import {
   type CallContext,
   type Done,
@@ -15,6 +18,7 @@ import {
 import { MemberError } from './errors.js';
 import { EXPIRING, Lessor } from './lessor.js';
 import type { Member } from './member.js';
+import type { Queries } from './reads.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
 const LEASE_POLL_MS = 100;
@@ -38,7 +42,10 @@ export class Leases {
   #unsent: Pending[] = [];
   #isSendScheduled = false;
 
-  constructor(private readonly member: Member) {
+  constructor(
+    private readonly member: Member,
+    private readonly queries: Pick<Queries, 'inSteps'>,
+  ) {
     this.#lessor = new Lessor(member);
     member.applier.kv.leases.onGranted = (lease) => this.#lessor.start(lease);
   }
@@ -73,24 +80,33 @@ export class Leases {
   async timeToLive(id: LeaseId, withKeys: boolean, call: CallContext = {}): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
     await this.member.linearizableRead(); // this member may lag behind the leader
-    const { kv } = this.member.applier;
-    const permissions = kv.permissionsOf(call.caller ?? null);
-    permissions?.checkUser();
-    if (withKeys) permissions?.checkReadLease(id);
-    const lease = kv.leases.find(id);
-    const { revision } = kv;
-    if (ttlSeconds < 0 || lease === undefined) return { ttlSeconds: -1, grantedTtlSeconds: 0, keys: [], revision };
-    return { ttlSeconds, grantedTtlSeconds: lease.ttlSeconds, keys: withKeys ? [...lease.keys] : [], revision };
+    let grantedTtlSeconds = 0;
+    const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {
+      while (withKeys && kv.isAttaching) yield;
+      const permissions = kv.permissionsOf(call.caller ?? null);
+      permissions?.checkUser();
+      if (withKeys) permissions?.checkReadLease(id);
+      const lease = ttlSeconds < 0 ? undefined : kv.leases.find(id);
+      grantedTtlSeconds = lease?.ttlSeconds ?? 0;
+      const { revision } = kv;
+      const body = lease && withKeys ? yield* encodeInSteps([...lease.keys], writeKey, budget) : EMPTY_BODY;
+      return { revision, body };
+    });
+    return { ttlSeconds: grantedTtlSeconds === 0 ? -1 : ttlSeconds, grantedTtlSeconds, keys, revision };
   }
 
   /** Requires read permission for the keys of all leases, as in etcd. */
-  list({ caller = null }: CallContext = {}): readonly LeaseId[] {
-    const { kv } = this.member.applier;
-    const permissions = kv.permissionsOf(caller);
-    permissions?.checkUser();
-    const all = [...kv.leases.all()].map(({ id }) => id);
-    if (permissions !== null) for (const id of all) permissions.checkReadLease(id);
-    return all;
+  list(call: CallContext = {}): Promise<KvResult> {
+    return this.queries.inSteps(call, function* (kv, budget) {
+      const permissions = kv.permissionsOf(call.caller ?? null);
+      permissions?.checkUser();
+      const { revision } = kv;
+      const write = (writer: WireWriter, { id }: { readonly id: LeaseId }): void => {
+        permissions?.checkReadLease(id);
+        writer.content(2, LeaseStatus.encode({ ID: id }));
+      };
+      return { revision, body: yield* encodeInSteps([...kv.leases.all()], write, budget) };
+    });
   }
 
   /** Answers a request that a peer has forwarded to this member as leader. */
@@ -184,6 +200,11 @@ export class Leases {
 /** The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. A lease outlives the time without a leader. */
 export function minLeaseTtlSeconds(electionTimeoutMs: number): number {
   return Math.ceil((1.5 * electionTimeoutMs) / 1000);
+}
+
+/** The field `keys` of LeaseTimeToLiveResponse. */
+function writeKey(writer: WireWriter, key: Key): void {
+  writer.content(5, bytesOf(key));
 }
 
 function stopped(): MemberError {

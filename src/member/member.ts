@@ -6,7 +6,7 @@ import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
-import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
@@ -51,6 +51,7 @@ import { metricNameOf, RequestDurations } from './request-durations.js';
 import { SpaceReclaimer } from './space-reclaimer.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
+import { WriteCosts } from './write-costs.js';
 
 export type { MemberPorts };
 
@@ -66,6 +67,7 @@ export class Member implements MemberApi {
   readonly #queries: Queries;
   readonly #durations: RequestDurations;
   readonly #leases: Leases;
+  readonly #costs = new WriteCosts();
   /** For the member's background tasks and the simulator. */
   readonly watches: WatchHub;
   readonly auth: AuthApi;
@@ -112,7 +114,7 @@ export class Member implements MemberApi {
     this.barrier = new ReadBarrier(this.node, this.applier, this.waiters, clock, this.timeoutMs);
     this.#durations = new RequestDurations(clock);
     this.#queries = new Queries(this.applier, this.barrier, clock, this.#durations);
-    this.#leases = new Leases(this);
+    this.#leases = new Leases(this, this.#queries);
     const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
     keySpace.kv.auth.listener = tokens;
     this.auth = authOf(this.applier, tokens);
@@ -290,11 +292,20 @@ export class Member implements MemberApi {
     return this.#freeBytes;
   }
 
-  propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>): void {
+  propose(
+    kind: CommandKind,
+    request: Uint8Array,
+    call: CallContext,
+    done: Done<KvResult>,
+    decoded?: PutRequest | TxnRequest,
+  ): void {
+    const cost = decoded ? this.#costs.check(this.applier.kv, decoded, call.caller ?? null) : 0;
+    const copiedBytes = typeof cost === 'number' ? cost : 0;
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
     const refusal =
       writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
-      this.maintenance.noSpaceAlarm.reserveSpace(kind, request) ??
+      (typeof cost === 'number' ? null : cost) ??
+      this.maintenance.noSpaceAlarm.reserveSpace(kind, request, copiedBytes) ??
       capabilityRefusal(kind, this.applier.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
@@ -307,7 +318,7 @@ export class Member implements MemberApi {
     const now = this.ports.clock.now();
     const deadline = now + this.timeoutMs;
     call.onStep?.('Send raft proposal');
-    const timed = this.#durations.timed(metricNameOf(kind, request), done);
+    const timed = this.#durations.timed(metricNameOf(kind, request), this.#costs.charge(copiedBytes, done));
     const sequence = this.#pending.add(timed, deadline, this.term);
     // Other members accept the administration of users and roles only with a user (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
@@ -344,7 +355,7 @@ export class Member implements MemberApi {
 
   txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void {
     if (isReadOnlyTxn(request)) this.#queries.txn(request, call, done);
-    else this.propose(CommandKind.txn, encoded, call, done);
+    else this.propose(CommandKind.txn, encoded, call, done, request);
   }
 
   linearizableRead(): Promise<void> {
@@ -380,7 +391,7 @@ export class Member implements MemberApi {
     return this.#leases.timeToLive(id, withKeys, call);
   }
 
-  leases(call?: CallContext): readonly LeaseId[] {
+  leases(call?: CallContext): Promise<KvResult> {
     return this.#leases.list(call);
   }
 

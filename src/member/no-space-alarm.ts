@@ -35,9 +35,9 @@ export class NoSpaceAlarm {
   ) {}
 
   /** Reserves space for a write before it is appended to the log. Returns the error if there is too little, and may raise the alarm. */
-  reserveSpace(kind: CommandKind, request: Uint8Array): KvError | null {
+  reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
     const { disk } = this;
-    const cost = request.length + CHANGE_OVERHEAD_BYTES;
+    const cost = request.length + copiedBytes + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;
     const fitsDisk = disk.freeBytes - COPIES * this.#acceptedBytes >= disk.reserveBytes || !disk.isNeeded;
     if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;

@@ -2,13 +2,14 @@ import type { KeySpaceHash } from '../kv/hash.js';
 import type { RangePart, SteppedRange } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
+import { StepBudget, type Steps } from '../kv/steps.js';
 import { isSerializableTxn } from '../kv/txn.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { Queue } from '../lib/queue.js';
 import type { RaftNode } from '../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import type { CallContext, Done, FlowControl } from './api.js';
+import { type CallContext, type Done, type FlowControl, promised } from './api.js';
 import { MemberError } from './errors.js';
 import type { AppliedWaiters } from './applied-waiters.js';
 import type { Applier } from './applier.js';
@@ -132,6 +133,20 @@ export class Queries {
       return kv.openTxn(txn);
     };
     this.#confirmed(isSerializableTxn(txn), call, this.#rangeTurns, this.durations.timed('ReadonlyTxn', done), open);
+  }
+
+  /** Runs any read of what is applied in steps, with the limits of ranges. `read` may begin twice. */
+  inSteps(call: CallContext, read: (kv: KvStateMachine, budget: StepBudget) => Steps<KvResult>): Promise<KvResult> {
+    const open: OpenRead = (kv) => {
+      const budget = new StepBudget(0);
+      const steps = read(kv, budget);
+      const step = (maxKeys: number): KvResult | null => {
+        budget.renew(maxKeys);
+        return steps.next().value ?? null;
+      };
+      return { step, close() {} };
+    };
+    return promised((done) => this.#begin(call.flowControl ?? UNLIMITED, this.#rangeTurns, done, open));
   }
 
   #confirmed(isSerializable: boolean, call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
 import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
+import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
@@ -44,7 +45,12 @@ export class FakeMember implements MemberApi {
   transferOutcome: Error | null = null;
   records: readonly MemberRecord[] = [];
   grantOutcome: Outcome<LeaseGranted> = { id: 7n, ttlSeconds: 60, revision: 41 };
-  timeToLiveOutcome: Outcome<LeaseTimeToLive> = { ttlSeconds: -1, grantedTtlSeconds: 0, keys: [], revision: 41 };
+  timeToLiveOutcome: Outcome<LeaseTimeToLive> = {
+    ttlSeconds: -1,
+    grantedTtlSeconds: 0,
+    keys: Buffer.alloc(0),
+    revision: 41,
+  };
   leaseIds: readonly bigint[] = [];
 
   readonly authStore = new AuthStore();
@@ -162,8 +168,11 @@ export class FakeMember implements MemberApi {
     return settled(this.timeToLiveOutcome);
   }
 
-  leases(): readonly bigint[] {
-    return this.leaseIds;
+  async leases(): Promise<KvResult> {
+    return {
+      revision: this.revision,
+      body: LeaseLeasesResponse.encode({ leases: this.leaseIds.map((ID) => ({ ID })) }),
+    };
   }
 
   watch: MemberApi['watch'] = () => assert.fail('the fake member has no keys');

@@ -13,8 +13,8 @@ const KEYS = 100_000;
 const KEYS_PER_TXN = 5000;
 const ALL = { key: 'key', rangeEnd: 'kez' };
 
-async function startMember(t: TestContext) {
-  const extraArgs = [`--max-txn-ops=${KEYS_PER_TXN}`];
+async function startMember(t: TestContext, maxTxnOps: number) {
+  const extraArgs = [`--max-txn-ops=${maxTxnOps}`];
   const cluster = await Cluster.prepare({ program: 'raftkv', members: 1, electionTimeoutMs: 50_000, extraArgs });
   t.after(() => cluster.destroy());
   const [member] = cluster.members as [MemberProcess];
@@ -53,7 +53,7 @@ async function watch(t: TestContext, member: MemberProcess, value: object) {
 }
 
 test('deletes all keys of a full heap while clients watch, and serves them later too', options, async (t) => {
-  const { member, call } = await startMember(t);
+  const { member, call } = await startMember(t, KEYS_PER_TXN);
   for (let from = 0; from < KEYS; from += KEYS_PER_TXN) {
     const puts = Array.from({ length: KEYS_PER_TXN }, (_, i) => ({
       request_put: { key: `key${from + i}`, value: 'v' },
@@ -80,4 +80,15 @@ test('deletes all keys of a full heap while clients watch, and serves them later
       [KEYS, KEYS, 1, null],
     ],
   );
+});
+
+test('refuses small transactions that would copy hundreds of MiB or fill the heap', options, async (t) => {
+  const { call } = await startMember(t, 128);
+  const keys = Array.from({ length: 70 }, (_, i) => `key${i}`);
+  for (const key of keys) await call(methods.put, { key, value: Buffer.alloc(1024 * 1024) });
+  const success = keys.map((key) => ({ request_put: { key, ignore_value: true } }));
+  await assert.rejects(call(methods.txn, { success }), /request is too large/);
+  const compare = Array.from({ length: 900_000 }, () => ({}));
+  await assert.rejects(call(methods.txn, { compare }), /too many operations/);
+  await call(methods.txn, { success: success.slice(0, 2) });
 });

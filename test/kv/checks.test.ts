@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkDeleteRange, checkPut, checkRange, checkTxn } from '../../src/kv/checks.js';
+import { checkDeleteRange, checkEncodedTxn, checkPut, checkRange, checkTxn } from '../../src/kv/checks.js';
 import { KvError } from '../../src/kv/errors.js';
 import {
   DeleteRangeRequest,
   PutRequest,
   RangeRequest,
   type RequestOp,
-  type TxnRequest,
+  TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { isReadOnlyTxn, isSerializableTxn } from '../../src/kv/txn.js';
 import { del, get, nested, put, txnOf } from './support.js';
@@ -127,4 +127,16 @@ test('a transaction is read-only if it contains only ranges, and serializable if
   assert.deepEqual(judged({ success, failure: [get('a')] }), [true, false]);
   assert.deepEqual(judged({ success, failure: [put('a')] }), [false, false]);
   assert.deepEqual(judged({ success: [nested(success)] }), [false, false]);
+});
+
+test('limits the operations of all nested transactions together, before they are decoded', () => {
+  const tree = (depth: number): RequestOp =>
+    depth === 0 ? get('a') : nested(Array.from({ length: 21 }, () => tree(depth - 1)));
+  checkEncodedTxn(TxnRequest.encode({ success: [tree(3)] }), MAX_OPS);
+  for (const txn of [
+    { success: [tree(3)], failure: [tree(3)] },
+    { compare: Array.from({ length: 20_000 }, () => ({})) },
+  ]) {
+    assert.throws(() => checkEncodedTxn(TxnRequest.encode(txn), MAX_OPS), { code: 'KV_TOO_MANY_OPERATIONS' });
+  }
 });

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { type LeaseGranted, type LeaseTimeToLive, promised } from '../../src/member/api.js';
+import { type LeaseGranted, promised } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases.js';
 import type { Member } from '../../src/member/member.js';
 import type { Host } from '../simulation/cluster.js';
 import { Simulation } from '../simulation/simulation.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { LeaseLeasesResponse, LeaseTimeToLiveResponse, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 
 /** Real members on virtual time. */
@@ -64,8 +64,9 @@ class World {
     return renewed.ttlSeconds;
   }
 
-  timeToLive(machine: Host, id: bigint, withKeys = false): Promise<LeaseTimeToLive> {
-    return this.do(this.member(machine).leaseTimeToLive(id, withKeys));
+  async timeToLive(machine: Host, id: bigint, withKeys = false) {
+    const lease = await this.do(this.member(machine).leaseTimeToLive(id, withKeys));
+    return { ...lease, keys: LeaseTimeToLiveResponse.decode(lease.keys).keys };
   }
 
   async remaining(id: bigint): Promise<number> {
@@ -74,7 +75,7 @@ class World {
 
   /** Whether the lease is there, on each running member. */
   known(id: bigint): boolean[] {
-    return this.sim.cluster.running.map((machine) => this.member(machine).leases().includes(id));
+    return this.sim.cluster.running.map((machine) => this.member(machine).applier.kv.leases.find(id) !== undefined);
   }
 
   isGone(id: bigint): boolean {
@@ -320,7 +321,7 @@ suite('leases of a cluster', () => {
     await world.sim.electAny({ except: former });
     await world.sim.pass(10_000);
     // The others have ended it. Cut off, the former leader knows nothing of that, and does nothing by itself.
-    assert.deepEqual(world.member(former).leases(), [id]);
+    assert.deepEqual(LeaseLeasesResponse.decode((await world.member(former).leases()).body).leases, [{ ID: id }]);
     world.sim.heal();
     await world.sim.settle();
     assert.ok(world.isGone(id));

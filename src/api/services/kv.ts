@@ -1,4 +1,4 @@
-import { checkDeleteRange, checkPut, checkRange, checkTxn } from '../../kv/checks.js';
+import { checkDeleteRange, checkEncodedTxn, checkPut, checkRange, checkTxn } from '../../kv/checks.js';
 import { CommandKind } from '../../kv/commands.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import type { Method } from '../../rpc/service.js';
@@ -36,10 +36,12 @@ export function kvService(
     { path, request: type }: Method<Request, unknown>,
     check: (request: Request) => void,
     execute: (request: Request, encoded: Buffer, context: CallContext, done: Done<KvResult>) => void,
+    checkEncoded?: (encoded: Buffer) => void,
   ): [string, UnaryHandler] => {
     const handler: UnaryHandler = (encoded, context, reply) => {
       let request: Request;
       try {
+        checkEncoded?.(encoded);
         request = type.decode(encoded);
         check(request);
       } catch (thrown) {
@@ -70,12 +72,15 @@ export function kvService(
   return {
     unary: new Map([
       method(KVService.Range, checkRange, (request, _, context, done) => member.range(request, context, done)),
-      method(KVService.Put, checkPut, propose(CommandKind.put)),
+      method(KVService.Put, checkPut, (request, encoded, context, done) =>
+        member.propose(CommandKind.put, encoded, context, done, request.ignoreValue ? request : undefined),
+      ),
       method(KVService.DeleteRange, checkDeleteRange, propose(CommandKind.deleteRange)),
       method(
         KVService.Txn,
         (request) => checkTxn(request, maxTxnOps),
         (request, encoded, context, done) => member.txn(request, encoded, context, done),
+        (encoded) => checkEncodedTxn(encoded, maxTxnOps),
       ),
       method(
         KVService.Compact,

@@ -1,12 +1,10 @@
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
-import { bytesOf } from '../../kv/key.js';
 import {
   LeaseGrantResponse,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
-  LeaseLeasesResponse,
   LeaseService,
   LeaseTimeToLiveResponse,
 } from '../../rpc/generated/etcdserverpb.js';
@@ -35,12 +33,12 @@ export function leaseService(member: MemberApi, encoder: ResponseEncoder, logger
       }),
       unary(LeaseService.LeaseTimeToLive, logger, async ({ ID, keys: withKeys }, call) => {
         const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leaseTimeToLive(ID, withKeys, call);
-        const body = { ID, TTL: ttlSeconds, grantedTTL: grantedTtlSeconds, keys: keys.map(bytesOf) };
-        return encoder.encode(revision, LeaseTimeToLiveResponse.encode(body));
+        const times = LeaseTimeToLiveResponse.encode({ ID, TTL: ttlSeconds, grantedTTL: grantedTtlSeconds });
+        return encoder.encode(revision, Buffer.concat([times, keys]));
       }),
       unary(LeaseService.LeaseLeases, logger, async (_request, call) => {
-        const leases = member.leases(call).map((ID) => ({ ID }));
-        return encoder.encode(member.revision, LeaseLeasesResponse.encode({ leases }));
+        const { revision, body } = await member.leases(call);
+        return encoder.encode(revision, body);
       }),
     ]),
     streams: new Map([

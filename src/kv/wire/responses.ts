@@ -1,5 +1,5 @@
 import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
-import { STEP_BYTES, type Steps } from '../steps.js';
+import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 
 /*
  * Encodes responses without their header. The header is field 1 and differs between members.
@@ -90,6 +90,26 @@ export class DeleteRangeBody {
     if (this.#writer !== null) this.#parts.push(this.#writer.finish());
     return this.#parts.length === 0 ? count : yield* joinInSteps([count, ...this.#parts]);
   }
+}
+
+/** Encodes a repeated field with any number of items. */
+export function* encodeInSteps<T>(
+  items: readonly T[],
+  write: (writer: WireWriter, item: T) => void,
+  budget: StepBudget,
+): Steps<Buffer> {
+  const parts: Buffer[] = [];
+  let writer = new WireWriter();
+  for (const item of items) {
+    const { position } = writer;
+    write(writer, item);
+    budget.spend(writer.position - position);
+    if (!budget.isOver) continue;
+    parts.push(writer.finish());
+    writer = new WireWriter();
+    yield;
+  }
+  return yield* joinInSteps([...parts, writer.finish()]);
 }
 
 /** Field numbers of the oneof in ResponseOp. */

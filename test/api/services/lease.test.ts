@@ -50,7 +50,8 @@ test('LeaseRevoke returns the revision after the deletions', async () => {
 test('LeaseTimeToLive returns TTL -1 for an unknown lease, and keys as bytes', async () => {
   assert.deepEqual(await call(client, TIME_TO_LIVE, { ID: '9' }), { header, ID: '9', TTL: '-1' });
   assert.equal(member.asked.at(-1)?.method, 'timeToLive 9 false');
-  member.timeToLiveOutcome = { ttlSeconds: 0, grantedTtlSeconds: 10, keys: ['a', '\xff\0'], revision: 50 };
+  const keys = Buffer.from('2a01612a02ff00', 'hex');
+  member.timeToLiveOutcome = { ttlSeconds: 0, grantedTtlSeconds: 10, keys, revision: 50 };
   assert.deepEqual(await call(client, TIME_TO_LIVE, { ID: '9', keys: true }), {
     header: { ...ids, revision: '50' },
     ID: '9',

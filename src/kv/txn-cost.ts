@@ -1,0 +1,137 @@
+import {
+  type RangeRequest,
+  RangeRequest_SortOrder as SortOrder,
+  RangeRequest_SortTarget as SortTarget,
+  type RequestOp,
+  type TxnRequest,
+} from '../rpc/generated/etcdserverpb.js';
+import { KvError } from './errors.js';
+import type { KeyIndex } from './key-index.js';
+import { endOf, type Key, type KeyRange } from './key.js';
+import { hasFilters } from './range.js';
+import type { StepBudget, Steps } from './steps.js';
+
+/*
+ * A small transaction can cost much: it can copy large values, and visit all keys thousands of
+ * times. Every member pays that while all other writes wait, and again when it replays its log. So
+ * the cost is checked before the proposal, and again when the transaction is applied, because the
+ * keys may have changed. These limits are part of the state machine: see COMMAND_VERSION.
+ */
+
+/** The command version from which on the limits apply when a transaction is applied. */
+export const TXN_COST_VERSION = 3;
+/** Existing values that puts with `ignore_value` write again. More than any single value. */
+export const MAX_COPIED_BYTES = 64 * 1024 * 1024;
+/** Keys in the ranges of all conditions and operations. In a larger store, twice its keys. */
+export const MAX_VISITED_KEYS = 5_000_000;
+/** All that a transaction reads and writes. This is known only while it is applied. */
+export const MAX_TXN_BYTES = 512 * 1024 * 1024;
+
+/** The size of the value that a put with `ignore_value` copies, with its key. */
+export function copiedBytesOf(index: KeyIndex, key: Key): number {
+  const history = index.find(key);
+  return history?.isLive === true ? history.bytes(history.newest) : 0;
+}
+
+/** An upper bound for the cost of a transaction, from the index alone: the dearer branch counts. */
+export class TxnCost {
+  readonly copiedBytes: number;
+  readonly #visitedKeys: number;
+  readonly #maxVisitedKeys: number;
+
+  /**
+   * @param countsDeleted whether deleted keys count that are not compacted yet. Members differ in
+   *   them, so this must be false when a command is applied
+   */
+  constructor(
+    private readonly index: KeyIndex,
+    txn: TxnRequest,
+    private readonly countsDeleted: boolean,
+  ) {
+    this.#maxVisitedKeys = Math.max(MAX_VISITED_KEYS, 2 * (countsDeleted ? index.size : index.liveKeys));
+    this.copiedBytes = this.#copiedBy(txn);
+    this.#visitedKeys = this.#visitedBy(txn);
+  }
+
+  /** Null: the transaction is within the limits. */
+  get refusal(): KvError | null {
+    if (this.copiedBytes > MAX_COPIED_BYTES) {
+      return tooCostly(`copy ${this.copiedBytes} bytes with ignore_value`, MAX_COPIED_BYTES);
+    }
+    const isTooMany = this.#visitedKeys > this.#maxVisitedKeys;
+    return isTooMany ? tooCostly(`visit ${this.#visitedKeys} keys`, this.#maxVisitedKeys) : null;
+  }
+
+  #copiedBy(txn: TxnRequest): number {
+    return dearerBranch(txn, (request) => {
+      if (request?.case === 'requestTxn') return this.#copiedBy(request.value);
+      const isCopy = request?.case === 'requestPut' && request.value.ignoreValue;
+      return isCopy ? copiedBytesOf(this.index, request.value.key) : 0;
+    });
+  }
+
+  #visitedBy(txn: TxnRequest): number {
+    let keys = 0;
+    for (const compare of txn.compare) keys += this.#keysIn(compare);
+    const operations = dearerBranch(txn, (request) => {
+      if (request?.case === 'requestTxn') return this.#visitedBy(request.value);
+      if (request?.case === 'requestDeleteRange') return this.#keysIn(request.value);
+      return request?.case === 'requestRange' ? this.#keysIn(request.value, lastVisitOf(request.value)) : 0;
+    });
+    return keys + operations;
+  }
+
+  /** @param maxLiveKeys the visit ends after so many existing keys */
+  #keysIn({ key, rangeEnd }: KeyRange, maxLiveKeys = Infinity): number {
+    if (rangeEnd === '' || maxLiveKeys === 0) return 0;
+    const end = endOf(key, rangeEnd);
+    const live = this.index.count(key, end);
+    const deleted = this.countsDeleted ? this.index.countIndexed(key, end) - live : 0;
+    return Math.min(live, maxLiveKeys) + deleted;
+  }
+}
+
+function dearerBranch(txn: TxnRequest, costOf: (request: RequestOp['request']) => number): number {
+  let success = 0;
+  let failure = 0;
+  for (const { request } of txn.success) success += costOf(request);
+  for (const { request } of txn.failure) failure += costOf(request);
+  return Math.max(success, failure);
+}
+
+/** After how many existing keys a range ends. The index counts only those of the current revision. */
+function lastVisitOf(range: RangeRequest): number {
+  if (range.revision > 0) return Infinity;
+  if (range.countOnly) return 0;
+  const isInKeyOrder = range.sortTarget === SortTarget.KEY && range.sortOrder !== SortOrder.DESCEND;
+  return range.limit > 0 && isInKeyOrder && !hasFilters(range) ? range.limit + 1 : Infinity;
+}
+
+/**
+ * Runs the steps of a transaction, and rejects it if they read and write more than MAX_TXN_BYTES.
+ * The sum only grows, and is checked at the end too, so the outcome does not depend on the steps.
+ * Another error of the steps counts only if it came before the limit.
+ */
+export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
+  budget.spentBytes = 0;
+  const check = (): void => {
+    if (budget.spentBytes > MAX_TXN_BYTES) throw tooCostly('read and write too many bytes', MAX_TXN_BYTES);
+  };
+  for (;;) {
+    let step: IteratorResult<undefined, T>;
+    try {
+      step = steps.next();
+    } catch (thrown) {
+      if (thrown instanceof KvError) check();
+      throw thrown;
+    }
+    check();
+    if (step.done === true) return step.value;
+    yield;
+  }
+}
+
+function tooCostly(cost: string, limit: number): KvError {
+  const text = `the transaction would ${cost}, at most ${limit} are allowed: split it into smaller ones`;
+  return new KvError('KV_TXN_TOO_COSTLY', text);
+}

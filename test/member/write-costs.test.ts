@@ -1,0 +1,82 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
+import { type KvResult, promised } from '../../src/member/api.js';
+import type { Member } from '../../src/member/member.js';
+import { Compare_CompareTarget as Target, type RequestOp, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { del, get, nested, put as putOp } from '../kv/support.js';
+import { until } from '../until.js';
+import { put, startLeader } from './support.js';
+
+const MIB = 1024 * 1024;
+const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
+const ALL = { key: 'k', rangeEnd: 'l' };
+const times = <T>(count: number, make: (place: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
+const copies = (count: number): RequestOp[] =>
+  times(count, (i) => putOp(`k${i}`, { ignoreValue: true, value: Buffer.alloc(0) }));
+
+function txn(member: Member, fields: Parameters<typeof TxnRequest.encode>[0]): Promise<KvResult> {
+  const encoded = TxnRequest.encode(fields);
+  return promised((done) => member.txn(TxnRequest.decode(encoded), encoded, {}, done));
+}
+
+/** Appends a transaction without the check before its proposal, as if the keys had grown since. */
+async function appendUnchecked(member: Member, success: RequestOp[]): Promise<void> {
+  const { lastIndex } = member.node.raft.log;
+  const payload = encodeCommand(CommandKind.txn, 1, 1, TxnRequest.encode({ success }));
+  member.node.propose(payload, Infinity, () => undefined);
+  await until('it is applied', () => member.applier.lastApplied > lastIndex);
+}
+
+test('limits the values that transactions copy and read', async (t) => {
+  const { member } = await startLeader(t, { maxRequestBytes: 20 * MIB });
+  for (let i = 0; i < 5; i++) await put(member, `k${i}`, Buffer.alloc(13 * MIB));
+  const { revision } = member;
+  const { lastIndex } = member.node.raft.log;
+  await assert.rejects(txn(member, { success: copies(5) }), TOO_COSTLY);
+  await assert.rejects(txn(member, { failure: copies(5).map((copy) => nested([copy])) }), TOO_COSTLY);
+  assert.equal(member.node.raft.log.lastIndex, lastIndex, 'nothing has entered the log');
+  await appendUnchecked(member, copies(5));
+
+  const sorted = get('k', { ...ALL, sortTarget: 4, keysOnly: true });
+  const compare = times(10, () => ({ ...ALL, target: Target.LEASE }));
+  await assert.rejects(txn(member, { compare, success: [putOp('x')] }), TOO_COSTLY);
+  await assert.rejects(txn(member, { success: [putOp('x'), ...times(5, () => sorted)] }), TOO_COSTLY);
+  assert.deepEqual([member.revision, member.applier.kv.liveKeys], [revision, 5]);
+
+  // Each is within the limit, but together they are too much. The conditions keep the test cheap.
+  const failing = { compare: [{ key: 'k0', target: Target.VERSION }], success: copies(4) };
+  const outcomes = await Promise.allSettled(times(3, () => txn(member, failing)));
+  assert.deepEqual(
+    outcomes.map((outcome) => (outcome.status === 'rejected' ? (outcome.reason as { code: string }).code : 'applied')),
+    ['applied', 'applied', 'MEMBER_TOO_MANY_REQUESTS'],
+  );
+  await txn(member, failing);
+  assert.equal((await txn(member, { success: copies(1) })).revision, revision + 1);
+});
+
+test('limits the keys that a transaction visits, also deleted ones', async (t) => {
+  const { member } = await startLeader(t);
+  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
+  const { revision } = member;
+  const deletions = times(3000, () => del('k', 'l'));
+  await assert.rejects(txn(member, { success: deletions }), TOO_COSTLY);
+  await assert.rejects(txn(member, { compare: times(3000, () => ALL), success: [putOp('x')] }), TOO_COSTLY);
+  await appendUnchecked(member, deletions);
+  assert.equal(member.revision, revision);
+  const firstKeys = [del('x'), ...times(3000, () => get('k', { ...ALL, limit: 1 }))];
+  await txn(member, { success: firstKeys });
+  await txn(member, { success: [del('k', 'l')] });
+  await assert.rejects(txn(member, { success: firstKeys }), TOO_COSTLY);
+});
+
+test('applies the log of an older cluster as before', async (t) => {
+  const { member } = await startLeader(t, { tuning: { commandVersion: 2 } });
+  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
+  const unused = nested(
+    [],
+    times(3000, () => del('k', 'l')),
+  );
+  await appendUnchecked(member, [putOp('x'), unused]);
+  assert.equal(member.applier.kv.liveKeys, 2001);
+});
