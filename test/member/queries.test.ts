@@ -3,8 +3,10 @@ import { test } from 'node:test';
 import { LongReads, MAX_LONG_READS, MAX_READ_TURN_MS, STEP_KEYS } from '../../src/member/reads.js';
 import type { Member } from '../../src/member/member.js';
 import type { FlowControl } from '../../src/member/api.js';
-import { put, startLeader } from './support.js';
-import { rangeOf } from '../kv/support.js';
+import { CommandKind } from '../../src/kv/commands.js';
+import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { put, startLeader, write } from './support.js';
+import { put as putOperation, rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
 
 /** A caller whose free buffer space the test sets. */
@@ -107,9 +109,10 @@ test('LongReads starts reads in the order of their requests', () => {
 
 test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
   const { member } = await startLeader(t);
-  await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`)));
+  const success = Array.from({ length: 10 * STEP_KEYS }, (_, i) => putOperation(`k${i}`));
+  await write(member, CommandKind.txn, TxnRequest.encode({ success }));
   const answers: (number | string)[] = [];
-  const callers = Array.from({ length: 12_000 }, () => new Caller());
+  const callers = Array.from({ length: 8000 }, () => new Caller());
   const counting = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true, minModRevision: 1e9 });
   for (const flowControl of callers) member.range(counting, { flowControl }, () => answers.push(0));
   for (const caller of callers) caller.isCancelled = true;

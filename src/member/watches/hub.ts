@@ -125,6 +125,7 @@ export class WatchHub {
     this.size--;
     watch.state = 'over';
     if (this.#unsynced.size === 0) this.#round = [];
+    this.mayHaveWork.notifyAll();
   }
 
   /** Must be called after each applied entry. See `isNotifying`. */
@@ -196,13 +197,14 @@ export class WatchHub {
   }
 
   get hasWork(): boolean {
-    return (this.#unsynced.size > 0 || this.#large.hasWork) && this.#kv !== null;
+    return (this.#unsynced.size > 0 || this.#large.hasWork || this.#synced.needsSweep) && this.#kv !== null;
   }
 
   /** Sends events from history to unsynced watches, one after the other, until the budget of this turn is spent. */
   catchUp(): void {
     const kv = this.#kv;
     if (kv === null) return;
+    this.#synced.sweep(this.#turnChanges);
     const budget = new TurnBudget(this.#turnChanges);
     while (!budget.isSpent) {
       const watch = this.#nextUnsynced();

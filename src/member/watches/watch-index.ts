@@ -1,4 +1,5 @@
 import { endOf, type Key, laterEnd } from '../../kv/key.js';
+import { Queue } from '../../lib/queue.js';
 import type { Random } from '../../lib/random.js';
 import type { HubWatch } from './watch.js';
 
@@ -6,6 +7,7 @@ import type { HubWatch } from './watch.js';
 export interface WatchGroup extends Interval {
   /** Unique among all groups. */
   readonly name: string;
+  readonly isRange: boolean;
   readonly noPut: boolean;
   readonly noDelete: boolean;
   readonly watches: Set<HubWatch>;
@@ -17,6 +19,9 @@ export class WatchIndex {
   /** Groups of a single key: at most one per combination of filters. */
   readonly #single = new Map<Key, WatchGroup[]>();
   readonly #ranges: RangeTree<WatchGroup>;
+  /** Groups that have lost their last watch. See `sweep`. */
+  readonly #emptied = new Queue<WatchGroup>();
+  #size = 0;
 
   /** @param random null: deterministic, for tests */
   constructor(random: Random | null = null) {
@@ -24,34 +29,58 @@ export class WatchIndex {
   }
 
   get isEmpty(): boolean {
-    return this.#groups.size === 0;
+    return this.#size === 0;
+  }
+
+  get needsSweep(): boolean {
+    return this.#emptied.length > 0;
   }
 
   add(watch: HubWatch): void {
+    this.sweep(2); // so empty groups cannot pile up
+    this.#size++;
     const name = groupNameOf(watch);
     const known = this.#groups.get(name);
     if (known !== undefined) {
       known.watches.add(watch);
+      watch.group = known;
       return;
     }
     const { key, rangeEnd, noPut, noDelete } = watch.request;
     const end = endOf(key, rangeEnd);
-    const group: WatchGroup = { name, from: key, end, noPut, noDelete, watches: new Set([watch]) };
-    if (rangeEnd !== '') this.#ranges.add(group);
+    const isRange = rangeEnd !== '';
+    const group: WatchGroup = { name, isRange, from: key, end, noPut, noDelete, watches: new Set([watch]) };
+    watch.group = group;
+    if (isRange) this.#ranges.add(group);
     else this.#single.set(key, [...(this.#single.get(key) ?? []), group]);
     this.#groups.set(name, group);
   }
 
+  /** Takes constant time, because a connection can end with 100,000 watches in one turn. */
   remove(watch: HubWatch): void {
-    const name = groupNameOf(watch);
-    const group = this.#groups.get(name);
-    if (group === undefined || !group.watches.delete(watch) || group.watches.size > 0) return;
-    this.#groups.delete(name);
-    if (watch.request.rangeEnd !== '') {
+    const { group } = watch;
+    if (group === null) return;
+    watch.group = null;
+    group.watches.delete(watch);
+    this.#size--;
+    if (group.watches.size === 0) this.#emptied.push(group);
+  }
+
+  /** Removes up to `maxGroups` groups that have no watches. */
+  sweep(maxGroups: number): void {
+    for (let left = maxGroups; left > 0 && this.needsSweep; left--) {
+      const group = this.#emptied.shift()!;
+      if (group.watches.size === 0 && this.#groups.get(group.name) === group) this.#removeGroup(group);
+    }
+  }
+
+  #removeGroup(group: WatchGroup): void {
+    this.#groups.delete(group.name);
+    if (group.isRange) {
       this.#ranges.remove(group);
       return;
     }
-    const { key } = watch.request;
+    const key = group.from;
     const rest = (this.#single.get(key) ?? []).filter((other) => other !== group);
     if (rest.length > 0) this.#single.set(key, rest);
     else this.#single.delete(key);
@@ -61,7 +90,7 @@ export class WatchIndex {
   groupsOf(key: Key, isDelete: boolean): WatchGroup[] {
     const found: WatchGroup[] = [];
     const visit = (group: WatchGroup) => {
-      if (!(isDelete ? group.noDelete : group.noPut)) found.push(group);
+      if (group.watches.size > 0 && !(isDelete ? group.noDelete : group.noPut)) found.push(group);
     };
     this.#single.get(key)?.forEach(visit);
     this.#ranges.visit(key, visit);

@@ -3,6 +3,7 @@ import { endOf, type Key } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import type { Watch, WatchEvent, WatchListener, WatchRequest } from '../api.js';
 import type { WatchHub } from './hub.js';
+import type { WatchGroup } from './watch-index.js';
 
 /** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
 const WATCH_BYTES = 2000;
@@ -23,6 +24,8 @@ export class HubWatch implements Watch {
   state: WatchState = 'slow';
   /** If the watch has received parts of the revision `next`: the change that follows. */
   nextSub = 0;
+  /** Set by the WatchIndex while the watch is synced. */
+  group: WatchGroup | null = null;
   /** The exclusive end of the range; null: no end. */
   readonly end: Key | null;
 
