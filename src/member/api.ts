@@ -116,6 +116,8 @@ export interface CallContext {
    * at the deadline is dropped.
    */
   readonly remainingMs?: number;
+  /** The connection of the caller. Connections take turns when reads have to wait. */
+  readonly peerAddress?: string;
   /** Slows down large reads. Without it they return as fast as possible. */
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */

@@ -121,7 +121,7 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#rangeTurns.run(() => this.applier.read(read));
+    const begin = (): void => this.#rangeTurns.run(call, () => this.applier.read(read));
     if (request.serializable) this.clock.defer(begin);
     else this.barrier.pass((error) => (error ? done(error) : begin()));
   }
@@ -146,50 +146,51 @@ export class Queries {
       };
       return { step, close() {} };
     };
-    return promised((done) => this.#begin(call.flowControl ?? UNLIMITED, this.#rangeTurns, done, open));
+    return promised((done) => this.#begin(call, this.#rangeTurns, done, open));
   }
 
   #confirmed(isSerializable: boolean, call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
-    const flow = call.flowControl ?? UNLIMITED;
-    if (isSerializable) return this.#begin(flow, turns, done, open);
+    if (isSerializable) return this.#begin(call, turns, done, open);
     const onConfirmed = (error: Error | null): void => {
       call.onStep?.('Receive read index');
       if (error) done(error);
-      else this.#begin(flow, turns, done, open);
+      else this.#begin(call, turns, done, open);
     };
     this.barrier.pass(onConfirmed);
   }
 
-  #begin(flow: FlowControl, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
-    turns.run(() => this.#firstStep(flow, turns, done, open));
+  #begin(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+    turns.run(call, () => this.#firstStep(call, turns, done, open));
   }
 
   /** Most reads need no other step. Discards the result when there is no room for it. */
-  #firstStep(flow: FlowControl, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+  #firstStep(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+    const flow = call.flowControl ?? UNLIMITED;
     if (flow.isCancelled) return;
-    if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(flow, turns, done, open));
+    if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(call, turns, done, open));
     this.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
       if (result && flow.hasRoom(result.body.length)) return done(null, result);
       if (!result && this.#long.hasPlace && flow.hasRoom(Infinity)) {
-        return this.#long.enter(flow, (leave) => stepThrough(read, this.clock, flow, done, leave));
+        return this.#long.enter(call, (leave) => stepThrough(read, this.clock, flow, done, leave));
       }
       read.close();
-      if (result) flow.whenRoom(() => this.#begin(flow, turns, done, open));
-      else this.#beginLong(flow, done, open);
+      if (result) flow.whenRoom(() => this.#begin(call, turns, done, open));
+      else this.#beginLong(call, done, open);
     });
   }
 
   /** Starts a read that needs several steps, once few others are under way and their results have been received. */
-  #beginLong(flow: FlowControl, done: Done<KvResult>, open: OpenRead): void {
-    if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(flow, done, open));
-    this.#long.enter(flow, (leave) => {
+  #beginLong(call: CallContext, done: Done<KvResult>, open: OpenRead): void {
+    const flow = call.flowControl ?? UNLIMITED;
+    if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(call, done, open));
+    this.#long.enter(call, (leave) => {
       if (flow.isCancelled) return leave();
       if (!flow.hasRoom(Infinity)) {
         leave();
-        return this.#beginLong(flow, done, open);
+        return this.#beginLong(call, done, open);
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
@@ -251,7 +252,7 @@ export const MAX_LONG_READS = 4;
 /** Limits the number of long reads that run at the same time. The others wait in a queue. */
 export class LongReads {
   #open = 0;
-  readonly #waiting = new Queue<{ readonly flow: Caller; readonly begin: (leave: () => void) => void }>();
+  readonly #waiting = new WaitingReads<{ readonly call: CallContext; readonly begin: (leave: () => void) => void }>();
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
@@ -263,22 +264,45 @@ export class LongReads {
    * Calls `begin` when a slot is free, unless the call was cancelled while it waited. `leave` frees
    * the slot again and must be called once.
    */
-  enter(flow: Caller, begin: (leave: () => void) => void): void {
-    if (!this.hasPlace) return this.#waiting.push({ flow, begin });
+  enter(call: CallContext, begin: (leave: () => void) => void): void {
+    if (!this.hasPlace) return this.#waiting.push(call, { call, begin });
     this.#open++;
     begin(() => this.#leave());
   }
 
   /** The next read begins in a later turn: it may end at once, and so may all others that wait. */
   #leave(): void {
-    while (this.#waiting.first?.flow.isCancelled === true) this.#waiting.shift();
-    const next = this.#waiting.shift();
+    let next = this.#waiting.shift();
+    while (next?.call.flowControl?.isCancelled === true) next = this.#waiting.shift();
     if (next === undefined) this.#open--;
     else this.clock.defer(() => next.begin(() => this.#leave()));
   }
 }
 
-type Caller = Pick<FlowControl, 'isCancelled'>;
+/** A queue in which connections take turns, so that a flood of reads delays others little. */
+class WaitingReads<T> {
+  /** In the order of their next turn. None is empty. */
+  readonly #connections = new Map<string | undefined, Queue<T>>();
+
+  get isEmpty(): boolean {
+    return this.#connections.size === 0;
+  }
+
+  push({ peerAddress }: CallContext, read: T): void {
+    const reads = this.#connections.get(peerAddress) ?? new Queue();
+    reads.push(read);
+    this.#connections.set(peerAddress, reads);
+  }
+
+  shift(): T | undefined {
+    const first = this.#connections.entries().next().value;
+    if (first === undefined) return undefined;
+    const [peerAddress, reads] = first;
+    this.#connections.delete(peerAddress);
+    if (reads.length > 1) this.#connections.set(peerAddress, reads);
+    return reads.shift();
+  }
+}
 
 /** How long reads of one kind run before the event loop gets a turn, in ms. */
 export const MAX_READ_TURN_MS = 10;
@@ -289,15 +313,15 @@ export const MAX_READ_TURN_MS = 10;
  */
 class ReadTurns {
   #spentMs = 0;
-  readonly #waiting = new Queue<() => void>();
+  readonly #waiting = new WaitingReads<() => void>();
   #isScheduled = false;
 
   constructor(private readonly clock: Clock) {}
 
-  /** Calls `read` now, or in a later turn after all earlier reads. */
-  run(read: () => void): void {
+  /** Calls `read` now, or in a later turn after the earlier reads of its connection. */
+  run(call: CallContext, read: () => void): void {
     if (!this.#isScheduled && this.#spentMs < MAX_READ_TURN_MS) return this.#timed(read);
-    this.#waiting.push(read);
+    this.#waiting.push(call, read);
     if (!this.#isScheduled) this.#schedule();
   }
 
@@ -311,9 +335,9 @@ class ReadTurns {
     this.#isScheduled = true;
     this.clock.defer(() => {
       this.#spentMs = 0;
-      while (this.#waiting.length > 0 && this.#spentMs < MAX_READ_TURN_MS) this.#timed(this.#waiting.shift()!);
-      if (this.#waiting.length > 0) this.#schedule();
-      else this.#isScheduled = false;
+      while (!this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) this.#timed(this.#waiting.shift()!);
+      if (this.#waiting.isEmpty) this.#isScheduled = false;
+      else this.#schedule();
     });
   }
 }

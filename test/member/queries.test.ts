@@ -95,7 +95,7 @@ test('LongReads starts reads in the order of their requests', () => {
   const begun: number[] = [];
   const leaves: (() => void)[] = [];
   for (let i = 0; i < MAX_LONG_READS + 2; i++) {
-    reads.enter({ isCancelled: false }, (leave) => {
+    reads.enter({}, (leave) => {
       begun.push(i);
       leaves.push(leave);
     });
@@ -122,7 +122,7 @@ test('thousands of waiting lists that end at once do not exhaust the stack', asy
   assert.ok(Number(answers[0]) > 2 * STEP_KEYS);
 });
 
-test('spreads many lists over turns, and a read of one key does not wait for them', async (t) => {
+test('spreads many lists over turns, and neither a read of one key nor another connection waits for all', async (t) => {
   const { member, clock } = await startLeader(t);
   await put(member, 'k1');
   const answers: string[] = [];
@@ -134,5 +134,7 @@ test('spreads many lists over turns, and a read of one key does not wait for the
   }
   member.range(rangeOf({ key: 'k1', serializable: true }), {}, () => answers.push('key'));
   assert.equal(answers.indexOf('key'), MAX_READ_TURN_MS);
-  await until('all are answered', () => answers.length === 101);
+  member.range(ALL, { peerAddress: '10.0.0.7:51234' }, () => answers.push('other'));
+  await until('all are answered', () => answers.length === 102);
+  assert.equal(answers.indexOf('other'), MAX_READ_TURN_MS + 2);
 });
