@@ -97,6 +97,6 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
     assert.ok(ttlSeconds > 50 && ttlSeconds <= 110, `lease ${id} has ${ttlSeconds} s left`);
   }
   clock.jump(111_000);
-  await until('the leases have expired', () => member.leases().length === 1);
+  await until('the leases have expired', () => member.applier.kv.leases.size === 1);
   assert.deepEqual(member.leases(), [lasting.id]);
 });
