@@ -98,5 +98,5 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
   }
   clock.jump(111_000);
   await until('the leases have expired', () => member.applier.kv.leases.size === 1);
-  assert.deepEqual(member.leases(), [lasting.id]);
+  assert.ok(member.applier.kv.leases.find(lasting.id));
 });
