@@ -9,6 +9,7 @@ import { connect, type Coordinator } from '../../src/client/index.js';
 import { Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { until } from '../until.js';
+import { AWKWARD_VALUES } from './awkward-values.js';
 import { skip, startBrowser, violations } from './browser.js';
 
 const options = { timeout: TEST_TIMEOUT_MS, skip };
@@ -64,6 +65,29 @@ test('all pages are accessible, in the light and in the dark theme', options, as
   assert.deepEqual(failures, []);
   await lock.release();
   await lease.close();
+});
+
+test('no value breaks the pages of keys, history and changes', options, async () => {
+  const failures: string[] = [];
+  page.on('pageerror', ({ message }) => failures.push(message));
+  const watching = page.waitForResponse(/v3\/watch$/);
+  await open('watch?prefix=awkward/');
+  await watching;
+  for (const [name, value] of Object.entries(AWKWARD_VALUES)) {
+    await client.put(`awkward/${name}`, 'y\n'.repeat(20_000));
+    await client.put(`awkward/${name}`, value);
+    await page
+      .getByRole('link', { name: `awkward/${name}`, exact: true })
+      .nth(1)
+      .waitFor();
+  }
+  for (const [name, value] of Object.entries(AWKWARD_VALUES)) {
+    await open(`keys?key=awkward/${name}`);
+    assert.equal(await page.locator('textarea').inputValue(), value, name);
+    await page.getByRole('tab', { name: 'History' }).click();
+    await page.getByText('Changes in this revision').waitFor();
+  }
+  assert.deepEqual(failures, []);
 });
 
 const withNginx = { ...options, skip: skip || (spawnSync('nginx', ['-v']).status !== 0 && 'nginx is not installed') };

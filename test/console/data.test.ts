@@ -6,7 +6,8 @@ import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/da
 import { call, session } from '../../src/console/data/api.js';
 import { followKey, type KeyEvent, readHistory } from '../../src/console/data/keys.js';
 import { type Folder, KeyTree, type Row } from '../../src/console/data/tree.js';
-import { formatOf, layOut, present } from '../../src/console/data/values.js';
+import { formatOf, FORMATS, layOut, present, summary } from '../../src/console/data/values.js';
+import { AWKWARD_VALUES } from './awkward-values.js';
 
 const bytes = fc.uint8Array().map((array) => String.fromCharCode(...array));
 
@@ -238,4 +239,36 @@ test('the tree shows all keys and no others, however changes and responses inter
     }),
     { numRuns: 300 },
   );
+});
+
+test('every value has a format, and a text of limited size in each format', () => {
+  const check = (value: string): void => {
+    for (const format of [formatOf(value), ...FORMATS]) {
+      assert.ok(present(value, format).text.length <= 3 * value.length + 2 ** 20);
+    }
+    assert.ok(summary(value).length <= 202);
+  };
+  for (const value of Object.values(AWKWARD_VALUES)) check(value);
+  const part = fc.constantFrom(
+    ...'a: |- |? |*a|&a |*|!!set |!!omap |!!binary |<<: |[|]|{|}|"|\n|  |---\n|%YAML 1.1\n'.split('|'),
+  );
+  fc.assert(fc.property(fc.array(part), (parts) => check(`a: ${parts.join('')}\n`)));
+  assert.equal(formatOf('files: *.txt\n'), 'text');
+  assert.equal(formatOf('a: &x 1\nb: *x\n'), 'YAML');
+});
+
+test('a summary shows the start of a value, also if it ends within a character', () => {
+  assert.equal(summary('short'), 'short');
+  assert.equal(summary('\0\xff'), '00 ff');
+  assert.equal(summary(encodeText(`a${'€'.repeat(1_000)}`)), `a${'€'.repeat(199)} …`);
+});
+
+test('the tree takes a key with any number of separators, and any number of changes at once', () => {
+  const tree = new KeyTree('', '/');
+  const key = 'a/'.repeat(100_000);
+  tree.reveal(key);
+  assert.ok(tree.rowCount < 100);
+  const entry = { key: 'b', value: '', createRevision: 2, modRevision: 2, version: 1, lease: '0' };
+  tree.apply(new Array<KeyEvent>(200_000).fill({ isDelete: true, entry }));
+  assert.equal(tree.revision, 2);
 });

@@ -53,7 +53,9 @@ export async function* stream<Reply>(
     for (;;) {
       const { value, done } = await reader.read();
       if (done) return;
-      const lines = (rest + value).split('\n');
+      // Only the new part is searched: a line can have many parts.
+      const lines = value.split('\n');
+      lines[0] = rest + lines[0]!;
       rest = lines.pop() ?? '';
       for (const line of lines) if (line !== '') yield resultOf(JSON.parse(line) as StreamLine<Reply>, token);
     }

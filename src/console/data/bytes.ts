@@ -45,6 +45,14 @@ export function showKey(key: Bytes): string {
   return [...key].map((byte) => (/[ -[\]-~]/.test(byte) ? byte : byte === '\\' ? '\\\\' : hexEscape(byte))).join('');
 }
 
+const MAX_LISTED_CHARACTERS = 500;
+
+/** For lists, which the browser could not lay out with keys of any length. */
+export function showKeyStart(key: Bytes): string {
+  const text = showKey(key);
+  return text.length > MAX_LISTED_CHARACTERS ? `${text.slice(0, MAX_LISTED_CHARACTERS)} …` : text;
+}
+
 export function parseKey(text: string): Bytes {
   return text
     .split(/(\\x[0-9a-fA-F]{2}|\\\\)/)

@@ -7,6 +7,8 @@ import { type KeyEvent, readRange } from './keys.js';
 const PAGE = 200;
 /** Children that are loaded at a time, if each needs a request of its own because it contains many keys. */
 const MIN_CHILDREN = 40;
+/** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
+const MAX_DEPTH = 32;
 
 /** All keys with a prefix that ends with the separator. Its children are loaded when the folder is opened, a page at a time. */
 export class Folder {
@@ -18,12 +20,14 @@ export class Folder {
   next: Bytes | null;
   loading: Promise<void> | null = null;
   failure: string | null = null;
+  readonly depth: number;
 
   constructor(
     readonly prefix: Bytes,
     readonly parent: Folder | null,
   ) {
     this.next = prefix;
+    this.depth = parent === null ? 0 : parent.depth + 1;
   }
 
   get isOpen(): boolean {
@@ -208,9 +212,11 @@ export class KeyTree {
 
   /** Adds new keys and removes deleted ones. Folders that become empty disappear when they are opened again. */
   apply(events: readonly KeyEvent[]): void {
-    for (const missed of this.#missed) missed.push(...events);
+    for (const missed of this.#missed) {
+      for (const event of events) missed.push(event);
+    }
     this.#change(events);
-    this.revision = Math.max(this.revision, ...events.map(({ entry }) => entry.modRevision));
+    for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
     this.changes.value++;
   }
 
@@ -262,8 +268,12 @@ export class KeyTree {
     this.#removeEmpty(parent);
   }
 
+  #hasFolders({ depth }: Folder): boolean {
+    return this.separator !== '' && depth < MAX_DEPTH;
+  }
+
   #isFolder(folder: Folder, path: Bytes): boolean {
-    return this.separator !== '' && path.endsWith(this.separator) && path !== folder.prefix;
+    return this.#hasFolders(folder) && path.endsWith(this.separator) && path !== folder.prefix;
   }
 
   #childOf(folder: Folder, path: Bytes): Child {
@@ -282,8 +292,8 @@ export class KeyTree {
   }
 
   /** The path of the child that contains `key`. */
-  #pathIn({ prefix }: Folder, key: Bytes): Bytes {
-    const at = this.separator === '' ? -1 : key.indexOf(this.separator, prefix.length);
+  #pathIn(folder: Folder, key: Bytes): Bytes {
+    const at = this.#hasFolders(folder) ? key.indexOf(this.separator, folder.prefix.length) : -1;
     return at < 0 ? key : key.slice(0, at + this.separator.length);
   }
 }

@@ -1,4 +1,4 @@
-import { parseDocument } from 'yaml';
+import { isAlias, isCollection, isNode, parseDocument, visit } from 'yaml';
 import { type Bytes, decodeText, encodeText } from './bytes.js';
 
 export type Format = 'text' | 'JSON' | 'YAML' | 'hex';
@@ -7,6 +7,11 @@ export const FORMATS: readonly Format[] = ['text', 'JSON', 'YAML', 'hex'];
 
 /** Larger values are not parsed, so that the page responds at once. */
 const MAX_PARSED = 256 * 1024;
+/** The parser of YAML is much slower than that of JSON. */
+const MAX_PARSED_YAML = 64 * 1024;
+/** Indentation can make deeply nested JSON any number of times larger. Then it is shown as it is. */
+const MAX_LAID_OUT = 1024 * 1024;
+const MAX_SUMMARY = 200;
 
 /** Null if a text field would change the value: it shows all line ends as `\n`, so they must be the same. */
 function editableText(value: Bytes): string | null {
@@ -15,9 +20,24 @@ function editableText(value: Bytes): string | null {
   return /\r(?!\n)|(?<!\r)\n/.test(text) ? null : text;
 }
 
+/** Null if the value is better shown as hexadecimal numbers. */
+function readableText(value: Bytes): string | null {
+  return value.includes('\0') ? null : editableText(value);
+}
+
+/** The start of a value, for lists. Takes the same time for any size. */
+export function summary(value: Bytes): string {
+  // A character has up to four bytes. The start must not end within one, or within a line end.
+  const start = value.slice(0, 4 * (MAX_SUMMARY + 2));
+  const whole = start === value ? value : start.replace(/(\r|[\xc0-\xff][\x80-\xbf]{0,3})$/, '');
+  const text = readableText(whole) ?? toHex(start);
+  return text.length > MAX_SUMMARY ? `${text.slice(0, MAX_SUMMARY)} …` : text;
+}
+
+/** Never throws: what a parser cannot read is text. */
 export function formatOf(value: Bytes): Format {
-  const text = editableText(value);
-  if (text === null || text.includes('\0')) return 'hex';
+  const text = readableText(value);
+  if (text === null) return 'hex';
   if (text.length > MAX_PARSED) return 'text';
   if (/^\s*[[{]/.test(text) && isJson(text)) return 'JSON';
   return /^(---\s|[\w."'-]+:(\s|$)|- )/m.test(text) && text.includes('\n') && isYaml(text) ? 'YAML' : 'text';
@@ -41,8 +61,10 @@ function presentText(text: string, format: Format): Presentation {
   if (format === 'YAML') return { text, read: readYaml };
   if (format === 'text' || !isJson(text)) return { text, read: format === 'JSON' ? readJson : encodeText };
   // JSON without any white space is shown on several lines, and saved without white space again.
-  if (layOut(text, '') !== text) return { text, read: readJson };
-  return { text: layOut(text, '  '), read: (edited) => encodeText(layOut(checkedJson(edited), '')) };
+  if (text.length > MAX_LAID_OUT || layOut(text, '') !== text) return { text, read: readJson };
+  const indented = layOut(text, '  ', MAX_LAID_OUT);
+  if (indented.length > MAX_LAID_OUT) return { text, read: readJson };
+  return { text: indented, read: (edited) => encodeText(layOut(checkedJson(edited), '')) };
 }
 
 function isJson(text: string): boolean {
@@ -67,9 +89,22 @@ function readJson(text: string): Bytes {
   return encodeText(checkedJson(text));
 }
 
+/** Does not build the value of the document: aliases and nested keys can make that of any size. */
 function isYaml(text: string): boolean {
-  const document = parseDocument(text, { uniqueKeys: false });
-  return document.errors.length === 0 && typeof document.toJS() === 'object';
+  if (text.length > MAX_PARSED_YAML) return false;
+  try {
+    const document = parseDocument(text, { uniqueKeys: false, prettyErrors: false });
+    if (document.errors.length > 0 || !isCollection(document.contents)) return false;
+    const anchors = new Set<string>();
+    let hasUnknownAlias = false;
+    visit(document, (_key, node) => {
+      if (isAlias(node)) hasUnknownAlias ||= !anchors.has(node.source);
+      else if (isNode(node) && node.anchor !== undefined) anchors.add(node.anchor);
+    });
+    return !hasUnknownAlias;
+  } catch {
+    return false; // nested too deeply for the stack
+  }
 }
 
 function readYaml(text: string): Bytes {
@@ -85,8 +120,9 @@ const TOKEN = /"(?:[^"\\]|\\.)*"|[^\s{}[\],:"]+|[{}[\],:]/g;
  * Formats valid JSON. JSON.stringify would change large numbers, and the order of numeric keys.
  *
  * @param indent empty: everything on one line without spaces
+ * @param maxLength stops as soon as the result is longer
  */
-export function layOut(json: string, indent: string): string {
+export function layOut(json: string, indent: string, maxLength = Infinity): string {
   let depth = 0;
   let previous = '';
   let text = '';
@@ -101,6 +137,7 @@ export function layOut(json: string, indent: string): string {
       text += token === ':' && indent !== '' ? ': ' : token;
       if (token === '{' || token === '[') depth++;
     }
+    if (text.length > maxLength) break;
     previous = token;
   }
   return text;
@@ -120,6 +157,8 @@ function toHex(value: Bytes): string {
 
 function fromHex(text: string): Bytes {
   const digits = text.replace(/\s/g, '');
-  if (!/^([0-9a-fA-F]{2})*$/.test(digits)) throw new Error('Enter two hexadecimal digits for each byte.');
+  if (digits.length % 2 !== 0 || /[^0-9a-fA-F]/.test(digits)) {
+    throw new Error('Enter two hexadecimal digits for each byte.');
+  }
   return (digits.match(/../g) ?? []).map((pair) => String.fromCharCode(parseInt(pair, 16))).join('');
 }

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { call } from '../data/api.js';
-import { showKey } from '../data/bytes.js';
+import { showKey, showKeyStart } from '../data/bytes.js';
 import { count, hexId } from '../data/cluster.js';
 import { duration } from '../data/format.js';
 import { type Lease, readLease, readLeaseIds } from '../data/leases.js';
@@ -92,7 +92,7 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
             {first === undefined ? (
               <span class="muted">no keys</span>
             ) : (
-              <Link to={linkTo('keys', { key: showKey(first) })}>{showKey(first)}</Link>
+              <Link to={linkTo('keys', { key: showKey(first) })}>{showKeyStart(first)}</Link>
             )}
             {lease.keys.length > 1 && <span class="muted"> and {count(lease.keys.length - 1, 'more key')}</span>}
           </span>

@@ -1,10 +1,11 @@
 import { useState } from 'preact/hooks';
-import { showKey } from '../data/bytes.js';
+import { showKey, showKeyStart } from '../data/bytes.js';
 import { count, hexId } from '../data/cluster.js';
 import { duration } from '../data/format.js';
 import { deleteKey } from '../data/keys.js';
 import { CoordinationReader, type Participant, type Queue } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
+import { summary } from '../data/values.js';
 import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
 import { Link, linkTo } from '../router.js';
@@ -41,7 +42,7 @@ export function LocksPage() {
       <ul class="plain">
         {registrations.map(({ key, lease }) => (
           <li key={key}>
-            <Link to={linkTo('keys', { key: showKey(key) })}>{showKey(key)}</Link>{' '}
+            <Link to={linkTo('keys', { key: showKey(key) })}>{showKeyStart(key)}</Link>{' '}
             <span class="muted">deleted after {duration(lease.grantedSeconds)} without renewal</span>
           </li>
         ))}
@@ -71,7 +72,7 @@ function QueueCard({ queue: { name, participants }, onRelease }: QueueCardProps)
   return (
     <article class="card">
       <header>
-        <h3>{showKey(name)}</h3>
+        <h3>{showKeyStart(name)}</h3>
         <span class="tag">{isElection ? 'election' : 'lock'}</span>
       </header>
       <ol class="queue">
@@ -100,7 +101,7 @@ function Client({ participant: { entry, lease } }: { readonly participant: Parti
   const seconds = (Date.now() - seenAt) / 1000;
   return (
     <span>
-      {entry.value === '' ? `Client ${hexId(lease.id)}` : showKey(entry.value)}{' '}
+      {entry.value === '' ? `Client ${hexId(lease.id)}` : summary(entry.value)}{' '}
       <span class="muted">
         since revision {entry.createRevision}
         {seconds >= 10 ? ` (more than ${duration(seconds)})` : ''},{' '}

@@ -1,13 +1,14 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../data/api.js';
-import { parseKey, showKey } from '../data/bytes.js';
+import { parseKey, showKey, showKeyStart } from '../data/bytes.js';
 import { CompactedError, type KeyEvent, prefixRange, readRange, watchKeys } from '../data/keys.js';
-import { formatOf, present } from '../data/values.js';
+import { summary } from '../data/values.js';
 import { useFollowed } from '../parts/hooks.js';
 import { Link, linkTo, parameter, setParameters } from '../router.js';
 
 const MAX_EVENTS = 500;
-const MAX_VALUE_CHARACTERS = 200;
+/** Of their keys and values, which are kept for the filter. */
+const MAX_EVENT_BYTES = 32 * 1024 * 1024;
 
 interface SeenEvent extends KeyEvent {
   readonly number: number;
@@ -48,7 +49,7 @@ export function WatchPage() {
         const time = new Date().toLocaleTimeString('en-GB');
         const seen = batch.map((event) => ({ ...event, number: lastNumber.current++, time })).reverse();
         fromRevision.current = (seen[0]?.entry.modRevision ?? 0) + 1;
-        held.current = [...seen, ...held.current].slice(0, MAX_EVENTS);
+        held.current = newest([...seen, ...held.current]);
         if (!pausedNow.current) setEvents(held.current);
       }
     } catch (error) {
@@ -98,7 +99,7 @@ export function WatchPage() {
               {isDelete ? 'deleted' : entry.version === 1 ? 'new' : 'changed'}
             </span>
             <span>
-              <Link to={linkTo('keys', { key: showKey(entry.key) })}>{showKey(entry.key)}</Link>
+              <Link to={linkTo('keys', { key: showKey(entry.key) })}>{showKeyStart(entry.key)}</Link>
               {!isDelete && <code>{summary(entry.value)}</code>}
             </span>
           </li>
@@ -108,7 +109,12 @@ export function WatchPage() {
   );
 }
 
-function summary(value: string): string {
-  const { text } = present(value, formatOf(value) === 'hex' ? 'hex' : 'text');
-  return text.length > MAX_VALUE_CHARACTERS ? `${text.slice(0, MAX_VALUE_CHARACTERS)} …` : text;
+/** @param events the newest first */
+function newest(events: readonly SeenEvent[]): SeenEvent[] {
+  let bytes = 0;
+  return events.slice(0, MAX_EVENTS).filter(({ entry }) => {
+    const hasRoom = bytes < MAX_EVENT_BYTES;
+    bytes += entry.key.length + entry.value.length;
+    return hasRoom;
+  });
 }

@@ -1,4 +1,5 @@
 import { diffLines } from 'diff';
+import { useMemo } from 'preact/hooks';
 
 interface DifferencesProps {
   readonly before: string;
@@ -7,12 +8,16 @@ interface DifferencesProps {
 
 /** Longer texts are not compared. */
 const MAX_COMPARED = 200_000;
+/** The time of a comparison grows with the square of the number of lines that differ. */
+const MAX_COMPARISON_MS = 500;
 
 /** The lines that were removed and added between two texts. */
 export function Differences({ before, after }: DifferencesProps) {
-  if (before.length + after.length > MAX_COMPARED)
-    return <p class="muted">The values are too large to compare here.</p>;
-  const parts = diffLines(ended(before), ended(after));
+  const parts = useMemo(() => {
+    if (before.length + after.length > MAX_COMPARED) return undefined;
+    return diffLines(ended(before), ended(after), { timeout: MAX_COMPARISON_MS });
+  }, [before, after]);
+  if (parts === undefined) return <p class="muted">The values are too large to compare here.</p>;
   if (parts.every(({ added, removed }) => !added && !removed)) return <p class="muted">No difference.</p>;
   return (
     <pre class="differences" tabIndex={0}>

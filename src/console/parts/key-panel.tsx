@@ -1,4 +1,4 @@
-import { useState, useEffect } from 'preact/hooks';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { call, messageOf } from '../data/api.js';
 import { type Bytes, parseKey, showKey } from '../data/bytes.js';
 import { hexId } from '../data/cluster.js';
@@ -142,9 +142,10 @@ function Editor({ path, current, onSeen }: EditorProps) {
   const base = edit ? edit.base : current;
   /** Null: the format that fits the value. */
   const [chosen, setChosen] = useState<Format | null>(null);
-  const format = chosen ?? formatOf(base?.value ?? '');
+  const stored = base?.value ?? '';
+  const format = useMemo(() => chosen ?? formatOf(stored), [chosen, stored]);
   const [failure, setFailure] = useState<string | null>(null);
-  const shown = present(base?.value ?? '', format);
+  const shown = useMemo(() => present(stored, format), [stored, format]);
   const text = edit?.text ?? shown.text;
   const hasChanged = current ? current.modRevision > (base?.modRevision ?? 0) : base !== null;
 

@@ -1,7 +1,7 @@
 import { type Signal, useSignal } from '@preact/signals';
 import type { RefObject } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { type Bytes, parseKey, showKey } from '../data/bytes.js';
+import { type Bytes, parseKey, showKey, showKeyStart } from '../data/bytes.js';
 import { CompactedError, prefixRange, watchKeys } from '../data/keys.js';
 import { type Child, type Folder, KeyTree, type Place, type Row } from '../data/tree.js';
 import { parameter, setParameters } from '../router.js';
@@ -200,7 +200,7 @@ function TreeRow({ tree, row, index, isFocused, selected, onClick }: TreeRowProp
   if (row.kind === 'more') return <MoreRow tree={tree} folder={row.parent} style={style} />;
   const { path, folder } = row.child;
   const shown = showKey(path);
-  const name = tree.separator === '' ? shown : showKey(path.slice(row.parent.prefix.length));
+  const name = showKeyStart(tree.separator === '' ? path : path.slice(row.parent.prefix.length));
   return (
     <div
       id={`row-${index}`}

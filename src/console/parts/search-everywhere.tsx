@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../data/api.js';
-import { ALL_FOLLOWING, type Bytes, showKey } from '../data/bytes.js';
+import { ALL_FOLLOWING, type Bytes, showKey, showKeyStart } from '../data/bytes.js';
 import { ownStatus } from '../data/cluster.js';
 import { number } from '../data/format.js';
 import { readRange } from '../data/keys.js';
@@ -75,7 +75,7 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
             {progress.found.map((key) => (
               <li key={key}>
                 <button class="quiet" onClick={() => setParameters({ key: showKey(key) })}>
-                  {showKey(key)}
+                  {showKeyStart(key)}
                 </button>
               </li>
             ))}
