@@ -78,7 +78,6 @@ export class RevisionStore {
   #removals: Revision[] = [];
   #count: number;
   #bytes: number;
-  #removedBytes = 0;
 
   /**
    * @param revision the last revision in the store
@@ -107,11 +106,6 @@ export class RevisionStore {
   /** The size of all records, including unflushed ones. */
   get bytes(): number {
     return this.#bytes;
-  }
-
-  /** The size of the records that were removed since the store was opened. */
-  get removedBytes(): number {
-    return this.#removedBytes;
   }
 
   /** See RevisionChunks.storedBytes. */
@@ -183,7 +177,6 @@ export class RevisionStore {
   remove(main: number, sub: number, bytes: number): void {
     this.#removals.push({ main, sub });
     this.#untakenBytes += REMOVAL_BYTES;
-    this.#removedBytes += bytes;
     this.#bytes -= bytes;
     this.#count--;
   }

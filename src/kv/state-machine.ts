@@ -154,11 +154,6 @@ export class KvStateMachine {
     return this.#mvcc.records.bytes;
   }
 
-  /** The size of the history that compactions have removed since the store was opened. */
-  get removedBytes(): number {
-    return this.#mvcc.records.removedBytes;
-  }
-
   /** See RevisionChunks.storedBytes. */
   storedBytes(from: Revision, to: Revision): number {
     return this.#mvcc.records.storedBytes(from, to);

@@ -255,7 +255,8 @@ export class KeySpace {
   /** @param expired makes the error for the reader of a view that has kept too much */
   #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>, expired: (reason: string) => Error): Backup {
     const store = this.#store;
-    const open: OpenView = new OpenView(this.kv, async () => {
+    if (store === null) throw unavailable();
+    const open: OpenView = new OpenView(this.kv, store, async () => {
       this.views.delete(open);
       await chunks.return(undefined);
       await view.close();

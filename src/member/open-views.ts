@@ -1,13 +1,12 @@
 import type { KvStateMachine } from '../kv/state-machine.js';
+import type { KvStoreOnDisk } from '../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
-/** A view that is being read may keep as much removed history as it has data, and this much more. */
+/** A view that is being read may keep as much removed data as it has data, and this much more. */
 const KEPT_BYTES = 64 * MIB;
 /** What a view may keep when its reader has stalled, or the disk is almost full. */
 const LEAST_KEPT_BYTES = 4 * MIB;
 const STALLED_AFTER_MS = 30_000;
-
-type Sizes = Pick<KvStateMachine, 'bytes' | 'removedBytes' | 'compaction'>;
 
 /** A backup, or a snapshot for a peer, that is being read. */
 export class OpenView {
@@ -16,17 +15,18 @@ export class OpenView {
   /** The last compaction that was complete when the view was opened. */
   readonly compaction: number;
   readonly #dataBytes: number;
-  readonly #removedBytes: number;
+  readonly #writtenBytes: number;
   /** When (clock, ms) the first check after the last read was. */
   #idleSince = Infinity;
 
   constructor(
-    private readonly kv: Sizes,
+    private readonly kv: Pick<KvStateMachine, 'bytes' | 'compaction'>,
+    private readonly store: Pick<KvStoreOnDisk, 'writtenBytes'>,
     readonly close: () => Promise<void>,
   ) {
     this.compaction = kv.compaction.flushed;
     this.#dataBytes = kv.bytes;
-    this.#removedBytes = kv.removedBytes;
+    this.#writtenBytes = store.writtenBytes;
   }
 
   onRead(): void {
@@ -37,7 +37,8 @@ export class OpenView {
   async limit(now: number, isDiskLow: boolean): Promise<void> {
     this.#idleSince = Math.min(this.#idleSince, now);
     const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
-    const keptBytes = this.kv.removedBytes - this.#removedBytes;
+    // All that was there or was written since, less what is in use now. This includes rewritten chunks and leases.
+    const keptBytes = this.#dataBytes + this.store.writtenBytes - this.#writtenBytes - this.kv.bytes;
     if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) return;
     const reason = isDiskLow ? 'the disk is almost full' : 'it was read too slowly';
     this.expiry = `${reason}, and it kept ${Math.floor(keptBytes / MIB)} MiB of compacted history on disk`;

@@ -104,6 +104,8 @@ function boundAt(position: bigint): Buffer {
 
 /** The state machine's data in a database. */
 export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
+  /** Bytes of all keys and values that were written since the store was opened. */
+  writtenBytes = 0;
   #lastWrite: Promise<void> = Promise.resolve();
 
   /** @throws DamageError when it cannot be opened, or is missing without `create` */
@@ -179,6 +181,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
       } else if (value === null) change -= summandOf(table, keyChecksum, null);
       const at = TABLES.indexOf(table) * SUM_BYTES;
       sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);
+      this.writtenBytes += prefixed.length + (value?.length ?? 0);
       yield { key: prefixed, value: value && seal(value, keyChecksum) };
     }
     yield { key: SUMS_KEY, value: seal(sums, crc32(SUMS_KEY)) };

@@ -7,7 +7,7 @@ export interface MemberStatus {
   readonly term: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
-  readonly dbSizeBytes: number;
+  readonly inUseBytes: number;
   /** 0: no quota. */
   readonly quotaBytes: number;
   /** -1: unknown. */
@@ -147,7 +147,7 @@ function statusOf(raw: RawStatus): MemberStatus {
     term: Number(raw['term'] ?? 0),
     commitIndex: Number(raw['commit_index'] ?? 0),
     appliedIndex: Number(raw['applied_index'] ?? 0),
-    dbSizeBytes: Number(raw['db_size_bytes'] ?? 0),
+    inUseBytes: Number(raw['db_size_in_use_bytes'] ?? 0),
     quotaBytes: Number(raw['quota_bytes'] ?? 0),
     freeDiskBytes: Number(raw['free_disk_bytes'] ?? 0),
     uptimeSeconds: Number(raw['uptime_seconds'] ?? 0),

@@ -106,8 +106,8 @@ function MemberCard({ member, onAction }: MemberCardProps) {
       </header>
       {status ? (
         <dl class="facts">
-          <Fact name="Data" title="Size of the store on disk, and its quota">
-            {size(status.dbSizeBytes)}
+          <Fact name="Data" title="Size of the keys with their history, and the quota">
+            {size(status.inUseBytes)}
             {status.quotaBytes > 0 && <span class="muted"> of {size(status.quotaBytes)}</span>}
           </Fact>
           <Fact name="Behind" title="Log entries that this member has not applied yet">

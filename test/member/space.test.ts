@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { OpenView } from '../../src/member/open-views.js';
+import { SpaceReclaimer } from '../../src/member/space-reclaimer.js';
+import { openMemberDisk } from '../../src/member/member-disk.js';
+import { LevelDatabase } from '../../src/storage/level-database.js';
+import { temporaryDisk } from '../storage/fixtures.js';
+
+const MIB = 1024 * 1024;
+
+test('a view that is being read may keep its own size plus 64 MiB, however long it takes', async (t) => {
+  const kv = { bytes: 100 * MIB, compaction: { hasWork: false, finished: 0, flushed: 0 } };
+  const store = { writtenBytes: 0 };
+  const close = t.mock.fn(async () => {});
+  const view = new OpenView(kv, store, close);
+  // New keys are no garbage.
+  kv.bytes += 500 * MIB;
+  store.writtenBytes += 500 * MIB;
+  for (let minutes = 0; minutes <= 165; minutes++) {
+    assert.equal(close.mock.callCount(), 0);
+    view.onRead();
+    await view.limit(minutes * 60_000, false);
+    store.writtenBytes += MIB;
+  }
+  assert.equal(close.mock.callCount(), 1);
+});
+
+test('the space that a step uses for a moment counts as free, but not what others take', async (t) => {
+  const identity = { memberId: 1n, clusterId: 1n, initialMembers: [] };
+  const disk = await openMemberDisk(identity, await temporaryDisk(t));
+  let freeBytes = 130 * MIB;
+  const reclaimer = new SpaceReclaimer(
+    disk.keySpace,
+    async () => freeBytes,
+    () => false,
+  );
+  const seen: number[] = [];
+  t.mock.method(LevelDatabase.prototype, 'writeTables').mock.mockImplementationOnce(async () => {
+    for (const left of [120, 100]) {
+      freeBytes = left * MIB;
+      seen.push((await reclaimer.freeBytes()) / MIB);
+    }
+  });
+  await reclaimer.defragment();
+  seen.push((await reclaimer.freeBytes()) / MIB);
+  await disk.close();
+  // A step in an empty key space may use 16 MiB.
+  assert.deepEqual(seen, [130, 116, 100]);
+});
