@@ -76,8 +76,8 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
     async run(scene) {
       const connections = scene.between('connections', 1, 4);
       const calls = scene.between('calls', 5_000, 10_000);
-      const letter = scene.pick('letter', ['%', '\xe9']);
-      const path = `${scene.pick('service', ['/etcdserverpb.KV/', '/none/', ''])}${letter.repeat(3_900)}`;
+      const name = scene.pick('letter', ['%', '\xe9']).repeat(3_900);
+      const path = scene.pick('path', ['/etcdserverpb.KV/NAME', '/NAME/Range', 'NAME']).replace('NAME', name);
       const type = indexedField('content-type', 'application/grpc');
       const first = Buffer.concat([METHOD_AND_SCHEME, indexedField(':path', path), type]);
       const block = Buffer.concat([METHOD_AND_SCHEME, FIELD_BEFORE_LATEST, LATEST_FIELD]);
