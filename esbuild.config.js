@@ -1,8 +1,9 @@
-// Makes dist/program and dist/console from src. dist/program is what bin/raftkv runs: our modules and those of the packages
-// in one file, because loading hundreds of files takes most of the time of a command (docs/decisions/0008).
-import { build } from 'esbuild';
+// Makes dist/program and dist/console from src. dist/program is what bin/raftkv runs: our modules
+// and those of the packages in one file, because loading hundreds of files takes most of the time
+// of a command (docs/decisions/0008).
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { build } from 'esbuild';
 
 const FOLDER = 'dist/program';
 const PROGRAM = { bundle: true, platform: 'node', target: 'node20', logLevel: 'warning' };
@@ -19,19 +20,27 @@ const { metafile } = await build({
   // The source stays in memory. Names and lines remain, so that stack traces are useful.
   minifyWhitespace: true,
   lineLimit: 120,
-  // The first contains native code. grpc-js needs the second only for a service that raftkv does not offer.
+  // The first contains native code. grpc-js needs the second only for a service that raftkv does
+  // not offer.
   external: ['level', '@grpc/proto-loader'],
   banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
   define: { 'import.meta.url': 'importMetaUrl' },
   metafile: true,
 });
-await build({ ...PROGRAM, entryPoints: ['src/server/healthcheck.ts'], format: 'esm', outdir: FOLDER });
+await build({
+  ...PROGRAM,
+  entryPoints: ['src/server/healthcheck.ts'],
+  format: 'esm',
+  outdir: FOLDER,
+});
 
 const CONSOLE = 'dist/console';
 
 rmSync(CONSOLE, { recursive: true, force: true });
 const page = await build({
-  entryPoints: ['main.tsx', 'main.css', 'index.html', 'icon.svg'].map((file) => join('src/console', file)),
+  entryPoints: ['main.tsx', 'main.css', 'index.html', 'icon.svg'].map((file) =>
+    join('src/console', file),
+  ),
   outdir: CONSOLE,
   loader: { '.html': 'copy', '.svg': 'copy' },
   bundle: true,
@@ -48,13 +57,17 @@ writeFileSync(
   licensesOf([...Object.keys(metafile.inputs), ...Object.keys(page.metafile.inputs)]),
 );
 
-/** The licences of the packages whose code is among `sources`, each with its text, as they ask for. */
+/**
+ * The licences of the packages whose code is among `sources`, each with its text, as they ask for.
+ */
 function licensesOf(sources) {
   const texts = new Map();
   for (const source of sources) {
     const folder = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(source)?.[0];
     if (folder === undefined) continue;
-    const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+    const { name, version, license } = JSON.parse(
+      readFileSync(join(folder, 'package.json'), 'utf8'),
+    );
     const files = readdirSync(folder).filter((file) => /^(licen[cs]e|notice)/i.test(file));
     const parts = [
       `${name} ${version} (${license})`,

@@ -1,4 +1,6 @@
 import js from '@eslint/js';
+import stylistic from '@stylistic/eslint-plugin';
+import importSort from 'eslint-plugin-simple-import-sort';
 import tseslint from 'typescript-eslint';
 
 /** What consensus and the state machine must never touch: a seed could not replay them. */
@@ -11,16 +13,29 @@ const worldly = [
   { name: 'process', message: 'the core knows no process' },
 ];
 
+const MAX_COLUMNS = 100;
+
 export default tseslint.config(
   // The last is a project of somebody else, for a test.
-  { ignores: ['dist/**', 'node_modules/**', '.raftkv-dev/**', 'test/package/consumer/**', 'src/*/generated/**'] },
+  {
+    ignores: [
+      'dist/**',
+      'node_modules/**',
+      '.raftkv-dev/**',
+      'test/package/consumer/**',
+      'src/*/generated/**',
+    ],
+  },
   js.configs.recommended,
   ...tseslint.configs.recommendedTypeChecked,
   {
     // Nothing switches a rule off in a comment.
     linterOptions: { noInlineConfig: true },
+    plugins: { '@stylistic': stylistic, 'import-sort': importSort },
     languageOptions: {
-      parserOptions: { projectService: { allowDefaultProject: ['*.config.js', 'test/*.js', 'proto/*.js'] } },
+      parserOptions: {
+        projectService: { allowDefaultProject: ['*.config.js', 'test/*.js', 'proto/*.js'] },
+      },
     },
     rules: {
       '@typescript-eslint/no-floating-promises': 'error',
@@ -32,11 +47,38 @@ export default tseslint.config(
       ],
       '@typescript-eslint/require-await': 'off',
       eqeqeq: 'error',
+      curly: ['error', 'multi-line', 'consistent'],
+      // Prettier does not wrap comments and strings.
+      '@stylistic/max-len': ['error', { code: MAX_COLUMNS }],
+      'import-sort/imports': ['error', { groups: [['^\\u0000', '^node:', '^@?\\w', '^', '^\\.']] }],
+      'no-restricted-syntax': [
+        'error',
+        {
+          selector:
+            'ObjectExpression > SpreadElement > ObjectExpression, ' +
+            'ArrayExpression > SpreadElement > ArrayExpression',
+          message: 'write the content of the literal without a spread',
+        },
+        {
+          selector: 'Program > :not(ImportDeclaration, ExportAllDeclaration) ~ ImportDeclaration',
+          message: 'move the import to the top of the file',
+        },
+      ],
     },
   },
   {
-    files: ['test/**'],
+    files: ['test/**', 'proto/generate.js'],
     rules: {
+      // Titles and expected texts stay in one piece, so that a search finds them.
+      '@stylistic/max-len': [
+        'error',
+        {
+          code: MAX_COLUMNS,
+          ignoreRegExpLiterals: true,
+          ignoreStrings: true,
+          ignoreTemplateLiterals: true,
+        },
+      ],
       // node:test returns a promise from test() that the runner itself awaits.
       '@typescript-eslint/no-floating-promises': [
         'error',
@@ -54,7 +96,11 @@ export default tseslint.config(
       'no-restricted-globals': ['error', ...worldly],
       'no-restricted-properties': [
         'error',
-        { object: 'Math', property: 'random', message: 'randomness comes in through the Random port' },
+        {
+          object: 'Math',
+          property: 'random',
+          message: 'randomness comes in through the Random port',
+        },
       ],
     },
   },

@@ -17,7 +17,9 @@ await admin.put('flags/max-items', 20);
 
 const application = node.coordinator({ encoding: 'json' });
 const flags = await application.mirror<boolean | number>('flags/');
-console.log(`new-checkout: ${flags.get('flags/new-checkout')}, max-items: ${flags.get('flags/max-items')}`);
+console.log(
+  `new-checkout: ${flags.get('flags/new-checkout')}, max-items: ${flags.get('flags/max-items')}`,
+);
 flags.onChange((event) => {
   if (event.type === 'put') console.log(`  ${event.key} is now ${event.value}`);
 });
@@ -27,7 +29,9 @@ await admin.put('flags/new-checkout', true);
 const { revision } = await admin.update<number>('flags/max-items', (old = 0) => old + 5);
 
 await flags.waitFor(revision); // waits until the mirror contains this write
-console.log(`new-checkout: ${flags.get('flags/new-checkout')}, max-items: ${flags.get('flags/max-items')}`);
+console.log(
+  `new-checkout: ${flags.get('flags/new-checkout')}, max-items: ${flags.get('flags/max-items')}`,
+);
 
 await node.close();
 await rm(dataDir, { recursive: true });

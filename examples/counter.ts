@@ -1,12 +1,15 @@
 /*
- * Several writers increment one key without a lock. Each writes only if the key has not changed since it was read.
- * Start a cluster with `npm start`, then in a second terminal: npx tsx examples/counter.ts
+ * Several writers increment one key without a lock. Each writes only if the key has not changed
+ * since it was read. Start a cluster with `npm start`, then in a second terminal: npx tsx
+ * examples/counter.ts
  */
 import { compare, opPut, RemoteClient } from 'raftkv/client';
 
 const WRITERS = 5;
 const STEPS = 20;
-const endpoints = (process.env['RAFTKV_ENDPOINTS'] ?? '127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379').split(',');
+const endpoints = (
+  process.env['RAFTKV_ENDPOINTS'] ?? '127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379'
+).split(',');
 
 const client = new RemoteClient({ endpoints });
 
@@ -31,7 +34,12 @@ async function countUp(key: string): Promise<number> {
 }
 
 await client.del('examples/counter');
-const retries = await Promise.all(Array.from({ length: WRITERS }, () => countUp('examples/counter')));
+const retries = await Promise.all(
+  Array.from({ length: WRITERS }, () => countUp('examples/counter')),
+);
 const [counted] = (await client.get('examples/counter')).kvs;
-console.log(`${counted?.value.toString()} of ${WRITERS * STEPS} counted, ${retries.reduce((a, b) => a + b)} retries`);
+console.log(
+  `${counted?.value.toString()} of ${WRITERS * STEPS} counted, ` +
+    `${retries.reduce((a, b) => a + b)} retries`,
+);
 client.close();

@@ -1,7 +1,7 @@
 /*
- * Three workers compete for a lock. Each sends the fencing token of the lock with its writes. So a worker that has lost the
- * lock without noticing cannot overwrite the data of a later owner.
- * Run it: npx tsx examples/lock.ts
+ * Three workers compete for a lock. Each sends the fencing token of the lock with its writes. So a
+ * worker that has lost the lock without noticing cannot overwrite the data of a later owner. Run
+ * it: npx tsx examples/lock.ts
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,8 @@ import { join } from 'node:path';
 import { startNode } from 'raftkv';
 
 const dataDir = await mkdtemp(join(tmpdir(), 'raftkv-lock-'));
-const node = await startNode({ name: 'example', dataDir }); // or connect({ endpoints }) from raftkv/client
+// Or connect({ endpoints }) from raftkv/client.
+const node = await startNode({ name: 'example', dataDir });
 await node.ready();
 const coordinator = node.coordinator();
 
@@ -18,7 +19,9 @@ const database = {
   rows: [] as string[],
   newestToken: 0,
   write(row: string, token: number): void {
-    if (token < this.newestToken) throw new Error(`token ${token} is older than ${this.newestToken}`);
+    if (token < this.newestToken) {
+      throw new Error(`token ${token} is older than ${this.newestToken}`);
+    }
     this.newestToken = token;
     this.rows.push(row);
   },
@@ -28,7 +31,8 @@ async function work(worker: string): Promise<void> {
   await coordinator.withLock('jobs/invoices', { ttlMs: 10_000, waitMs: 30_000 }, async (lock) => {
     console.log(`${worker} holds ${lock.name} with token ${lock.token}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
-    // The signal fires before another worker can get the lock. Check it in long operations, or pass it on.
+    // The signal fires before another worker can get the lock. Check it in long operations, or pass
+    // it on.
     lock.signal.throwIfAborted();
     database.write(`written by ${worker}`, lock.token);
   });

@@ -1,14 +1,18 @@
 /*
- * Tests an application against network partitions. The application is a job runner that must never run two jobs at the same
- * time. The test runs it on a cluster in memory, in virtual time, with twenty seeds.
- * Run it: npx tsx examples/partition-test.ts
+ * Tests an application against network partitions. The application is a job runner that must never
+ * run two jobs at the same time. The test runs it on a cluster in memory, in virtual time, with
+ * twenty seeds. Run it: npx tsx examples/partition-test.ts
  */
 import assert from 'node:assert/strict';
 import type { Coordinator } from 'raftkv';
-import { testCluster, type TestCluster } from 'raftkv/testing';
+import { type TestCluster, testCluster } from 'raftkv/testing';
 
 /** The application: runs `job` repeatedly while it leads. */
-function runJobs(coordinator: Coordinator, name: string, job: (token: number) => Promise<void>): Promise<void> {
+function runJobs(
+  coordinator: Coordinator,
+  name: string,
+  job: (token: number) => Promise<void>,
+): Promise<void> {
   return coordinator.lead(
     'job-runner',
     async (term) => {
@@ -18,7 +22,10 @@ function runJobs(coordinator: Coordinator, name: string, job: (token: number) =>
   );
 }
 
-/** The test: isolates the member that runs the jobs, and checks that no other member starts too early. */
+/**
+ * The test: isolates the member that runs the jobs, and checks that no other member starts too
+ * early.
+ */
 async function survivesPartition(cluster: TestCluster): Promise<number> {
   const running = new Set<string>();
   const overlaps: string[] = [];
@@ -33,7 +40,8 @@ async function survivesPartition(cluster: TestCluster): Promise<number> {
       await cluster.clock.sleep(50); // virtual time; the application must not use setTimeout
       running.delete(member);
     };
-    runJobs(cluster.coordinator(member), member, job).catch(() => undefined); // rejects when the cluster is closed
+    // Rejects when the cluster is closed.
+    runJobs(cluster.coordinator(member), member, job).catch(() => undefined);
   }
   await cluster.until(() => lastRunner !== '');
 
@@ -55,4 +63,7 @@ for (let seed = 1; seed <= 20; seed++) {
 }
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 console.log(`20 partitions: never two jobs at the same time, increasing tokens`);
-console.log(`another member took over after ${seconds(Math.min(...takeovers))} to ${seconds(Math.max(...takeovers))}`);
+console.log(
+  `another member took over after ${seconds(Math.min(...takeovers))} to ` +
+    `${seconds(Math.max(...takeovers))}`,
+);

@@ -22,12 +22,18 @@ const stop = new AbortController();
 const instances = new Map<string, string>();
 const gone = new Set<string>();
 const balancing = (async () => {
-  for await (const event of registry.watch<Instance>('mail/', { from: 'snapshot', signal: stop.signal })) {
-    if (event.type === 'put') instances.set(event.key, event.value.url);
-    else if (event.type === 'delete') {
+  for await (const event of registry.watch<Instance>('mail/', {
+    from: 'snapshot',
+    signal: stop.signal,
+  })) {
+    if (event.type === 'put') {
+      instances.set(event.key, event.value.url);
+    } else if (event.type === 'delete') {
       instances.delete(event.key);
       gone.add(event.key);
-    } else if (event.type === 'resync') instances.clear(); // a new snapshot follows
+    } else if (event.type === 'resync') {
+      instances.clear();
+    } // a new snapshot follows
     console.log(`${event.type.padEnd(6)} -> ${[...instances.values()].join(', ') || 'none'}`);
     if (gone.size === 2) return;
   }

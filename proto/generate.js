@@ -1,13 +1,16 @@
-// Reads the files of this folder and writes src/rpc/generated/: types, codecs and methods for each package. `npm run build`, the type
-// check and the tests run it: node proto/generate.js
+// Reads the files of this folder and writes src/rpc/generated/: types, codecs and methods for each
+// package. `npm run build`, the type check and the tests run it: node proto/generate.js
 //
 // How messages look in TypeScript:
-// - Fields have their JSON names: range_end is rangeEnd, ID stays ID. Types in types are joined as in Go: RangeRequest_SortOrder.
-// - 64-bit integers are numbers, those beyond 2^53 brought to the nearest safe one. Ids and leases, told by their names, are bigint
-//   unless the field has the option jstype = JS_NUMBER.
-// - Keys of requests (fields key, range_end, and name if it is bytes) are strings with one character per byte; other bytes are Buffers.
-// - A field of a message type is undefined when it is absent. A oneof is { case: 'fieldName', value }, or undefined.
-import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+// - Fields have their JSON names: range_end is rangeEnd, ID stays ID. Types in types are joined as
+//   in Go: RangeRequest_SortOrder.
+// - 64-bit integers are numbers, those beyond 2^53 brought to the nearest safe one. Ids and leases,
+//   told by their names, are bigint unless the field has the option jstype = JS_NUMBER.
+// - Keys of requests (fields key, range_end, and name if it is bytes) are strings with one
+//   character per byte; other bytes are Buffers.
+// - A field of a message type is undefined when it is absent. A oneof is { case: 'fieldName', value
+//   }, or undefined.
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
@@ -40,9 +43,13 @@ const JS_NUMBER = 2;
 
 /** The packages of our own files, with absolute type names, which the loader leaves out. */
 export function readPackages() {
-  const sources = readdirSync(PROTO).filter((file) => file.endsWith('.proto') && file !== 'options.proto');
+  const sources = readdirSync(PROTO).filter(
+    (file) => file.endsWith('.proto') && file !== 'options.proto',
+  );
   const definitions = loadSync(sources, { includeDirs: [PROTO], keepCase: true });
-  const services = Object.entries(definitions).filter(([, definition]) => !('format' in definition));
+  const services = Object.entries(definitions).filter(
+    ([, definition]) => !('format' in definition),
+  );
   const [anyMethod] = Object.values(services[0][1]);
   const files = anyMethod.requestType.fileDescriptorProtos
     .map((bytes) => descriptor.FileDescriptorProto.decode(bytes))
@@ -72,7 +79,9 @@ export function readPackages() {
   for (const file of files) {
     const visit = (message, scope) => {
       const full = `${scope}.${message.name}`;
-      for (const field of message.field) if (field.typeName) field.typeName = resolve(field.typeName, full);
+      for (const field of message.field) {
+        if (field.typeName) field.typeName = resolve(field.typeName, full);
+      }
       for (const nested of message.nestedType) visit(nested, full);
     };
     for (const message of file.messageType) visit(message, file.package);
@@ -162,13 +171,17 @@ export const ${typeName}Type: EnumType = { name: '${this.file.package}.${typeNam
     ];
     const variables = [
       ...plain.map(
-        (field) => `    ${field.isRepeated ? 'const' : 'let'} ${field.variable}: ${field.local} = ${field.initial};`,
+        (field) =>
+          `    ${field.isRepeated ? 'const' : 'let'} ${field.variable}: ` +
+          `${field.local} = ${field.initial};`,
       ),
       ...oneofs.map((oneof) => `    let ${camel(oneof)}: ${name}['${camel(oneof)}'];`),
     ];
     const cases = fields.flatMap((field) => field.cases);
     const results = [
-      ...plain.map(({ property, variable }) => (property === variable ? property : `${property}: ${variable}`)),
+      ...plain.map(({ property, variable }) =>
+        property === variable ? property : `${property}: ${variable}`,
+      ),
       ...oneofs.map(camel),
     ];
     const writes = [
@@ -176,7 +189,9 @@ export const ${typeName}Type: EnumType = { name: '${this.file.package}.${typeNam
       ...oneofs.flatMap((oneof) => {
         const value = `message.${camel(oneof)}`;
         const arms = membersOf(oneof).map(
-          (one) => `      case '${one.property}':\n        ${one.write(`${value}.value`, true)}\n        break;`,
+          (one) =>
+            `      case '${one.property}':\n        ${one.write(`${value}.value`, true)}\n` +
+            '        break;',
         );
         return [`    switch (${value}?.case) {`, ...arms, '    }'];
       }),
@@ -211,15 +226,22 @@ ${hasFields ? writes.join('\n') : ''}
 `);
   }
 
-  #field({ name, number, type, typeName, label, oneofIndex, proto3Optional, options }, message, isRequest) {
+  #field(
+    { name, number, type, typeName, label, oneofIndex, proto3Optional, options },
+    message,
+    isRequest,
+  ) {
     const property = camel(name);
     const isRepeated = label === REPEATED;
-    const hasOneof = Object.hasOwn(arguments[0], 'oneofIndex') && oneofIndex !== null && oneofIndex !== undefined;
+    const hasOneof =
+      Object.hasOwn(arguments[0], 'oneofIndex') && oneofIndex !== null && oneofIndex !== undefined;
     const oneofName = hasOneof ? message.oneofDecl[oneofIndex].name : null;
     // What `optional` stands for: a oneof of one field, whose name begins with an underscore.
     const isOptional = proto3Optional === true || oneofName?.startsWith('_') === true;
     const oneof = isOptional ? null : oneofName;
-    const variable = ['case', 'default', 'delete', 'in', 'new', 'number', 'reader', 'tag'].includes(property)
+    const variable = ['case', 'default', 'delete', 'in', 'new', 'number', 'reader', 'tag'].includes(
+      property,
+    )
       ? `${property}Value`
       : property;
     const isMessage = type === MESSAGE;
@@ -275,13 +297,22 @@ ${hasFields ? writes.join('\n') : ''}
           : 'int64'
         : isKey
           ? 'key'
-          : ({ int64: 'int53', uint64: 'int53', int32: 'int53', uint32: 'int53', fixed64: 'fixed53' }[scalar?.kind] ??
-            scalar?.kind);
+          : ({
+              int64: 'int53',
+              uint64: 'int53',
+              int32: 'int53',
+              uint32: 'int53',
+              fixed64: 'fixed53',
+            }[scalar?.kind] ?? scalar?.kind);
     const present = (isPresent) => (isPresent || isOptional ? ', true' : '');
     const write = (value, isPresent = false) => {
       if (isRepeated) {
-        if (isMessage) return `for (const one of ${value} ?? []) writer.message(${number}, ${ref}, one);`;
-        if (wireType === 2) return `for (const one of ${value} ?? []) writer.${method}(${number}, one, true);`;
+        if (isMessage) {
+          return `for (const one of ${value} ?? []) writer.message(${number}, ${ref}, one);`;
+        }
+        if (wireType === 2) {
+          return `for (const one of ${value} ?? []) writer.${method}(${number}, one, true);`;
+        }
         return `writer.${fixed ? 'packedFixed64' : 'packed'}(${number}, ${value});`;
       }
       if (isMessage) return `writer.message(${number}, ${ref}, ${value});`;
@@ -302,8 +333,16 @@ ${hasFields ? writes.join('\n') : ''}
       isRepeated,
       oneof,
       single,
-      type: isRepeated ? `readonly ${single}[]` : isMessage || isOptional ? `${single} | undefined` : single,
-      local: isRepeated ? `${single}[]` : isMessage || isOptional ? `${single} | undefined` : single,
+      type: isRepeated
+        ? `readonly ${single}[]`
+        : isMessage || isOptional
+          ? `${single} | undefined`
+          : single,
+      local: isRepeated
+        ? `${single}[]`
+        : isMessage || isOptional
+          ? `${single} | undefined`
+          : single,
       initial: isRepeated
         ? '[]'
         : isMessage || isOptional
@@ -311,7 +350,9 @@ ${hasFields ? writes.join('\n') : ''}
           : ({ bigint: '0n', string: "''", boolean: 'false', Buffer: 'EMPTY' }[single] ?? '0'),
       cases,
       write,
-      description: `{ name: '${name}', property: '${property}', number: ${number}, kind: '${kind}'${more.map((one) => `, ${one}`).join('')} }`,
+      description:
+        `{ name: '${name}', property: '${property}', number: ${number}, kind: ` +
+        `'${kind}'${more.map((one) => `, ${one}`).join('')} }`,
     };
   }
 
@@ -328,7 +369,9 @@ ${hasFields ? writes.join('\n') : ''}
       const options = [
         ...(one.clientStreaming ? ['clientStreams: true'] : []),
         ...(one.serverStreaming ? ['serverStreams: true'] : []),
-        ...['access', 'audit'].flatMap((rule) => (rules[rule] ? [`${rule}: ${quote(rules[rule])}`] : [])),
+        ...['access', 'audit'].flatMap((rule) =>
+          rules[rule] ? [`${rule}: ${quote(rules[rule])}`] : [],
+        ),
         ...['log', 'http'].flatMap((rule) =>
           rules[rule] ? [`${rule}: [${[rules[rule]].flat().map(quote).join(', ')}]`] : [],
         ),
@@ -337,7 +380,10 @@ ${hasFields ? writes.join('\n') : ''}
         ),
       ];
       const messages = `${this.#nameOf(one.inputType)}, ${this.#nameOf(one.outputType)}`;
-      return `  ${one.name}: defineMethod('/${fullName}/${one.name}', ${messages}, { ${options.join(', ')} }),`;
+      return (
+        `  ${one.name}: defineMethod('/${fullName}/${one.name}', ${messages}, ` +
+        `{ ${options.join(', ')} }),`
+      );
     });
     this.#lines.push(`\nexport const ${name}Service = {\n${methods.join('\n')}\n};\n`);
   }
@@ -365,12 +411,17 @@ export const METHODS: ReadonlyMap<string, Method> = new Map(
 );
 `,
   );
-  for (const name of readdirSync(TARGET)) if (!written.has(name)) rmSync(join(TARGET, name), { force: true });
+  for (const name of readdirSync(TARGET)) {
+    if (!written.has(name)) rmSync(join(TARGET, name), { force: true });
+  }
   for (const [name, text] of written) writeIfChanged(join(TARGET, name), text);
   writeConstants();
 }
 
-/** Writes what raftkv would otherwise read from files: an application that bundles raftkv does not have them. */
+/**
+ * Writes what raftkv would otherwise read from files: an application that bundles raftkv does not
+ * have them.
+ */
 function writeConstants() {
   const require = createRequire(import.meta.url);
   const folder = join(PROTO, '..', 'src', 'lib', 'generated');

@@ -1,4 +1,7 @@
-/** The public door of `raftkv`: an application becomes a member of a cluster and coordinates through it. */
+/**
+ * The public door of `raftkv`: an application becomes a member of a cluster and coordinates through
+ * it.
+ */
 export { startNode } from './embed/embedded-node.js';
 export type { NodeOptions } from './embed/node-options.js';
 export type { EmbeddedNode, NodeEvents } from './embed/embedded-node.js';

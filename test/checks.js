@@ -8,7 +8,9 @@ function check(name) {
   return new Promise((resolve) => {
     const child = spawn('npm', ['run', '--silent', name], { stdio: ['ignore', 'pipe', 'pipe'] });
     let output = '';
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on('data', (chunk) => (output += String(chunk)));
+    }
     child.once('error', (error) => resolve({ name, output: error.message, hasPassed: false }));
     child.once('close', (code) => resolve({ name, output, hasPassed: code === 0 }));
   });

@@ -1,17 +1,17 @@
-import { build } from 'esbuild';
 import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { build } from 'esbuild';
 import { generate } from '../proto/generate.js';
 
 const PREFIX = '.tests-';
 const DAY_MS = 86_400_000;
 
 /**
- * Compiles src and test into a new folder in node_modules and returns its path. The process of each test file starts in
- * half the time without a compiler of its own. `import.meta.url` is the URL of the source file, so that code finds the
- * files beside it.
+ * Compiles src and test into a new folder in node_modules and returns its path. The process of each
+ * test file starts in half the time without a compiler of its own. `import.meta.url` is the URL of
+ * the source file, so that code finds the files beside it.
  */
 export async function compiled(root) {
   generate();
@@ -41,7 +41,10 @@ export async function compiled(root) {
 function useSourceUrl({ onLoad }) {
   onLoad({ filter: /\.ts$/ }, async ({ path }) => {
     const source = await readFile(path, 'utf8');
-    return { loader: 'ts', contents: source.replaceAll('import.meta.url', JSON.stringify(pathToFileURL(path).href)) };
+    return {
+      loader: 'ts',
+      contents: source.replaceAll('import.meta.url', JSON.stringify(pathToFileURL(path).href)),
+    };
   });
 }
 
@@ -50,6 +53,8 @@ function removeOldFolders(modules) {
   for (const name of readdirSync(modules).filter((one) => one.startsWith(PREFIX))) {
     const folder = join(modules, name);
     const found = statSync(folder, { throwIfNoEntry: false });
-    if (found && Date.now() - found.mtimeMs > DAY_MS) rmSync(folder, { recursive: true, force: true });
+    if (found && Date.now() - found.mtimeMs > DAY_MS) {
+      rmSync(folder, { recursive: true, force: true });
+    }
   }
 }

@@ -17,7 +17,9 @@ const markdownIn = (folder: string): string[] =>
     .map((name) => join(root, folder, name));
 
 const pages = [
-  ...['README.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'SECURITY.md'].map((name) => join(root, name)),
+  ...['README.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'SECURITY.md'].map((name) =>
+    join(root, name),
+  ),
   ...['docs', 'config', 'src', 'test'].flatMap(markdownIn),
 ];
 
@@ -51,6 +53,24 @@ test('relative links in the documentation lead to a file and a heading that exis
   assert.deepEqual(broken, []);
 });
 
+test('prose, and the files in proto/, have at most 100 columns', () => {
+  const generated = ['docs/commands.md', 'config/README.md'].map((page) => join(root, page));
+  const protos = readdirSync(join(root, 'proto')).filter((name) => name.endsWith('.proto'));
+  const files = [
+    ...pages.filter((page) => !generated.includes(page)),
+    ...protos.map((name) => join(root, 'proto', name)),
+  ];
+  const long = files.flatMap((file) =>
+    read(file)
+      .replace(/^ *```[^]*?^ *```$/gm, '')
+      .split('\n')
+      // Tables and images cannot be wrapped.
+      .filter((line) => line.length > 100 && !/^ *(\||!\[)/.test(line))
+      .map((line) => `${relative(root, file)}: ${line}`),
+  );
+  assert.deepEqual(long, []);
+});
+
 test('source files that the documentation names exist', () => {
   const missing = pages.flatMap((page) =>
     [...read(page).matchAll(/`((?:src|test|proto|config|examples|docs|bin)\/[\w./-]*)`/g)]
@@ -63,7 +83,9 @@ test('source files that the documentation names exist', () => {
 
 test('files that the README of a folder of src names exist', () => {
   const files = ['src', 'test'].flatMap((folder) =>
-    readdirSync(join(root, folder), { recursive: true }).map((file) => `/${folder}/${String(file)}`),
+    readdirSync(join(root, folder), { recursive: true }).map(
+      (file) => `/${folder}/${String(file)}`,
+    ),
   );
   const named = pages
     .filter((page) => page.startsWith(join(root, 'src')))
@@ -76,7 +98,9 @@ test('files that the README of a folder of src names exist', () => {
 
 test('docs/architecture.md describes every folder of src', () => {
   const text = read(join(root, 'docs/architecture.md'));
-  const folders = readdirSync(join(root, 'src'), { withFileTypes: true }).filter((entry) => entry.isDirectory());
+  const folders = readdirSync(join(root, 'src'), { withFileTypes: true }).filter((entry) =>
+    entry.isDirectory(),
+  );
   assert.deepEqual(
     folders.map(({ name }) => `\`src/${name}\``).filter((name) => !text.includes(name)),
     [],
@@ -86,13 +110,17 @@ test('docs/architecture.md describes every folder of src', () => {
 test('functions, classes and fields that docs/architecture.md and src/raft/README.md name exist', () => {
   const code = ['src', 'proto']
     .flatMap((folder) =>
-      readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) => join(root, folder, name)),
+      readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
+        join(root, folder, name),
+      ),
     )
     .filter((name) => /\.(ts|proto)$/.test(name))
     .map(read)
     .join('\n');
   const words = new Set(code.match(/\w+/g));
-  const pages = ['docs/architecture.md', 'src/raft/README.md'].map((page) => read(join(root, page))).join('\n');
+  const pages = ['docs/architecture.md', 'src/raft/README.md']
+    .map((page) => read(join(root, page)))
+    .join('\n');
   const names = [...pages.matchAll(/`(\w+(?:\.\w+)?)`/g)].map(([, name = '']) => name);
   assert.deepEqual(
     names.filter((name) => name.split('.').some((part) => !words.has(part))),
@@ -104,12 +132,19 @@ test('the examples in CONTRIBUTING.md are lines of the files that they name, in 
   const examples = [...read(join(root, 'CONTRIBUTING.md')).matchAll(/^```diff\n([\s\S]*?)^```$/gm)];
   assert.equal(examples.length, 3);
   for (const [, example = ''] of examples) {
-    for (const [, path = '', lines = ''] of example.matchAll(/^\+\+\+ (\S+)\n((?:(?!\+\+\+ ).*\n)*)/gm)) {
+    for (const [, path = '', lines = ''] of example.matchAll(
+      /^\+\+\+ (\S+)\n((?:(?!\+\+\+ ).*\n)*)/gm,
+    )) {
       const code = read(join(root, path)).split('\n');
       let position = 0;
       for (const line of lines.trimEnd().split('\n')) {
-        const found = code.findIndex((one, at) => at >= position && one.trim() === line.slice(1).trim());
-        assert.ok(found >= 0, `${path} has no line "${line.slice(1).trim()}" after line ${position}`);
+        const found = code.findIndex(
+          (one, at) => at >= position && one.trim() === line.slice(1).trim(),
+        );
+        assert.ok(
+          found >= 0,
+          `${path} has no line "${line.slice(1).trim()}" after line ${position}`,
+        );
         position = found + 1;
       }
     }
@@ -117,12 +152,15 @@ test('the examples in CONTRIBUTING.md are lines of the files that they name, in 
 });
 
 test('sections of the documentation that error messages name exist', () => {
-  const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter((name) =>
-    name.endsWith('.ts'),
+  const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
+    (name) => name.endsWith('.ts'),
   );
   const missing = sources.flatMap((name) =>
     [...readFileSync(join(root, 'src', name), 'utf8').matchAll(/(docs\/[a-z-]+\.md), "([^"]+)"/g)]
-      .filter(([, page = '', heading]) => !new RegExp(`^#+ ${heading}$`, 'm').test(read(join(root, page))))
+      .filter(
+        ([, page = '', heading]) =>
+          !new RegExp(`^#+ ${heading}$`, 'm').test(read(join(root, page))),
+      )
       .map(([, page, heading]) => `${name}: ${page}, "${heading}"`),
   );
   assert.deepEqual(missing, []);
@@ -133,18 +171,24 @@ test('log messages that the pages for operators quote exist', () => {
     .filter((name) => name.endsWith('.ts'))
     .map((name) => read(join(root, 'src', name)).replace(/['`] \+\s+['`]/g, ''));
   const quoted = ['operating', 'monitoring', 'security'].flatMap((page) =>
-    [...read(join(root, `docs/${page}.md`)).matchAll(/`([a-z]+(?:,? [a-z]+)+)`/g)].map(([, text = '']) => text),
+    [...read(join(root, `docs/${page}.md`)).matchAll(/`([a-z]+(?:,? [a-z]+)+)`/g)].map(
+      ([, text = '']) => text,
+    ),
   );
   assert.ok(quoted.length > 20);
   assert.deepEqual(
-    quoted.filter((text) => !text.startsWith('raftkv ') && !sources.some((source) => source.includes(text))),
+    quoted.filter(
+      (text) => !text.startsWith('raftkv ') && !sources.some((source) => source.includes(text)),
+    ),
     [],
   );
 });
 
 test('docs/errors.md has the gRPC status and text that clients receive', () => {
   const rows = [
-    ...read(join(root, 'docs/errors.md')).matchAll(/^\| `([A-Z_]+)` \| ([A-Z_]{5,}) (?:`([^`]+)` )?\|/gm),
+    ...read(join(root, 'docs/errors.md')).matchAll(
+      /^\| `([A-Z_]+)` \| ([A-Z_]{5,}) (?:`([^`]+)` )?\|/gm,
+    ),
   ].filter(([, code]) => code !== 'KV_MALFORMED_REQUEST');
   assert.ok(rows.length > 40);
   const logger = pino({ enabled: false });

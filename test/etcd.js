@@ -1,8 +1,18 @@
-// Finds the release of etcd whose behaviour raftkv has (ETCD_VERSION in src/lib/version.ts), for tests and tools.
-// `npm run etcd` builds it from its Go modules and prints the folder of its programs.
+// Finds the release of etcd whose behaviour raftkv has (ETCD_VERSION in src/lib/version.ts), for
+// tests and tools. `npm run etcd` builds it from its Go modules and prints the folder of its
+// programs.
 import { spawnSync } from 'node:child_process';
 import console from 'node:console';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import process from 'node:process';
@@ -14,12 +24,17 @@ const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), `etc
 
 /** The release of a program `etcd`, such as `3.7.1`. Empty if it cannot be started. */
 function releaseOf(program) {
-  return /^etcd Version: (\S+)/.exec(spawnSync(program, ['--version'], { encoding: 'utf8' }).stdout ?? '')?.[1] ?? '';
+  return (
+    /^etcd Version: (\S+)/.exec(
+      spawnSync(program, ['--version'], { encoding: 'utf8' }).stdout ?? '',
+    )?.[1] ?? ''
+  );
 }
 
 /**
- * Puts the programs of etcd first in the PATH, so that everything that starts `etcd` or `etcdctl` gets this release: those in the folder
- * ETCD_PROGRAMS, else those that are in the PATH already, else those that `npm run etcd` has built.
+ * Puts the programs of etcd first in the PATH, so that everything that starts `etcd` or `etcdctl`
+ * gets this release: those in the folder ETCD_PROGRAMS, else those that are in the PATH already,
+ * else those that `npm run etcd` has built.
  *
  * @returns whether there are any. If not, the PATH may still contain an earlier release
  */
@@ -36,26 +51,41 @@ function useEtcd(folder) {
   return true;
 }
 
-/** Builds the programs, unless they are there. Takes some minutes. @returns their folder @throws Error when a command fails */
+/**
+ * Builds the programs, unless they are there. Takes some minutes.
+ *
+ * @returns their folder
+ * @throws Error when a command fails
+ */
 function buildEtcd() {
   const programs = join(cache, 'bin');
   if (existsSync(programs)) return programs;
   const folder = mkdtempSync(join(tmpdir(), 'etcd-build-'));
   const go = (...args) => {
     const { error, status, stderr } = spawnSync('go', args, { cwd: folder, encoding: 'utf8' });
-    if (error) throw new Error(`cannot start go: ${error.message}. Install Go, or set ETCD_PROGRAMS`);
+    if (error) {
+      throw new Error(`cannot start go: ${error.message}. Install Go, or set ETCD_PROGRAMS`);
+    }
     if (status !== 0) throw new Error(`go ${args.join(' ')} failed: ${stderr}`);
   };
   const main = (name, imported, call) => {
     mkdirSync(join(folder, name), { recursive: true });
-    writeFileSync(join(folder, name, 'main.go'), `package main\n\nimport (${imported})\n\nfunc main() { ${call} }\n`);
+    writeFileSync(
+      join(folder, name, 'main.go'),
+      `package main\n\nimport (${imported})\n\nfunc main() { ${call} }\n`,
+    );
   };
   console.error(`Building etcd ${RELEASE} in ${cache}. This takes some minutes.`);
   try {
     go('mod', 'init', 'example/etcd');
     main('etcd', '"os"; "go.etcd.io/etcd/server/v3/etcdmain"', 'etcdmain.Main(os.Args)');
     main('etcdctl', '"go.etcd.io/etcd/etcdctl/v3/ctlv3"', 'ctlv3.MustStart()');
-    go('get', ...['server', 'etcdctl', 'etcdutl'].map((module) => `go.etcd.io/etcd/${module}/v3@v${RELEASE}`));
+    go(
+      'get',
+      ...['server', 'etcdctl', 'etcdutl'].map(
+        (module) => `go.etcd.io/etcd/${module}/v3@v${RELEASE}`,
+      ),
+    );
     go('build', '-mod=mod', '-o', 'bin/', './etcd', './etcdctl', 'go.etcd.io/etcd/etcdutl/v3');
     // Renamed when complete, because other processes may look for it.
     const copy = `${programs}.${process.pid}`;

@@ -16,8 +16,14 @@ const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
   'lock.ts': [/^anna holds jobs\/invoices with token \d+$/m, /^3 rows, one after the other/m],
   'leader-election.ts': [/^the leader is anna, token \d+$/m, /^ {2}ben does round 2$/m],
   'service-registry.ts': [/^put +-> .*8025, .*9025$/m, /^delete -> none$/m],
-  'configuration-mirror.ts': [/^new-checkout: false, max-items: 20$/m, /^new-checkout: true, max-items: 25$/m],
-  'embedded-cluster.ts': [/^api-3 reads: hello from api-1$/m, /reads: hello from the remaining members$/m],
+  'configuration-mirror.ts': [
+    /^new-checkout: false, max-items: 20$/m,
+    /^new-checkout: true, max-items: 25$/m,
+  ],
+  'embedded-cluster.ts': [
+    /^api-3 reads: hello from api-1$/m,
+    /reads: hello from the remaining members$/m,
+  ],
   'partition-test.ts': [/^20 partitions: never two jobs at the same time, increasing tokens$/m],
 };
 /** Needs a running cluster: test/cluster/clients.slow.test.ts runs it. */

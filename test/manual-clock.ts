@@ -66,7 +66,10 @@ export class ManualClock implements Clock {
     this.#nowMs += ms;
   }
 
-  /** Simulates a suspended machine: the time advances, and running sleeps take longer by the same time. */
+  /**
+   * Simulates a suspended machine: the time advances, and running sleeps take longer by the same
+   * time.
+   */
   suspend(ms: number): void {
     this.#nowMs += ms;
     for (const sleeper of this.#sleepers) sleeper.until += ms;
@@ -83,7 +86,10 @@ export async function settle(): Promise<void> {
   for (let turn = 0; turn < TURNS; turn++) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** For code without a Clock: until the end of the test, performance.now() advances only with the returned clock. */
+/**
+ * For code without a Clock: until the end of the test, performance.now() advances only with the
+ * returned clock.
+ */
 export function stopTime(t: TestContext): ManualClock {
   const clock = new ManualClock();
   clock.jump(performance.now() - clock.now());

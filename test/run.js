@@ -1,10 +1,10 @@
 // Runs tests:
-//   node test/run.js --quick                   what `npm test` runs: all *.test.ts except *.slow.test.ts
+//   node test/run.js --quick                   all *.test.ts except *.slow.test.ts (`npm test`)
 //   node test/run.js --slow --except=clients   all *.slow.test.ts, without those in some folders
 //   node test/run.js kv raft/log.test.ts       folders and files, quick and slow
-//   node test/run.js lease                     no such folder: all files with this word in their name
-// Quick tests share a process per folder. Slow ones have a process for each file. Other options go to Node's test runner:
-// --concurrency=1 runs one process at a time.
+//   node test/run.js lease                     all files with this word in their name
+// Quick tests share a process per folder. Slow ones have a process for each file. Other options go
+// to Node's test runner: --concurrency=1 runs one process at a time.
 import { spawnSync } from 'node:child_process';
 import console from 'node:console';
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -36,7 +36,10 @@ function testsOf(place) {
   return statSync(path).isDirectory() ? testsBelow(path) : [path];
 }
 
-/** Writes a program that runs several files one after the other. Each is a suite, so its hooks concern only its own tests. */
+/**
+ * Writes a program that runs several files one after the other. Each is a suite, so its hooks
+ * concern only its own tests.
+ */
 function runTogether(name, scripts) {
   const suites = scripts.map((script) => {
     const path = JSON.stringify(`./${relative(folder, script)}`);
@@ -49,9 +52,13 @@ function runTogether(name, scripts) {
 
 const argv = process.argv.slice(2);
 const places = argv.filter((argument) => !argument.startsWith('--'));
-const excluded = (argv.find((option) => option.startsWith(EXCEPT)) ?? EXCEPT).slice(EXCEPT.length).split(',');
+const excluded = (argv.find((option) => option.startsWith(EXCEPT)) ?? EXCEPT)
+  .slice(EXCEPT.length)
+  .split(',');
 const own = ['--quick', '--slow'];
-const options = argv.filter((option) => option.startsWith('--') && !own.includes(option) && !option.startsWith(EXCEPT));
+const options = argv.filter(
+  (option) => option.startsWith('--') && !own.includes(option) && !option.startsWith(EXCEPT),
+);
 const files = (places.length > 0 ? places : ['.'])
   .flatMap(testsOf)
   .filter((file) => !excluded.includes(relative(root, file).split('/')[0]))
@@ -72,7 +79,9 @@ const scripts = [
   ...files.filter(isSlow).map(scriptOf),
 ];
 if (files.some(isSlow) && !findEtcd()) {
-  console.log('etcd 3.7 is not installed, so tests that need it are skipped. `npm run etcd` builds it.');
+  console.log(
+    'etcd 3.7 is not installed, so tests that need it are skipped. `npm run etcd` builds it.',
+  );
 }
 // Slow tests spend about half of their time waiting for elections and timeouts.
 const concurrency = availableParallelism() + (files.some(isSlow) ? 1 : 0);
@@ -80,7 +89,12 @@ const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`
 try {
   const { status } = spawnSync(
     process.execPath,
-    ['--enable-source-maps', '--test', ...flags.map((flag) => flag.replace('--', '--test-')), ...scripts],
+    [
+      '--enable-source-maps',
+      '--test',
+      ...flags.map((flag) => flag.replace('--', '--test-')),
+      ...scripts,
+    ],
     { stdio: 'inherit' },
   );
   process.exitCode = status ?? 1;

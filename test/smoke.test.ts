@@ -12,7 +12,9 @@ test('three processes serve puts, reads, watches and locks, also after the leade
 
   const events: string[] = [];
   const watching = (async () => {
-    for await (const event of client.watch('greeting/')) events.push(event.type === 'put' ? event.value : event.type);
+    for await (const event of client.watch('greeting/')) {
+      events.push(event.type === 'put' ? event.value : event.type);
+    }
   })();
   await until('the watch has begun', () => events.length > 0);
   await client.put('greeting/1', 'hello');

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -23,7 +23,20 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   client: ['tls', 'rpc', 'lib'],
   coordination: ['client', 'rpc', 'lib'],
   config: ['tls', 'lib'],
-  server: ['metrics', 'net', 'api', 'http2', 'member', 'storage', 'transport', 'raft', 'config', 'tls', 'rpc', 'lib'],
+  server: [
+    'metrics',
+    'net',
+    'api',
+    'http2',
+    'member',
+    'storage',
+    'transport',
+    'raft',
+    'config',
+    'tls',
+    'rpc',
+    'lib',
+  ],
   embed: ['coordination', 'client', 'api', 'http2', 'member', 'config', 'server', 'rpc', 'lib'],
   testing: [
     'embed',
@@ -94,10 +107,17 @@ test('folders of src import only the folders below them', () => {
     for (const specifier of importsOf(file).filter((name) => name.startsWith('.'))) {
       const to = relative(join(root, 'src'), resolve(dirname(file), specifier));
       const folder = folderOf(to).replace(/\.js$/, '.ts');
-      if (folder !== folderOf(from) && !allowed.includes(folder)) wrong.push(`${from} imports ${to}`);
+      if (folder !== folderOf(from) && !allowed.includes(folder)) {
+        wrong.push(`${from} imports ${to}`);
+      }
       for (const [above, below, pattern] of PORTS_ONLY) {
-        if (folderOf(from) === above && folder === below && !pattern.test(to.split(sep).join('/')))
+        if (
+          folderOf(from) === above &&
+          folder === below &&
+          !pattern.test(to.split(sep).join('/'))
+        ) {
           wrong.push(`${from} imports ${to}`);
+        }
       }
     }
   }
@@ -108,8 +128,9 @@ test('folders of src import only the packages that they may use', () => {
   const wrong: string[] = [];
   for (const [folder, forbidden] of Object.entries(FORBIDDEN_PACKAGES)) {
     for (const file of sources(join('src', folder))) {
-      for (const name of importsOf(file))
+      for (const name of importsOf(file)) {
         if (forbidden.test(name)) wrong.push(`${relative(root, file)} imports ${name}`);
+      }
     }
   }
   assert.deepEqual(wrong, []);
@@ -134,7 +155,10 @@ test('imports have no cycles, except for types', () => {
   );
   const done = new Set<string>();
   const visit = (file: string, path: readonly string[]): void => {
-    assert.ok(!path.includes(file), `cycle: ${[...path, file].map((name) => relative(root, name)).join(' -> ')}`);
+    assert.ok(
+      !path.includes(file),
+      `cycle: ${[...path, file].map((name) => relative(root, name)).join(' -> ')}`,
+    );
     if (done.has(file)) return;
     for (const next of graph.get(file) ?? []) visit(next, [...path, file]);
     done.add(file);
@@ -148,8 +172,9 @@ test('docs/errors.md lists the error codes that exist, and no others', () => {
     const text = readFileSync(file, 'utf8');
     for (const match of text.matchAll(
       /'((?:RAFT|KV|MEMBER|STORAGE|TRANSPORT|CONFIG|CLIENT|COORDINATION|NODE|TESTING|API|LISTEN|TLS|AUDIT)_[A-Z_]+)'/g,
-    ))
+    )) {
       codes.add(match[1] ?? '');
+    }
   }
   const documented = new Set(
     [...readFileSync(join(root, 'docs', 'errors.md'), 'utf8').matchAll(/^\| `([A-Z_]+)`/gm)].map(
@@ -170,5 +195,8 @@ test('docs/reliability.md names only tests that exist', () => {
 });
 
 test('package-lock.json works with any registry: it names no host', () => {
-  assert.doesNotMatch(readFileSync(join(root, 'package-lock.json'), 'utf8'), /"resolved": *"https?:/);
+  assert.doesNotMatch(
+    readFileSync(join(root, 'package-lock.json'), 'utf8'),
+    /"resolved": *"https?:/,
+  );
 });

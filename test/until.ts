@@ -9,7 +9,10 @@ const TIMEOUT_MS = 60_000;
  *
  * @param what completes the sentence "gave up waiting until ..."
  */
-export async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+export async function until(
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+): Promise<void> {
   // Not performance.now(), which some tests replace.
   const deadline = process.uptime() * 1000 + TIMEOUT_MS;
   for (let tries = 0; !(await condition()); tries++) {

@@ -58,7 +58,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           env:
-            - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
+            - {
+                name: NODE_EXTRA_CA_CERTS,
+                value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt,
+              }
           command:
             - node
             - --input-type=module
@@ -156,8 +159,14 @@ spec:
             - { name: RAFTKV_LISTEN_CLIENT_URLS, value: 'http://0.0.0.0:2379' }
             - { name: RAFTKV_LISTEN_PEER_URLS, value: 'http://0.0.0.0:2380' }
             - { name: RAFTKV_LISTEN_METRICS_URLS, value: 'http://0.0.0.0:2381' }
-            - { name: RAFTKV_ADVERTISE_CLIENT_URLS, value: 'http://$(RAFTKV_NAME).raftkv-peers:2379' }
-            - { name: RAFTKV_INITIAL_ADVERTISE_PEER_URLS, value: 'http://$(RAFTKV_NAME).raftkv-peers:2380' }
+            - {
+                name: RAFTKV_ADVERTISE_CLIENT_URLS,
+                value: 'http://$(RAFTKV_NAME).raftkv-peers:2379',
+              }
+            - {
+                name: RAFTKV_INITIAL_ADVERTISE_PEER_URLS,
+                value: 'http://$(RAFTKV_NAME).raftkv-peers:2380',
+              }
             - { name: RAFTKV_INITIAL_CLUSTER_TOKEN, value: raftkv-kubernetes }
             - { name: RAFTKV_PEER_SECRET_FILE, value: /run/raftkv/secret }
             - name: RAFTKV_INITIAL_CLUSTER

@@ -29,12 +29,14 @@ groups:
       - alert: RaftkvDiskLow
         expr: raftkv_disk_low{job="raftkv"} == 1
         labels: { severity: critical }
-        annotations: { summary: 'the disk of {{ $labels.instance }} is almost full; the member will stop' }
+        annotations:
+          { summary: 'the disk of {{ $labels.instance }} is almost full; the member will stop' }
       - alert: RaftkvSlowPeer
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="raftkv"}[5m])) > 0.15
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: 'slow round trips from {{ $labels.instance }} to member {{ $labels.To }}' }
+        annotations:
+          { summary: 'slow round trips from {{ $labels.instance }} to member {{ $labels.To }}' }
       - alert: RaftkvFollowerBehind
         expr: raftkv_follower_lag_entries{job="raftkv"} > 5000
         for: 5m
@@ -44,7 +46,8 @@ groups:
         expr: nodejs_eventloop_lag_p99_seconds{job="raftkv"} > 0.2
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: 'the event loop of {{ $labels.instance }} is late; heartbeats may be missed' }
+        annotations:
+          { summary: 'the event loop of {{ $labels.instance }} is late; heartbeats may be missed' }
       - alert: RaftkvSlowWatchers
         expr: etcd_debugging_mvcc_slow_watcher_total{job="raftkv"} > 0
         for: 10m
@@ -61,4 +64,5 @@ groups:
         expr: process_open_fds{job="raftkv"} / process_max_fds{job="raftkv"} > 0.8
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} uses more than 80 % of its file descriptors' }
+        annotations:
+          { summary: '{{ $labels.instance }} uses more than 80 % of its file descriptors' }

@@ -1,15 +1,18 @@
-import { KvError, type KvErrorCode, asKvError } from '../kv/errors.js';
+import { type CallStatus, Status, TOO_MANY_REQUESTS } from '../http2/handlers.js';
+import { asKvError, KvError, type KvErrorCode } from '../kv/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
-import { type CallStatus, Status, TOO_MANY_REQUESTS } from '../http2/handlers.js';
 import { EtcdError } from '../rpc/status.js';
 
 /*
- * The status of each error, with etcd's code and exactly etcd's text: clients compare the text. Clients conclude from INVALID_ARGUMENT,
- * NOT_FOUND, FAILED_PRECONDITION, OUT_OF_RANGE, PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write with
- * an unknown outcome must never end with one of them.
+ * The status of each error, with etcd's code and exactly etcd's text: clients compare the text.
+ * Clients conclude from INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION, OUT_OF_RANGE,
+ * PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write with an unknown
+ * outcome must never end with one of them.
  */
-const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | MemberErrorCode, CallStatus>> = {
+const STATUSES: Readonly<
+  Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | MemberErrorCode, CallStatus>
+> = {
   KV_EMPTY_KEY: { code: Status.INVALID_ARGUMENT, message: EtcdError.emptyKey },
   KV_KEY_NOT_FOUND: etcd(Status.INVALID_ARGUMENT, 'key not found'),
   KV_VALUE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'value is provided'),
@@ -31,19 +34,28 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   KV_ROLE_NOT_FOUND: etcd(Status.FAILED_PRECONDITION, 'role name not found'),
   KV_ROLE_NOT_GRANTED: etcd(Status.FAILED_PRECONDITION, 'role is not granted to the user'),
   KV_PERMISSION_NOT_GIVEN: etcd(Status.INVALID_ARGUMENT, 'permission not given'),
-  KV_PERMISSION_NOT_GRANTED: etcd(Status.FAILED_PRECONDITION, 'permission is not granted to the role'),
+  KV_PERMISSION_NOT_GRANTED: etcd(
+    Status.FAILED_PRECONDITION,
+    'permission is not granted to the role',
+  ),
   KV_PERMISSION_DENIED: { code: Status.PERMISSION_DENIED, message: EtcdError.permissionDenied },
   KV_ROOT_USER_NOT_FOUND: etcd(Status.FAILED_PRECONDITION, 'root user does not exist'),
   KV_ROOT_ROLE_NOT_GRANTED: { code: Status.FAILED_PRECONDITION, message: EtcdError.noRootRole },
   KV_INVALID_AUTH_MANAGEMENT: etcd(Status.INVALID_ARGUMENT, 'invalid auth management'),
   KV_AUTH_NOT_ENABLED: { code: Status.FAILED_PRECONDITION, message: EtcdError.authNotEnabled },
-  KV_AUTH_FAILED: etcd(Status.INVALID_ARGUMENT, 'authentication failed, invalid user ID or password'),
+  KV_AUTH_FAILED: etcd(
+    Status.INVALID_ARGUMENT,
+    'authentication failed, invalid user ID or password',
+  ),
   // etcd has no status of its own for it, and this is what it sends.
   KV_AUTH_NO_PASSWORD_USER: {
     code: Status.UNKNOWN,
     message: 'auth: authentication failed, password was given for no password user',
   },
-  KV_AUTH_VERIFY_ONLY: { code: Status.UNKNOWN, message: 'auth: token signing attempted with verify-only key' },
+  KV_AUTH_VERIFY_ONLY: {
+    code: Status.UNKNOWN,
+    message: 'auth: token signing attempted with verify-only key',
+  },
   KV_AUTH_OLD_REVISION: { code: Status.INVALID_ARGUMENT, message: EtcdError.oldAuthRevision },
   KV_NO_SPACE: etcd(Status.RESOURCE_EXHAUSTED, 'mvcc: database space exceeded'),
   // The text of Go's gRPC, which fails to send such a response.
@@ -54,7 +66,10 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
   KV_NOT_CAPABLE: etcd(Status.FAILED_PRECONDITION, 'not capable'),
   MEMBER_TIMEOUT: etcd(Status.UNAVAILABLE, 'request timed out'),
-  MEMBER_TIMEOUT_LEADER_FAILURE: etcd(Status.UNAVAILABLE, 'request timed out, possibly due to previous leader failure'),
+  MEMBER_TIMEOUT_LEADER_FAILURE: etcd(
+    Status.UNAVAILABLE,
+    'request timed out, possibly due to previous leader failure',
+  ),
   MEMBER_LEADER_CHANGED: etcd(Status.UNAVAILABLE, 'leader changed'),
   MEMBER_NO_LEADER: { code: Status.UNAVAILABLE, message: EtcdError.noLeader },
   // etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends.
@@ -68,7 +83,9 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   MEMBER_DATA_LOST: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_BACKUP_EXPIRED: {
     code: Status.ABORTED,
-    message: 'raftkv: the backup kept too much compacted history on disk; read it faster, or free disk space',
+    message:
+      'raftkv: the backup kept too much compacted history on disk; read it faster, ' +
+      'or free disk space',
   },
   MEMBER_REPAIRING: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DATA_DAMAGED: etcd(Status.UNAVAILABLE, 'server stopped'),
@@ -80,7 +97,10 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
   MEMBER_URL_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.peerUrlsExist },
   MEMBER_NOT_FOUND: { code: Status.NOT_FOUND, message: EtcdError.memberNotFound },
   MEMBER_NOT_LEARNER: etcd(Status.FAILED_PRECONDITION, 'can only promote a learner member'),
-  MEMBER_LEARNER_NOT_READY: { code: Status.FAILED_PRECONDITION, message: EtcdError.learnerNotReady },
+  MEMBER_LEARNER_NOT_READY: {
+    code: Status.FAILED_PRECONDITION,
+    message: EtcdError.learnerNotReady,
+  },
   MEMBER_TOO_MANY_LEARNERS: etcd(Status.FAILED_PRECONDITION, 'too many learner members in cluster'),
   // etcd defines FAILED_PRECONDITION for it, but this is what it sends.
   MEMBER_NOT_ENOUGH_STARTED: { code: Status.UNKNOWN, message: EtcdError.notEnoughStarted },
@@ -90,9 +110,18 @@ const STATUSES: Readonly<Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | M
 export const NO_LEADER = STATUSES.MEMBER_NO_LEADER;
 export const SERVER_STOPPED = STATUSES.MEMBER_STOPPED;
 export const BAD_MEMBER_URLS = etcd(Status.INVALID_ARGUMENT, 'given member URLs are invalid');
-export const NOT_FOR_LEARNERS = { code: Status.FAILED_PRECONDITION, message: EtcdError.notForLearners };
-export const INVALID_AUTH_TOKEN = { code: Status.UNAUTHENTICATED, message: EtcdError.invalidAuthToken };
-export const LEADER_TRANSFER_TIMEOUT = etcd(Status.UNKNOWN, 'request timed out, leader transfer took too long');
+export const NOT_FOR_LEARNERS = {
+  code: Status.FAILED_PRECONDITION,
+  message: EtcdError.notForLearners,
+};
+export const INVALID_AUTH_TOKEN = {
+  code: Status.UNAUTHENTICATED,
+  message: EtcdError.invalidAuthToken,
+};
+export const LEADER_TRANSFER_TIMEOUT = etcd(
+  Status.UNKNOWN,
+  'request timed out, leader transfer took too long',
+);
 
 /** Go's names of the gRPC codes, for metrics and for clients that search for them in texts. */
 export const CODE_NAMES: readonly string[] = Object.entries(Status)
@@ -111,7 +140,10 @@ export class StatusError extends Error {
   }
 }
 
-/** The status with which a call ends whose handler failed with `thrown`. An unknown error is a bug, and is logged. */
+/**
+ * The status with which a call ends whose handler failed with `thrown`. An unknown error is a bug,
+ * and is logged.
+ */
 export function statusOf(thrown: Error, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;
   const error = asKvError(thrown) ?? thrown;
@@ -121,7 +153,10 @@ export function statusOf(thrown: Error, logger: Logger): CallStatus {
   }
   if (error instanceof MemberError) return STATUSES[error.code];
   logger.error({ err: error }, 'request failed unexpectedly');
-  return { code: Status.UNKNOWN, message: `unexpected error, see the log of this member: ${error.message}` };
+  return {
+    code: Status.UNKNOWN,
+    message: `unexpected error, see the log of this member: ${error.message}`,
+  };
 }
 
 /** A status with the prefix of most of etcd's texts. */

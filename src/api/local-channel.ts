@@ -1,17 +1,3 @@
-import { statusOf } from './errors.js';
-import {
-  type CallStatus,
-  Status,
-  type ServiceTable,
-  type StreamHandler,
-  type UnaryHandler,
-  type UnaryContext,
-  type UnaryReply,
-  type ServerStream,
-  type StreamListener,
-  type CallContext,
-  DEADLINE_PASSED,
-} from '../http2/handlers.js';
 import {
   type Channel,
   type ChannelCall,
@@ -21,18 +7,35 @@ import {
 } from '../client/channel.js';
 import { ClientError } from '../client/errors.js';
 import { toBuffer } from '../client/ranges.js';
-import { EtcdError } from '../rpc/status.js';
-import type { Clock } from '../lib/clock.js';
-import { asError } from '../lib/errors.js';
-import { TRUSTED, type Credentials } from '../member/api.js';
+import {
+  type CallContext,
+  type CallStatus,
+  DEADLINE_PASSED,
+  type ServerStream,
+  type ServiceTable,
+  Status,
+  type StreamHandler,
+  type StreamListener,
+  type UnaryContext,
+  type UnaryHandler,
+  type UnaryReply,
+} from '../http2/handlers.js';
 import { ReceiveLimit } from '../http2/limits.js';
+import type { Clock } from '../lib/clock.js';
+import { type Bounded, Deadlines } from '../lib/deadlines.js';
+import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
-import { Pipe } from './pipe.js';
+import { type Credentials, TRUSTED } from '../member/api.js';
+import { EtcdError } from '../rpc/status.js';
+import { statusOf } from './errors.js';
 import { HAS_LEADER } from './interceptors/interceptors.js';
-import { Deadlines, type Bounded } from '../lib/deadlines.js';
+import { Pipe } from './pipe.js';
 
 /** The status when the caller cancels a call or closes its channel. */
-export const CANCELLED: CallStatus = { code: Status.CANCELLED, message: 'the caller has cancelled the call' };
+export const CANCELLED: CallStatus = {
+  code: Status.CANCELLED,
+  message: 'the caller has cancelled the call',
+};
 
 /** A call within this process. The handler, the caller, the deadline or the channel can end it. */
 abstract class OpenCall implements CallContext, Bounded {
@@ -99,8 +102,9 @@ export interface LocalChannelOptions {
 }
 
 /**
- * A channel to a member in this process. It passes the same bytes to the same handlers as a network connection, so that limits, deadlines
- * and errors are the same, but it needs neither gRPC nor a socket.
+ * A channel to a member in this process. It passes the same bytes to the same handlers as a network
+ * connection, so that limits, deadlines and errors are the same, but it needs neither gRPC nor a
+ * socket.
  */
 export class LocalChannel implements Channel {
   readonly endpoint: string;
@@ -167,11 +171,20 @@ export class LocalChannel implements Channel {
   #requireServices(signal: AbortSignal | undefined): LocalServices {
     const { endpoint } = this;
     if (signal?.aborted === true) {
-      throw new ClientError('CLIENT_ABORTED', 'the call was aborted before it was sent', { endpoint });
+      throw new ClientError('CLIENT_ABORTED', 'the call was aborted before it was sent', {
+        endpoint,
+      });
     }
-    if (this.#isClosed) throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
+    if (this.#isClosed) {
+      throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
+    }
     const services = this.options.services();
-    if (!services) throw new ClientError('CLIENT_UNREACHABLE', NOT_RUNNING.message, { endpoint, retryable: true });
+    if (!services) {
+      throw new ClientError('CLIENT_UNREACHABLE', NOT_RUNNING.message, {
+        endpoint,
+        retryable: true,
+      });
+    }
     return services;
   }
 
@@ -261,7 +274,12 @@ class LocalStream extends OpenCall {
   #handler: StreamListener | null = null;
   #onDrain: (() => void)[] = [];
 
-  constructor(call: ChannelCall, channel: LocalChannel, services: LocalServices, listener: ChannelStreamListener) {
+  constructor(
+    call: ChannelCall,
+    channel: LocalChannel,
+    services: LocalServices,
+    listener: ChannelStreamListener,
+  ) {
     super(call, channel);
     this.#listener = listener;
     this.#toCaller = new Pipe(
@@ -269,7 +287,9 @@ class LocalStream extends OpenCall {
       (message) => listener.onMessage(message),
       () => this.#drained(),
     );
-    this.#toHandler = new Pipe(channel.options.clock, (message) => this.#onRequest(message, services));
+    this.#toHandler = new Pipe(channel.options.clock, (message) =>
+      this.#onRequest(message, services),
+    );
     this.clientStream = {
       send: (message) => this.#toHandler.send(toBuffer(message)),
       end: () => this.#toHandler.end(() => this.#handler?.onEnd()),
@@ -279,7 +299,8 @@ class LocalStream extends OpenCall {
 
   start(handler: StreamHandler, services: LocalServices): void {
     const end: ServerStream = {
-      // Copy the message: the handler may send the same bytes to several streams, and the caller may change them.
+      // Copy the message: the handler may send the same bytes to several streams, and the caller
+      // may change them.
       send: (message) => this.#toCaller.send(Buffer.from(message)),
       onDrain: (listener) => this.#onDrain.push(listener),
       end: (status) => this.#end(status),

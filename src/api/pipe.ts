@@ -4,8 +4,8 @@ import type { Clock } from '../lib/clock.js';
 export const PIPE_BYTES = 256 * 1024;
 
 /**
- * One direction of a stream. Messages arrive in a later turn of the event loop, as over a network. A turn delivers at most about PIPE_BYTES,
- * so that a busy stream does not block others.
+ * One direction of a stream. Messages arrive in a later turn of the event loop, as over a network.
+ * A turn delivers at most about PIPE_BYTES, so that a busy stream does not block others.
  */
 export class Pipe {
   #queue: Buffer[] = [];

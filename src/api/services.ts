@@ -1,27 +1,31 @@
+import type { ServiceTable } from '../http2/handlers.js';
+import { ReceiveLimit } from '../http2/limits.js';
 import { type Clock, SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { MemberApi } from '../member/api.js';
 import { defaultMemberOptions } from '../member/options.js';
-import { authService } from './services/auth.js';
-import { Authorizer } from './interceptors/authorize.js';
 import { type LoginCounts, Passwords } from './auth/passwords.js';
 import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
-import { clusterService } from './services/cluster.js';
-import { clusterStatusService } from './services/cluster-status.js';
-import type { ServiceTable } from '../http2/handlers.js';
-import { ResponseEncoder } from './services/handler.js';
-import { type ServingState, healthService } from './services/health.js';
 import { Audit, type AuditOptions } from './interceptors/audit.js';
+import { Authorizer } from './interceptors/authorize.js';
 import { type ClientRequests, Interceptors } from './interceptors/interceptors.js';
 import type { Tracing } from './interceptors/tracing.js';
+import { LocalServices } from './local-channel.js';
+import { authService } from './services/auth.js';
+import { clusterService } from './services/cluster.js';
+import { clusterStatusService } from './services/cluster-status.js';
+import { ResponseEncoder } from './services/handler.js';
+import { healthService, type ServingState } from './services/health.js';
 import { kvService } from './services/kv.js';
 import { leaseService } from './services/lease.js';
 import { recipeServices } from './services/lock-and-election.js';
 import { maintenanceService } from './services/maintenance.js';
-import { ReceiveLimit } from '../http2/limits.js';
-import { LocalServices } from './local-channel.js';
-import { DEFAULT_PROGRESS_INTERVAL_MS, watchService, type WatchServiceOptions } from './services/watch.js';
+import {
+  DEFAULT_PROGRESS_INTERVAL_MS,
+  watchService,
+  type WatchServiceOptions,
+} from './services/watch.js';
 
 /** The gRPC services of one member for clients. */
 export interface ClientServices {
@@ -34,7 +38,9 @@ export interface ClientServices {
 export interface ClientServiceOptions {
   /** Traces all calls. */
   readonly tracing?: Tracing | undefined;
-  /** The limit on conditions, and on operations per branch, of a transaction; etcd's default is 128. */
+  /**
+   * The limit on conditions, and on operations per branch, of a transaction; etcd's default is 128.
+   */
   readonly maxTxnOps?: number | undefined;
   /** The largest request that may enter the log. */
   readonly maxRequestBytes?: number;
@@ -46,7 +52,10 @@ export interface ClientServiceOptions {
   readonly slowRequestMs?: number;
   /** Simple tokens by default. */
   readonly tokens?: TokenScheme;
-  /** Whether the common name of a client's certificate authenticates calls without a token (`--client-cert-auth`). */
+  /**
+   * Whether the common name of a client's certificate authenticates calls without a token
+   * (`--client-cert-auth`).
+   */
   readonly usesCertificates?: boolean;
   readonly audit?: AuditOptions | undefined;
   readonly clock?: Clock;

@@ -9,7 +9,10 @@ import { fieldLines, type Output, plainMessage, toJson } from './print.js';
 import { note, writeOut } from './stdio.js';
 
 /** Runs `work` with a client for the endpoints, and closes the client. */
-export async function withClient<T>(globals: Globals, work: (client: RemoteClient) => Promise<T>): Promise<T> {
+export async function withClient<T>(
+  globals: Globals,
+  work: (client: RemoteClient) => Promise<T>,
+): Promise<T> {
   const { RemoteClient } = await import('../client/remote-client.js');
   if (globals.tls) {
     // Report invalid certificate files before connecting.
@@ -33,7 +36,9 @@ export function withEndpoint<T>(
   return withClient({ ...globals, endpoints: [endpoint] }, work);
 }
 
-/** Runs a long-running command. It survives failures of members, but needs a member at the start. */
+/**
+ * Runs a long-running command. It survives failures of members, but needs a member at the start.
+ */
 export function withLasting<T>(
   globals: Globals,
   work: (client: RemoteClient) => Promise<T>,
@@ -41,8 +46,12 @@ export function withLasting<T>(
 ): Promise<T> {
   return withClient(globals, async (client) => {
     const { leader } = await client.status(signal && { signal });
-    if (leader === 0n)
-      note(`the cluster at ${globals.endpoints.join()} has no leader; waiting for one (see \`raftkv status\`)`);
+    if (leader === 0n) {
+      note(
+        `the cluster at ${globals.endpoints.join()} has no leader; ` +
+          `waiting for one (see \`raftkv status\`)`,
+      );
+    }
     return work(client);
   });
 }
@@ -64,7 +73,9 @@ export async function withCoordinator<T>(
   try {
     return await withLasting(globals, lasting, ending);
   } catch (thrown) {
-    if (thrown instanceof RaftkvError && thrown.code === 'CLIENT_ABORTED' && ending.aborted) throw ending.reason;
+    if (thrown instanceof RaftkvError && thrown.code === 'CLIENT_ABORTED' && ending.aborted) {
+      throw ending.reason;
+    }
     throw thrown;
   }
 }
@@ -74,14 +85,20 @@ interface RequestCommand<Request, Response extends object> extends Omit<Command,
   readonly method: Method<Request, Response>;
   request(call: Invocation, client: RemoteClient): Input<Request> | Promise<Input<Request>>;
   /** What -w simple and -w table print. A text gets a line feed. */
-  simple(response: Answer<Response>, call: Invocation, client: RemoteClient): string | Output | Promise<Output>;
+  simple(
+    response: Answer<Response>,
+    call: Invocation,
+    client: RemoteClient,
+  ): string | Output | Promise<Output>;
   /** What -w json prints, unless it is the message. */
   json?(response: Answer<Response>): unknown;
   /** Returns the exit code. */
   end?(response: Answer<Response>, call: Invocation): number;
 }
 
-export function request<Request, Response extends object>(definition: RequestCommand<Request, Response>): Command {
+export function request<Request, Response extends object>(
+  definition: RequestCommand<Request, Response>,
+): Command {
   const { method } = definition;
   return {
     ...definition,
@@ -89,9 +106,11 @@ export function request<Request, Response extends object>(definition: RequestCom
       withClient(call.globals, async (client) => {
         const response = await client.call(method, await definition.request(call, client));
         const { format } = call.globals;
-        if (format === 'json' || format === 'fields')
-          await writeOut(printMessage(call.globals, method.response, response, definition.json?.(response)));
-        else {
+        if (format === 'json' || format === 'fields') {
+          await writeOut(
+            printMessage(call.globals, method.response, response, definition.json?.(response)),
+          );
+        } else {
           const shown = await definition.simple(response, call, client);
           await writeOut(typeof shown === 'string' ? [`${shown}\n`] : shown);
         }
@@ -101,7 +120,12 @@ export function request<Request, Response extends object>(definition: RequestCom
 }
 
 /** With -w json or -w fields. @param json replaces the message in JSON */
-export function printMessage(globals: Globals, type: MessageType<unknown>, message: object, json?: unknown): Output {
+export function printMessage(
+  globals: Globals,
+  type: MessageType<unknown>,
+  message: object,
+  json?: unknown,
+): Output {
   if (globals.format === 'fields') return fieldLines(type, message, globals.hex);
   // As in etcdctl, --hex concerns only the JSON of the member commands.
   const hex = globals.hex && type.name.startsWith('etcdserverpb.Member');

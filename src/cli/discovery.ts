@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { targetAddress, srvName, systemResolver, type Resolver } from '../lib/srv.js';
+import { type Resolver, srvName, systemResolver, targetAddress } from '../lib/srv.js';
 import { ExitCode, Failure } from './failure.js';
 import { note } from './stdio.js';
 
@@ -32,10 +32,13 @@ export async function discoverEndpoints(
       failures.push(asError(thrown).message);
     }
   }
-  if (failures.length === SERVICES.length)
+  if (failures.length === SERVICES.length) {
     throw new Failure(ExitCode.error, `dns lookup errors: ${failures.join(' and ')}`);
+  }
   if (isInsecure) return endpoints;
   const isTaken = (endpoint: string) => endpoint.startsWith('https:');
-  for (const endpoint of endpoints) if (!isTaken(endpoint)) note(`ignoring discovered insecure endpoint "${endpoint}"`);
+  for (const endpoint of endpoints) {
+    if (!isTaken(endpoint)) note(`ignoring discovered insecure endpoint "${endpoint}"`);
+  }
   return endpoints.filter(isTaken);
 }

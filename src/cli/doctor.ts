@@ -15,7 +15,7 @@ import { withClient } from './connect.js';
 import { explainEndpoint } from './failure.js';
 import { globalFlags } from './globals.js';
 import { checkKeyFiles, readConfig } from './installation.js';
-import { shortHexId, humanBytes } from './print.js';
+import { humanBytes, shortHexId } from './print.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -28,8 +28,18 @@ export interface Finding {
 }
 
 const ok = (check: string, found: string): Finding => ({ check, level: 'ok', found, advice: '' });
-const warning = (check: string, found: string, advice: string): Finding => ({ check, level: 'warning', found, advice });
-const error = (check: string, found: string, advice: string): Finding => ({ check, level: 'error', found, advice });
+const warning = (check: string, found: string, advice: string): Finding => ({
+  check,
+  level: 'warning',
+  found,
+  advice,
+});
+const error = (check: string, found: string, advice: string): Finding => ({
+  check,
+  level: 'error',
+  found,
+  advice,
+});
 
 /** Runs a check. What it throws is an error. */
 async function attempt(
@@ -44,7 +54,9 @@ async function attempt(
   }
 }
 
-/** Checks this machine and the cluster, and with options of `raftkv server` also its installation. */
+/**
+ * Checks this machine and the cluster, and with options of `raftkv server` also its installation.
+ */
 export async function examine(call: Invocation): Promise<readonly Finding[]> {
   const { globals } = call;
   const findings = [...checkDescriptors()];
@@ -56,7 +68,10 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
     const { memberId } = await identityAtStart(read.config);
     found = { config: read.config, memberId };
     const warnings = read.warnings.map((found) => warning('configuration', found, ''));
-    return [ok('configuration', `member ${read.config.name} (${shortHexId(memberId)})`), ...warnings];
+    return [
+      ok('configuration', `member ${read.config.name} (${shortHexId(memberId)})`),
+      ...warnings,
+    ];
   });
   findings.push(...checked);
   return found === null ? findings : [...findings, ...(await checkMember(found, globals))];
@@ -69,14 +84,20 @@ interface Found {
 
 async function checkMember({ config, memberId }: Found, globals: Globals): Promise<Finding[]> {
   const isDefault = globals.endpoints.join() === globalFlags.endpoints.default;
-  const cluster = isDefault ? { ...globals, endpoints: config.advertiseClientUrls.map(({ url }) => url) } : globals;
+  const cluster = isDefault
+    ? { ...globals, endpoints: config.advertiseClientUrls.map(({ url }) => url) }
+    : globals;
   // A member that runs uses its ports itself. It rejects this call while authentication is enabled.
-  const isRunning = await withClient(cluster, (client) => client.call(MaintenanceService.Status, {})).then(
+  const isRunning = await withClient(cluster, (client) =>
+    client.call(MaintenanceService.Status, {}),
+  ).then(
     ({ header }) => header.memberId === memberId,
     (thrown: unknown) => thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED',
   );
   return [
-    ...(await attempt('certificates', '', async () => (await checkKeyFiles(config)).map(judgeCertificate))),
+    ...(await attempt('certificates', '', async () =>
+      (await checkKeyFiles(config)).map(judgeCertificate),
+    )),
     ...(await checkDirectory(config.dataDir, config.quotaBytes)),
     ...(config.walDir === null ? [] : await checkDirectory(config.walDir, 0)),
     ...(await attempt('log', 'see docs/operating.md, "The log on a disk of its own"', async () => {
@@ -95,8 +116,12 @@ const ENOUGH_DESCRIPTORS = 10_000;
 export function checkDescriptors(limits = readLimits()): Finding[] {
   const hard = /^Max open files +\S+ +(\S+)/m.exec(limits)?.[1];
   if (hard === undefined) return [];
-  if (hard === 'unlimited' || Number(hard) >= ENOUGH_DESCRIPTORS) return [ok('open files', `limit ${hard}`)];
-  const advice = `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd): each client needs one`;
+  if (hard === 'unlimited' || Number(hard) >= ENOUGH_DESCRIPTORS) {
+    return [ok('open files', `limit ${hard}`)];
+  }
+  const advice =
+    `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd): ` +
+    'each client needs one';
   return [warning('open files', `limit ${hard}`, advice)];
 }
 
@@ -106,10 +131,22 @@ function readLimits(): string {
 
 const RENEW_BEFORE_MS = 30 * 86_400_000;
 
-function judgeCertificate({ option, path, expiresAt }: { option: string; path: string; expiresAt: number }): Finding {
+function judgeCertificate({
+  option,
+  path,
+  expiresAt,
+}: {
+  option: string;
+  path: string;
+  expiresAt: number;
+}): Finding {
   const found = `${option} ${path} expires at ${new Date(expiresAt).toISOString()}`;
   if (expiresAt - Date.now() > RENEW_BEFORE_MS) return ok('certificates', found);
-  return warning('certificates', found, 'renew it and replace the file; a restart is not necessary');
+  return warning(
+    'certificates',
+    found,
+    'renew it and replace the file; a restart is not necessary',
+  );
 }
 
 const LEAST_FREE_BYTES = 256 * 1024 * 1024;
@@ -124,29 +161,48 @@ const UNFIT_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
 function checkDirectory(directory: string, quotaBytes: number | null): Promise<readonly Finding[]> {
   const check = 'data directory';
   const path = resolve(directory);
-  return attempt(check, 'change its owner, or run this command as the user of the member', async () => {
-    let existing = path;
-    while (!fs.existsSync(existing)) existing = dirname(existing);
-    fs.accessSync(existing, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
-    const findings = [ok(check, existing === path ? `${path} can be written` : `${path} will be created`)];
-    const mode = fs.statSync(existing).mode & 0o777;
-    if (existing === path && (mode & 0o077) !== 0)
-      findings.push(
-        warning(check, `${path} is accessible to other users (mode ${mode.toString(8)})`, `chmod 700 ${path}`),
-      );
-    const { bavail, bsize, type } = fs.statfsSync(existing);
-    const unfit = UNFIT_FILE_SYSTEMS.get(type);
-    if (unfit !== undefined) findings.push(warning(check, `${path} ${unfit}`, 'use a local disk'));
-    const free = `${humanBytes(bavail * bsize)} at ${path}`;
-    if (bavail * bsize < LEAST_FREE_BYTES)
-      findings.push(error('free space', free, 'a member stops when its disk is full'));
-    else if (bavail * bsize < (quotaBytes ?? 0))
-      findings.push(
-        warning('free space', `${free} is less than the quota`, 'free disk space, or lower --quota-backend-bytes'),
-      );
-    else findings.push(ok('free space', free));
-    return [...findings, judgeDisk(await measureSyncs(existing), existing)];
-  });
+  return attempt(
+    check,
+    'change its owner, or run this command as the user of the member',
+    async () => {
+      let existing = path;
+      while (!fs.existsSync(existing)) existing = dirname(existing);
+      fs.accessSync(existing, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
+      const findings = [
+        ok(check, existing === path ? `${path} can be written` : `${path} will be created`),
+      ];
+      const mode = fs.statSync(existing).mode & 0o777;
+      if (existing === path && (mode & 0o077) !== 0) {
+        findings.push(
+          warning(
+            check,
+            `${path} is accessible to other users (mode ${mode.toString(8)})`,
+            `chmod 700 ${path}`,
+          ),
+        );
+      }
+      const { bavail, bsize, type } = fs.statfsSync(existing);
+      const unfit = UNFIT_FILE_SYSTEMS.get(type);
+      if (unfit !== undefined) {
+        findings.push(warning(check, `${path} ${unfit}`, 'use a local disk'));
+      }
+      const free = `${humanBytes(bavail * bsize)} at ${path}`;
+      if (bavail * bsize < LEAST_FREE_BYTES) {
+        findings.push(error('free space', free, 'a member stops when its disk is full'));
+      } else if (bavail * bsize < (quotaBytes ?? 0)) {
+        findings.push(
+          warning(
+            'free space',
+            `${free} is less than the quota`,
+            'free disk space, or lower --quota-backend-bytes',
+          ),
+        );
+      } else {
+        findings.push(ok('free space', free));
+      }
+      return [...findings, judgeDisk(await measureSyncs(existing), existing)];
+    },
+  );
 }
 
 /** The latencies of synced writes in milliseconds. */
@@ -175,26 +231,44 @@ export function judgeDisk(timesMs: readonly number[], directory: string): Findin
   const median = timesMs.toSorted((a, b) => a - b)[Math.floor(timesMs.length / 2)] ?? 0;
   const found = `a synced write at ${directory} takes ${median.toFixed(1)} ms`;
   if (median <= MOST_MEDIAN_MS) return ok('disk', found);
-  return warning('disk', found, `use a faster or a dedicated disk, with a latency below ${MOST_MEDIAN_MS} ms`);
+  return warning(
+    'disk',
+    found,
+    `use a faster or a dedicated disk, with a latency below ${MOST_MEDIAN_MS} ms`,
+  );
 }
 
 async function checkPorts(config: ServerConfig): Promise<readonly Finding[]> {
   const { listenPeerUrls, listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const urls = [...listenPeerUrls, ...listenClientUrls, ...listenMetricsUrls, ...listenClientHttpUrls];
+  const urls = [
+    ...listenPeerUrls,
+    ...listenClientUrls,
+    ...listenMetricsUrls,
+    ...listenClientHttpUrls,
+  ];
   const findings = urls.map(({ url, host, port, socketPath }) =>
-    attempt('port', `find the process with \`ss -ltnp sport = :${port}\`, or use another address`, async () => {
-      if (socketPath !== null) return [];
-      const server = createServer();
-      await new Promise<void>((done, fail) => server.once('error', fail).listen(port, host, done));
-      server.close();
-      return [ok('port', `${url} is free`)];
-    }),
+    attempt(
+      'port',
+      `find the process with \`ss -ltnp sport = :${port}\`, or use another address`,
+      async () => {
+        if (socketPath !== null) return [];
+        const server = createServer();
+        await new Promise<void>((done, fail) =>
+          server.once('error', fail).listen(port, host, done),
+        );
+        server.close();
+        return [ok('port', `${url} is free`)];
+      },
+    ),
   );
   return (await Promise.all(findings)).flat();
 }
 
 /** Checks the connections to the other members in --initial-cluster. */
-async function checkPeers({ name, bootstrap }: ServerConfig, timeoutMs: number): Promise<readonly Finding[]> {
+async function checkPeers(
+  { name, bootstrap }: ServerConfig,
+  timeoutMs: number,
+): Promise<readonly Finding[]> {
   if (bootstrap instanceof ConfigError) return []; // a member with data does not use the flag
   const others = bootstrap.members.filter((member) => member.name !== name);
   return Promise.all(
@@ -209,7 +283,10 @@ async function checkPeers({ name, bootstrap }: ServerConfig, timeoutMs: number):
   );
 }
 
-function connectFailure({ host, port, socketPath }: HostPort, timeoutMs: number): Promise<string | null> {
+function connectFailure(
+  { host, port, socketPath }: HostPort,
+  timeoutMs: number,
+): Promise<string | null> {
   return new Promise((done) => {
     const socket = connect(socketPath === null ? { host, port } : { path: socketPath });
     const end = (failure: string | null): void => {
@@ -221,12 +298,20 @@ function connectFailure({ host, port, socketPath }: HostPort, timeoutMs: number)
   });
 }
 
-/** Checks members, versions, alarms and clocks. @param isExpected whether an unavailable cluster is an error */
+/**
+ * Checks members, versions, alarms and clocks.
+ *
+ * @param isExpected whether an unavailable cluster is an error
+ */
 async function checkCluster(globals: Globals, isExpected: boolean): Promise<readonly Finding[]> {
   try {
     const views = await viewMembers(globals);
-    const { alarms } = await withClient(globals, (client) => client.call(MaintenanceService.Alarm, {}));
-    const clocks = await Promise.all(views.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)));
+    const { alarms } = await withClient(globals, (client) =>
+      client.call(MaintenanceService.Alarm, {}),
+    );
+    const clocks = await Promise.all(
+      views.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
+    );
     return [...judgeCluster(views, alarms), ...clocks.flat()];
   } catch (thrown) {
     const tell = isExpected ? error : warning;
@@ -244,15 +329,22 @@ async function checkCluster(globals: Globals, isExpected: boolean): Promise<read
 /** A healthy member can be this many entries behind during a burst of writes. */
 const USUAL_LAG = 5_000;
 
-export function judgeCluster(views: readonly MemberView[], alarms: readonly AlarmMember[]): Finding[] {
+export function judgeCluster(
+  views: readonly MemberView[],
+  alarms: readonly AlarmMember[],
+): Finding[] {
   const { line, serves } = verdict(views);
   const voters = views.filter(({ member }) => !member.isLearner).length;
-  const versions = new Set(views.flatMap(({ status }) => (status === null ? [] : [versionOf(status)])));
+  const versions = new Set(
+    views.flatMap(({ status }) => (status === null ? [] : [versionOf(status)])),
+  );
   const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
   const findings = [
-    serves ? ok('cluster', line) : error('cluster', line, 'restart members, or see docs/operating.md, "Backups"'),
+    serves
+      ? ok('cluster', line)
+      : error('cluster', line, 'restart members, or see docs/operating.md, "Backups"'),
   ];
-  if (voters % 2 === 0)
+  if (voters % 2 === 0) {
     findings.push(
       warning(
         'cluster',
@@ -260,20 +352,29 @@ export function judgeCluster(views: readonly MemberView[], alarms: readonly Alar
         'add or remove a member',
       ),
     );
+  }
   for (const { member, status, error: why } of views) {
     const name = shownName(member);
     if (status === null) {
       findings.push(
-        error('member', `${name} does not answer: ${why}`, 'restart it, or replace it with `raftkv member replace`'),
+        error(
+          'member',
+          `${name} does not answer: ${why}`,
+          'restart it, or replace it with `raftkv member replace`',
+        ),
       );
       continue;
     }
     const lag = furthest - status.raftAppliedIndex;
-    if (status.leader === 0n)
-      findings.push(error('member', `${name} has no leader`, 'check its log and its connections to its peers'));
-    else if (lag > USUAL_LAG)
-      findings.push(warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network'));
-    else if (member.isLearner)
+    if (status.leader === 0n) {
+      findings.push(
+        error('member', `${name} has no leader`, 'check its log and its connections to its peers'),
+      );
+    } else if (lag > USUAL_LAG) {
+      findings.push(
+        warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network'),
+      );
+    } else if (member.isLearner) {
       findings.push(
         warning(
           'member',
@@ -281,11 +382,16 @@ export function judgeCluster(views: readonly MemberView[], alarms: readonly Alar
           `\`raftkv member promote ${shortHexId(member.ID)}\` once it has caught up`,
         ),
       );
-    else findings.push(ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`));
-    for (const text of status.errors.filter((one) => one.startsWith('disk ')))
+    } else {
+      findings.push(
+        ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`),
+      );
+    }
+    for (const text of status.errors.filter((one) => one.startsWith('disk '))) {
       findings.push(error('member', `${name}: ${text}`, 'free disk space before the member stops'));
+    }
   }
-  if (versions.size > 1)
+  if (versions.size > 1) {
     findings.push(
       warning(
         'versions',
@@ -293,25 +399,46 @@ export function judgeCluster(views: readonly MemberView[], alarms: readonly Alar
         'upgrade all, one by one',
       ),
     );
-  return [...findings, ...alarms.map(({ memberID, alarm }) => judgeAlarm(shortHexId(memberID), alarm))];
+  }
+  return [
+    ...findings,
+    ...alarms.map(({ memberID, alarm }) => judgeAlarm(shortHexId(memberID), alarm)),
+  ];
 }
 
 function judgeAlarm(id: string, alarm: number): Finding {
   return alarm === AlarmType.NOSPACE
-    ? error('alarms', `NOSPACE at ${id}`, 'delete keys; see docs/operating.md, "Quota, compaction and space"')
-    : error('alarms', `CORRUPT at ${id}`, 'find the member with `raftkv endpoint hashkv --cluster`, and replace it');
+    ? error(
+        'alarms',
+        `NOSPACE at ${id}`,
+        'delete keys; see docs/operating.md, "Quota, compaction and space"',
+      )
+    : error(
+        'alarms',
+        `CORRUPT at ${id}`,
+        'find the member with `raftkv endpoint hashkv --cluster`, and replace it',
+      );
 }
 
 const TOLERATED_SECONDS = 5;
 
-/** Compares the clock of a member with ours, by the Date header of its HTTP responses. Skips members with TLS. */
+/**
+ * Compares the clock of a member with ours, by the Date header of its HTTP responses. Skips members
+ * with TLS.
+ */
 async function checkClock(endpoint: string, timeoutMs: number): Promise<Finding[]> {
   if (!endpoint.startsWith('http:')) return [];
-  const response = await fetch(`${endpoint}/version`, { signal: AbortSignal.timeout(timeoutMs) }).catch(() => null);
+  const response = await fetch(`${endpoint}/version`, {
+    signal: AbortSignal.timeout(timeoutMs),
+  }).catch(() => null);
   const theirs = Date.parse(response?.headers.get('date') ?? '');
   const seconds = Math.round(Math.abs(theirs - Date.now()) / 1000);
   if (Number.isNaN(seconds) || seconds <= TOLERATED_SECONDS) return [];
   return [
-    warning('clock', `${endpoint} differs by ${seconds} s`, 'synchronize the clocks (chrony, systemd-timesyncd)'),
+    warning(
+      'clock',
+      `${endpoint} differs by ${seconds} s`,
+      'synchronize the clocks (chrony, systemd-timesyncd)',
+    ),
   ];
 }

@@ -1,7 +1,7 @@
 import { ClientError } from '../client/errors.js';
-import { EtcdError } from '../rpc/status.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
+import { EtcdError } from '../rpc/status.js';
 import { TlsFileError } from '../tls/certificate-files.js';
 import type { Globals } from './command.js';
 
@@ -15,7 +15,9 @@ export const ExitCode = {
   unhealthy: 5,
   /** A watch or another long-running command was interrupted. */
   interrupted: 5,
-  /** `lock` terminated its command because the lock was lost or at risk. EX_TEMPFAIL in sysexits.h. */
+  /**
+   * `lock` terminated its command because the lock was lost or at risk. EX_TEMPFAIL in sysexits.h.
+   */
   lockLost: 75,
   badArguments: 128,
 } as const;
@@ -50,15 +52,21 @@ export function explain(
   globals?: ClientGlobals,
 ): { readonly line: string; readonly exitCode: number } | null {
   if (thrown instanceof Failure) return { line: thrown.message, exitCode: thrown.exitCode };
-  if (thrown instanceof TlsFileError) return { line: thrown.message, exitCode: ExitCode.badArguments };
+  if (thrown instanceof TlsFileError) {
+    return { line: thrown.message, exitCode: ExitCode.badArguments };
+  }
   if (thrown instanceof ClientError) {
-    const cannotConnect = thrown.code === 'CLIENT_BAD_ENDPOINT' || LOGIN_FAILURE.test(thrown.message);
+    const cannotConnect =
+      thrown.code === 'CLIENT_BAD_ENDPOINT' || LOGIN_FAILURE.test(thrown.message);
     const exitCode = cannotConnect ? ExitCode.badConnection : ExitCode.error;
     return { line: explainCall(thrown, globals), exitCode };
   }
   if (isSystemError(thrown)) {
     const { path, message } = thrown;
-    return { line: path === undefined ? message : `${path} ${describeFileError(thrown)}`, exitCode: ExitCode.error };
+    return {
+      line: path === undefined ? message : `${path} ${describeFileError(thrown)}`,
+      exitCode: ExitCode.error,
+    };
   }
   if (thrown instanceof RaftkvError) return { line: thrown.message, exitCode: ExitCode.error };
   return null;
@@ -68,7 +76,10 @@ function isSystemError(thrown: unknown): thrown is NodeJS.ErrnoException {
   return thrown instanceof Error && (thrown as NodeJS.ErrnoException).syscall !== undefined;
 }
 
-/** The message of an error of one endpoint, for commands that report each endpoint on a line of its own. */
+/**
+ * The message of an error of one endpoint, for commands that report each endpoint on a line of its
+ * own.
+ */
 export function explainEndpoint(thrown: unknown): string {
   const { message } = asError(thrown);
   return message + (ADVICE.get(message) ?? '');
@@ -76,19 +87,31 @@ export function explainEndpoint(thrown: unknown): string {
 
 /** The message of a failed request, with advice. */
 export function explainCall(failure: ClientError, globals?: ClientGlobals): string {
-  const outcome = failure.maybeApplied ? '; the request may have been applied: check before you repeat it' : '';
+  const outcome = failure.maybeApplied
+    ? '; the request may have been applied: check before you repeat it'
+    : '';
   const { message, endpoint } = failure;
   switch (failure.code) {
     case 'CLIENT_UNREACHABLE':
       if (/certificate/.test(message)) return `${message}; see --cacert, --cert and --key`;
       // These messages already contain advice.
       if (/--listen-client-urls|TLS/.test(message)) return message;
-      return `${message}; check that a member is running there, add other members to --endpoints, or start a cluster with \`raftkv dev\``;
+      return (
+        `${message}; check that a member is running there, add other members to --endpoints, ` +
+        `or start a cluster with \`raftkv dev\``
+      );
     case 'CLIENT_TIMEOUT':
-      return `${endpoint}: ${message}; try \`raftkv endpoint health\`, or a longer --command-timeout${outcome}`;
+      return (
+        `${endpoint}: ${message}; try \`raftkv endpoint health\`, ` +
+        `or a longer --command-timeout${outcome}`
+      );
     case 'CLIENT_UNAVAILABLE':
-      if (message === EtcdError.unhealthyCluster)
-        return `${endpoint}: ${message}; \`raftkv status\` shows the members that do not answer: restart them, or replace them with \`raftkv member replace\``;
+      if (message === EtcdError.unhealthyCluster) {
+        return (
+          `${endpoint}: ${message}; \`raftkv status\` shows the members that do not answer: ` +
+          `restart them, or replace them with \`raftkv member replace\``
+        );
+      }
       return `${endpoint}: ${message}${unavailableAdvice(message, globals)}${outcome}`;
     case 'CLIENT_REJECTED':
       return `${endpoint}: ${explainEndpoint(failure)}`;
@@ -102,7 +125,8 @@ export function explainCall(failure: ClientError, globals?: ClientGlobals): stri
 }
 
 function unavailableAdvice(message: string, globals: ClientGlobals | undefined): string {
-  const login = message === EtcdError.noLeader && globals?.auth !== undefined ? '; a login needs a leader' : '';
+  const login =
+    message === EtcdError.noLeader && globals?.auth !== undefined ? '; a login needs a leader' : '';
   // The client has already tried all endpoints.
   const more = (globals?.endpoints.length ?? 1) > 1 ? '' : ', or add more members to --endpoints';
   return `${login}; try \`raftkv status\`${more}`;

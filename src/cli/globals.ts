@@ -1,10 +1,13 @@
-import { type Flags, FORMATS, type Format, type Globals, toggle, value } from './command.js';
+import { type Flags, type Format, FORMATS, type Globals, toggle, value } from './command.js';
 import { ExitCode, Failure } from './failure.js';
 import { readBoolean } from './parse.js';
 import { readLogin } from './stdio.js';
 import { durationOf } from './values.js';
 
-/** The flags of all commands. Each can also be an environment variable, such as RAFTKV_ENDPOINTS or ETCDCTL_ENDPOINTS. */
+/**
+ * The flags of all commands. Each can also be an environment variable, such as RAFTKV_ENDPOINTS or
+ * ETCDCTL_ENDPOINTS.
+ */
 export const globalFlags = {
   endpoints: value('comma-separated client URLs of members', '127.0.0.1:2379'),
   'dial-timeout': value('timeout for connecting', '2s'),
@@ -14,14 +17,23 @@ export const globalFlags = {
   cacert: value('verify server certificates with this CA bundle; enables TLS'),
   cert: value('client certificate (PEM file)'),
   key: value('private key of --cert (PEM file)'),
-  'insecure-transport': { ...toggle('false: use TLS for endpoints without a scheme'), default: true },
+  'insecure-transport': {
+    ...toggle('false: use TLS for endpoints without a scheme'),
+    default: true,
+  },
   'insecure-skip-tls-verify': toggle('do not verify server certificates'),
   user: value('username[:password] for authentication; prompts for a missing password'),
   password: value('password for authentication, if --user does not contain it'),
   'auth-jwt-token': value('JSON Web Token for authentication, instead of --user'),
-  'discovery-srv': { ...value('domain name to query for SRV records of the endpoints'), alias: 'd' },
+  'discovery-srv': {
+    ...value('domain name to query for SRV records of the endpoints'),
+    alias: 'd',
+  },
   'discovery-srv-name': value('suffix of the SRV service names'),
-  'insecure-discovery': { ...toggle('false: ignore discovered endpoints without TLS'), default: true },
+  'insecure-discovery': {
+    ...toggle('false: ignore discovered endpoints without TLS'),
+    default: true,
+  },
 } satisfies Flags;
 
 /** Also with the global flags of etcdctl that have no effect. */
@@ -53,8 +65,12 @@ export function findText(given: ReadonlyMap<string, string>, isForServer: boolea
 /** @throws Failure */
 export async function readGlobals(textOf: FindText): Promise<Globals> {
   const format = textOf('write-out') as Format;
-  if (!FORMATS.includes(format))
-    throw new Failure(ExitCode.unsupported, `unsupported output format "${format}"; use one of ${FORMATS.join(', ')}`);
+  if (!FORMATS.includes(format)) {
+    throw new Failure(
+      ExitCode.unsupported,
+      `unsupported output format "${format}"; use one of ${FORMATS.join(', ')}`,
+    );
+  }
   const domain = textOf('discovery-srv');
   const discovered = domain === '' ? [] : await discover(domain, textOf);
   const token = textOf('auth-jwt-token');

@@ -1,6 +1,6 @@
 import yargs, { type Argv, type Options } from 'yargs';
 import { boolean } from '../config/option.js';
-import { options, optionKeys } from '../config/options.js';
+import { optionKeys, options } from '../config/options.js';
 import { serverHelp } from '../config/reference.js';
 import { type Command, type Flags, nameOf } from './command.js';
 import { commands } from './commands/index.js';
@@ -11,7 +11,10 @@ import { writeOut } from './stdio.js';
 const WIDTH = 110;
 const SHELLS = ['bash', 'zsh', 'fish'];
 
-/** For `raftkv --help`, `raftkv get --help`, `raftkv help get`, `raftkv completion bash`, and what completion scripts call. */
+/**
+ * For `raftkv --help`, `raftkv get --help`, `raftkv help get`, `raftkv completion bash`, and what
+ * completion scripts call.
+ */
 export async function showHelp(argv: readonly string[]): Promise<void> {
   if (/completion/.test(argv[0] ?? '')) return complete(argv);
   const line = ` ${argv.join(' ')} `;
@@ -21,15 +24,22 @@ export async function showHelp(argv: readonly string[]): Promise<void> {
     return;
   }
   const group = commands.filter((one) => line.includes(` ${nameOf(one).split(' ')[0]} `));
-  let screen = screenFor('<command> [flags]').epilogue('raftkv <command> --help shows the flags of a command.');
-  for (const one of group.length > 0 ? group : commands) screen = screen.command(nameOf(one), summaryOf(one));
+  let screen = screenFor('<command> [flags]').epilogue(
+    'raftkv <command> --help shows the flags of a command.',
+  );
+  for (const one of group.length > 0 ? group : commands) {
+    screen = screen.command(nameOf(one), summaryOf(one));
+  }
   screen = screen
     .command(
       'completion <shell>',
       'Generates the completion script for bash, zsh or fish: source <(raftkv completion bash)',
     )
     .options(globalFlags)
-    .group(Object.keys(globalFlags), 'Global flags, also as environment variables (RAFTKV_ENDPOINTS for --endpoints):');
+    .group(
+      Object.keys(globalFlags),
+      'Global flags, also as environment variables (RAFTKV_ENDPOINTS for --endpoints):',
+    );
   await writeOut([`${await screen.getHelp()}\n`]);
 }
 
@@ -62,13 +72,16 @@ function summaryOf({ description }: Command): string {
 /** The text of docs/commands.md. */
 export async function commandReference(): Promise<string> {
   const chapters = commands.map(async (command) => {
-    return `\n## ${nameOf(command)}\n\n\`\`\`text\n${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`;
+    return (
+      `\n## ${nameOf(command)}\n\n\`\`\`text\n` +
+      `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
+    );
   });
   return `# Commands
 
-All commands, as in \`raftkv <command> --help\`. For global flags, see \`raftkv --help\`; for exit codes and environment
-variables, [operating.md](operating.md#the-command-line); for the flags of \`raftkv server\`,
-[config/README.md](../config/README.md).
+All commands, as in \`raftkv <command> --help\`. For global flags, see \`raftkv --help\`; for
+exit codes and environment variables, [operating.md](operating.md#the-command-line); for the flags
+of \`raftkv server\`, [config/README.md](../config/README.md).
 ${(await Promise.all(chapters)).join('')}`;
 }
 
@@ -76,11 +89,16 @@ ${(await Promise.all(chapters)).join('')}`;
 async function complete(argv: readonly string[]): Promise<void> {
   const [first = '', shell = ''] = argv;
   const isScript = first === 'completion';
-  if (isScript && !SHELLS.includes(shell))
-    throw new Failure(ExitCode.badArguments, `completion: expected one of ${SHELLS.join(', ')}, found "${shell}"`);
+  if (isScript && !SHELLS.includes(shell)) {
+    throw new Failure(
+      ExitCode.badArguments,
+      `completion: expected one of ${SHELLS.join(', ')}, found "${shell}"`,
+    );
+  }
   if (shell === 'fish') {
     await writeOut([
-      "complete -c raftkv -a '(SHELL=fish raftkv --get-yargs-completions (commandline -opc) (commandline -ct))'\n",
+      "complete -c raftkv -a '(SHELL=fish raftkv --get-yargs-completions (commandline -opc) " +
+        "(commandline -ct))'\n",
     ]);
     return;
   }
@@ -96,8 +114,11 @@ async function complete(argv: readonly string[]): Promise<void> {
     cli = cli.command(name, '', (group) => {
       for (const command of commands.filter((one) => nameOf(one).split(' ')[0] === name)) {
         const [, second] = nameOf(command).split(' ');
-        if (second === undefined) group.options(completedFlags(command));
-        else group.command(second, summaryOf(command), (own) => own.options(completedFlags(command)));
+        if (second === undefined) {
+          group.options(completedFlags(command));
+        } else {
+          group.command(second, summaryOf(command), (own) => own.options(completedFlags(command)));
+        }
       }
       return group;
     });
@@ -112,10 +133,14 @@ function completedFlags({ flags, hasServerFlags }: Command): Record<string, Opti
     optionKeys.map((key) => {
       const { flag, kind, help } = options[key];
       const choices =
-        /^[\w.|-]+$/.test(kind.label) && kind.label.includes('|') ? { choices: kind.label.split('|') } : {};
+        /^[\w.|-]+$/.test(kind.label) && kind.label.includes('|')
+          ? { choices: kind.label.split('|') }
+          : {};
       return [flag, { type: kind === boolean ? 'boolean' : 'string', describe: help, ...choices }];
     }),
   );
   const all: Flags = { ...globalFlags, ...(hasServerFlags && ofServer), ...flags };
-  return Object.fromEntries(Object.entries(all).map(([name, flag]) => [name, { ...flag, alias: [] }]));
+  return Object.fromEntries(
+    Object.entries(all).map(([name, flag]) => [name, { ...flag, alias: [] }]),
+  );
 }

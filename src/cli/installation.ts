@@ -9,8 +9,15 @@ import type { TlsPlan } from '../tls/port-tls.js';
 import { RevocationList } from '../tls/revocation-list.js';
 import type { Invocation } from './command.js';
 
-/** Reads the configuration as `raftkv server` does, from flags, environment and a file argument. @throws ConfigError */
-export async function readConfig({ args: [file], serverFlags }: Invocation): Promise<GatheredOptions & LoadedConfig> {
+/**
+ * Reads the configuration as `raftkv server` does, from flags, environment and a file argument.
+ *
+ * @throws ConfigError
+ */
+export async function readConfig({
+  args: [file],
+  serverFlags,
+}: Invocation): Promise<GatheredOptions & LoadedConfig> {
   const flags = file === undefined ? serverFlags : [`--config-file=${file}`, ...serverFlags];
   const gathered = await gatherOptions({ args: flags, environment: process.env });
   return { ...gathered, ...resolveOptions(gathered, false) };
@@ -23,15 +30,29 @@ export interface CertificateEnd {
   readonly expiresAt: number;
 }
 
-/** Reads the certificates and keys that a configuration names, as the member would at its start. @throws TlsFileError, ConfigError */
+/**
+ * Reads the certificates and keys that a configuration names, as the member would at its start.
+ *
+ * @throws TlsFileError, ConfigError
+ */
 export async function checkKeyFiles(config: ServerConfig): Promise<CertificateEnd[]> {
   if (config.authToken.kind === 'jwt') readJwtKeys(config.authToken, '--auth-token');
   readPeerSecret(config, '--peer-secret-file');
   const ends = [...(await checkPlan(config.clientTls)), ...(await checkPlan(config.peerTls))];
-  return ends.filter(({ path }, position) => ends.findIndex((other) => other.path === path) === position);
+  return ends.filter(
+    ({ path }, position) => ends.findIndex((other) => other.path === path) === position,
+  );
 }
 
-async function checkPlan({ cert, key, clientCert, clientKey, ca, crl, rules }: TlsPlan): Promise<CertificateEnd[]> {
+async function checkPlan({
+  cert,
+  key,
+  clientCert,
+  clientKey,
+  ca,
+  crl,
+  rules,
+}: TlsPlan): Promise<CertificateEnd[]> {
   const ends: CertificateEnd[] = [];
   if (crl) await RevocationList.open(crl, silentLogger);
   for (const [own, ownKey] of [[cert, key] as const, [clientCert, clientKey] as const]) {

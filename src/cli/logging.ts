@@ -19,7 +19,10 @@ export function openLogger(config: LoggingConfig): Logger {
   const rotation = config.enableLogRotation ? config.logRotation : null;
   const streams = [...new Set(config.logOutputs)].map((name) => {
     const stream = openOutput(name, rotation);
-    return { level: config.logLevel, stream: config.logFormat === 'console' ? humanReadable(stream) : stream };
+    return {
+      level: config.logLevel,
+      stream: config.logFormat === 'console' ? humanReadable(stream) : stream,
+    };
   });
   return pino(
     {
@@ -35,7 +38,9 @@ export function openLogger(config: LoggingConfig): Logger {
 /** Writes synchronously: the last messages before a crash are the most important ones. */
 function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
   // etcd writes to the journal itself. systemd collects stderr.
-  if (['default', 'stderr', 'systemd/journal'].includes(name)) return pino.destination({ dest: 2, sync: true });
+  if (['default', 'stderr', 'systemd/journal'].includes(name)) {
+    return pino.destination({ dest: 2, sync: true });
+  }
   if (name === 'stdout') return pino.destination({ dest: 1, sync: true });
   try {
     return new LogFile(name, rotation);
@@ -48,7 +53,10 @@ const MIB = 1024 * 1024;
 const DAY_MS = 86_400_000;
 const STAMP = /\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}/;
 
-/** A log file. When it is full, it gets the name that lumberjack gives it in etcd: `a-2026-11-28T14-30-00.123.log`. */
+/**
+ * A log file. When it is full, it gets the name that lumberjack gives it in etcd:
+ * `a-2026-11-28T14-30-00.123.log`.
+ */
 export class LogFile {
   #file: number;
   #bytes: number;
@@ -65,7 +73,10 @@ export class LogFile {
     this.#bytes = fs.fstatSync(this.#file).size;
   }
 
-  /** A line that cannot be written goes to stderr: a member continues when the disk of its log is full. */
+  /**
+   * A line that cannot be written goes to stderr: a member continues when the disk of its log is
+   * full.
+   */
   write(line: string): void {
     try {
       const bytes = Buffer.byteLength(line);
@@ -80,7 +91,8 @@ export class LogFile {
 
   #rotate(): void {
     const now = Date.now();
-    const shownMs = this.rotation?.localtime === true ? now - new Date(now).getTimezoneOffset() * 60_000 : now;
+    const shownMs =
+      this.rotation?.localtime === true ? now - new Date(now).getTimezoneOffset() * 60_000 : now;
     const stamp = new Date(shownMs).toISOString().slice(0, -1).replaceAll(':', '-');
     const extension = extname(this.path);
     const stem = this.path.slice(0, this.path.length - extension.length);
@@ -92,7 +104,9 @@ export class LogFile {
     this.#bytes = 0;
     this.cleaned = this.cleaned
       .then(() => this.#clean())
-      .catch((thrown: unknown) => void process.stderr.write(`raftkv: ${asError(thrown).message}\n`));
+      .catch(
+        (thrown: unknown) => void process.stderr.write(`raftkv: ${asError(thrown).message}\n`),
+      );
   }
 
   /** Removes and compresses old files. A compression that a crash has interrupted is repeated. */
@@ -100,7 +114,8 @@ export class LogFile {
     const { maxage = 0, maxbackups = 0, compress = false } = this.rotation ?? {};
     const extension = extname(this.path);
     const unstamped = `${basename(this.path, extension)}-${extension}`;
-    const isOld = (name: string) => STAMP.test(name) && name.replace(STAMP, '').replace(/\.gz$/, '') === unstamped;
+    const isOld = (name: string) =>
+      STAMP.test(name) && name.replace(STAMP, '').replace(/\.gz$/, '') === unstamped;
     const directory = dirname(this.path);
     const paths = fs
       .readdirSync(directory)
@@ -115,7 +130,11 @@ export class LogFile {
     for (const path of expired) fs.rmSync(path);
     for (const path of paths) {
       if (!compress || path.endsWith('.gz') || expired.includes(path)) continue;
-      await pipeline(fs.createReadStream(path), createGzip(), fs.createWriteStream(`${path}.gz`, { mode: 0o600 }));
+      await pipeline(
+        fs.createReadStream(path),
+        createGzip(),
+        fs.createWriteStream(`${path}.gz`, { mode: 0o600 }),
+      );
       fs.rmSync(path);
     }
   }
@@ -138,8 +157,12 @@ function humanReadable(stream: DestinationStream): DestinationStream {
 export function formatLine({ level, time, member, msg, err, ...fields }: LogLine): string {
   const rest = Object.entries(fields).map(([name, value]) => ` ${name}=${plain(value)}`);
   const error = err === undefined ? '' : ` err=${plain(err.message ?? '')}`;
-  const stack = err?.stack === undefined || level === 'info' || level === 'warn' ? '' : `${err.stack}\n`;
-  return `${time.slice(11, 23)} ${level.toUpperCase().padEnd(5)} ${member} ${msg} ${rest.join('')}${error}\n${stack}`;
+  const stack =
+    err?.stack === undefined || level === 'info' || level === 'warn' ? '' : `${err.stack}\n`;
+  return (
+    `${time.slice(11, 23)} ${level.toUpperCase().padEnd(5)} ${member} ${msg} ` +
+    `${rest.join('')}${error}\n${stack}`
+  );
 }
 
 function plain(value: unknown): string {

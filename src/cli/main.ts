@@ -23,11 +23,12 @@ function report(thrown: unknown, globals?: Globals): number {
 async function run(argv: readonly string[]): Promise<number> {
   // Node.js replaces invalid UTF-8 in arguments by U+FFFD, which would be another key.
   const lost = argv.find((word) => word.includes('\uFFFD'));
-  if (lost !== undefined)
+  if (lost !== undefined) {
     throw new Failure(
       ExitCode.badArguments,
       `${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`,
     );
+  }
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
   if (isForHelp || argv.includes('--help') || argv.includes('-h')) {
     const { showHelp } = await import('./help.js');
@@ -40,14 +41,20 @@ async function run(argv: readonly string[]): Promise<number> {
   const own = words.slice(nameOf(command).split(' ').length);
   const flags = { ...acceptedFlags, ...command.flags };
   const { hasServerFlags = false } = command;
-  const isServerFlag = hasServerFlags ? (await import('../config/flags.js')).isBooleanFlag : undefined;
+  const isServerFlag = hasServerFlags
+    ? (await import('../config/flags.js')).isBooleanFlag
+    : undefined;
   const line = parseFlags(own, flags, command.maxOwnArgs, isServerFlag);
   const given = new Map([...before.flags, ...line.flags]);
   const globals = await readGlobals(findText(given, hasServerFlags));
   const call = invocation({ ...line, flags: given }, flags, globals);
   checkArguments(command, call);
-  if (globals.format === 'table' && command.hasTable !== true)
-    throw new Failure(ExitCode.unsupported, 'table not supported as output format by this command; use -w json');
+  if (globals.format === 'table' && command.hasTable !== true) {
+    throw new Failure(
+      ExitCode.unsupported,
+      'table not supported as output format by this command; use -w json',
+    );
+  }
   return command.run(call).then(
     (exitCode) => exitCode ?? ExitCode.ok,
     (thrown: unknown) => report(thrown, globals),
@@ -56,7 +63,9 @@ async function run(argv: readonly string[]): Promise<number> {
 
 /** `endpoint --cluster health` is the same as `endpoint health --cluster`. */
 function nameFirst([first = '', ...rest]: readonly string[]): readonly string[] {
-  const second = rest.findIndex((word) => commands.some((command) => nameOf(command) === `${first} ${word}`));
+  const second = rest.findIndex((word) =>
+    commands.some((command) => nameOf(command) === `${first} ${word}`),
+  );
   return second < 0 ? [first, ...rest] : [first, ...rest.splice(second, 1), ...rest];
 }
 
@@ -72,6 +81,7 @@ function findCommand(words: readonly string[]): Command {
   const group = commands.filter((command) => nameOf(command).startsWith(`${first} `));
   const typed = group.length === 0 ? first : `${first} ${second}`.trim();
   const advice =
-    didYouMean(typed, commands.map(nameOf)) || `; see raftkv ${group.length === 0 ? '' : `${first} `}--help`;
+    didYouMean(typed, commands.map(nameOf)) ||
+    `; see raftkv ${group.length === 0 ? '' : `${first} `}--help`;
   throw new Failure(ExitCode.error, `unknown command "${typed}" for "raftkv"${advice}`);
 }

@@ -1,9 +1,12 @@
-import { splitCommandLine, type CommandLine } from '../lib/go-flags.js';
+import { type CommandLine, splitCommandLine } from '../lib/go-flags.js';
 import { didYouMean } from '../lib/names.js';
 import type { Command, Flags, Globals, Invocation } from './command.js';
 import { ExitCode, Failure } from './failure.js';
 
-/** Returns true for a boolean flag of `raftkv server`, false for another one, and undefined if it has no such flag. */
+/**
+ * Returns true for a boolean flag of `raftkv server`, false for another one, and undefined if it
+ * has no such flag.
+ */
 type IsServerFlag = (name: string) => boolean | undefined;
 
 /**
@@ -23,17 +26,25 @@ export function parseFlags(
     missingValue: (word) => new Failure(ExitCode.error, `flag needs an argument: ${word}`),
     read(word) {
       const [, dashes = '', typed = '', value] = /^(--?)([^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
-      const letter = dashes === '-' ? Object.keys(known).find((name) => known[name]?.alias === typed[0]) : undefined;
+      const letter =
+        dashes === '-'
+          ? Object.keys(known).find((name) => known[name]?.alias === typed[0])
+          : undefined;
       const name = letter ?? (dashes === '--' ? typed : '');
       const flag = Object.hasOwn(known, name) ? known[name] : undefined;
       const isBoolean = isServerFlag?.(typed);
-      if (isServerFlag !== undefined && (flag === undefined || isBoolean !== undefined))
+      if (isServerFlag !== undefined && (flag === undefined || isBoolean !== undefined)) {
         return { name: `--${typed}`, isBoolean: isBoolean ?? true, value };
+      }
       if (flag === undefined) throw unknownFlag(`${dashes}${typed}`, known);
       // `-wjson`: the value follows the letter.
       const text = letter !== undefined && typed.length > 1 ? word.slice(2) : value;
       if (flag.type === 'string') return { name, isBoolean: false, value: text };
-      return { name, isBoolean: true, value: text === undefined ? undefined : String(readBoolean(name, text)) };
+      return {
+        name,
+        isBoolean: true,
+        value: text === undefined ? undefined : String(readBoolean(name, text)),
+      };
     },
   });
 }
@@ -49,12 +60,21 @@ function unknownFlag(word: string, known: Flags): Failure {
 export function readBoolean(name: string, text: string): boolean {
   if (/^(1|t|true)$/i.test(text)) return true;
   if (/^(0|f|false)$/i.test(text)) return false;
-  throw new Failure(ExitCode.error, `invalid argument "${text}" for "--${name}": expected true or false`);
+  throw new Failure(
+    ExitCode.error,
+    `invalid argument "${text}" for "--${name}": expected true or false`,
+  );
 }
 
-export function invocation({ flags: given, args, dashed }: CommandLine, flags: Flags, globals: Globals): Invocation {
+export function invocation(
+  { flags: given, args, dashed }: CommandLine,
+  flags: Flags,
+  globals: Globals,
+): Invocation {
   const text = (flag: string): string => given.get(flag) ?? String(flags[flag]?.default ?? '');
-  const serverFlags = [...given].flatMap(([name, value]) => (name.startsWith('--') ? `${name}=${value}` : []));
+  const serverFlags = [...given].flatMap(([name, value]) =>
+    name.startsWith('--') ? `${name}=${value}` : [],
+  );
   return { args, dashed, serverFlags, globals, text, isSet: (flag) => text(flag) === 'true' };
 }
 
@@ -64,5 +84,8 @@ export function checkArguments({ usage, examples }: Command, { args }: Invocatio
   const most = usage.endsWith('...]') ? Infinity : least + (usage.match(/\[/g)?.length ?? 0);
   if (args.length >= least && args.length <= most) return;
   const problem = args.length < least ? 'too few arguments' : 'too many arguments';
-  throw new Failure(ExitCode.badArguments, `${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`);
+  throw new Failure(
+    ExitCode.badArguments,
+    `${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`,
+  );
 }

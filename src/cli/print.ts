@@ -4,10 +4,19 @@ import type { Globals } from './command.js';
 /** Text, or the bytes of keys and values. */
 export type Output = readonly (string | Buffer)[];
 
-/* The formats of etcdctl. `json` and `fields` follow from the definition of a message in `proto`. */
+/*
+ * The formats of etcdctl. `json` and `fields` follow from the definition of a message in `proto`.
+ */
 
-/** The fields of a message, as Go's JSON has them: with the names of the proto file, and without zero values. */
-export function plainMessage(type: MessageType<unknown>, message: object, hex = false): Record<string, unknown> {
+/**
+ * The fields of a message, as Go's JSON has them: with the names of the proto file, and without
+ * zero values.
+ */
+export function plainMessage(
+  type: MessageType<unknown>,
+  message: object,
+  hex = false,
+): Record<string, unknown> {
   const plain: Record<string, unknown> = {};
   for (const field of type.fields()) {
     const { name, oneof, isRepeated } = field;
@@ -18,7 +27,8 @@ export function plainMessage(type: MessageType<unknown>, message: object, hex = 
       if (field.kind === 'bytes') return Buffer.from(one as string, 'latin1');
       return hex && field.isBig === true ? shortHexId(one as bigint) : one;
     };
-    const converted = isRepeated === true ? (value as unknown[]).map(plainValue) : plainValue(value);
+    const converted =
+      isRepeated === true ? (value as unknown[]).map(plainValue) : plainValue(value);
     if (oneof === undefined) plain[name] = converted;
     else plain[capitalized(oneof)] = { [name]: converted };
   }
@@ -46,7 +56,12 @@ export function toJson(value: unknown): string {
 }
 
 /** A line `"Name" : value` for each field of a message and of the messages in it. */
-export function fieldLines(type: MessageType<unknown>, message: object, hex: boolean, prefix = ''): string[] {
+export function fieldLines(
+  type: MessageType<unknown>,
+  message: object,
+  hex: boolean,
+  prefix = '',
+): string[] {
   return type.fields().flatMap((field) => {
     const { name, isRepeated } = field;
     const value = valueOf(field, message);
@@ -57,7 +72,12 @@ export function fieldLines(type: MessageType<unknown>, message: object, hex: boo
       const innerPrefix = name.startsWith('prev') ? 'Prev' : prefix;
       return values.flatMap((one) => fieldLines(inner, one as object, hex, innerPrefix));
     }
-    const title = name.split('_').map(capitalized).join('').replace(/Id$/, 'ID').replace(/^Db/, 'DB');
+    const title = name
+      .split('_')
+      .map(capitalized)
+      .join('')
+      .replace(/Id$/, 'ID')
+      .replace(/^Db/, 'DB');
     const shown = isRepeated === true ? title.replace(/s$/, '') : title;
     return values.map((one) => `"${prefix}${shown}" : ${fieldText(field, one, hex)}\n`);
   });
@@ -73,7 +93,9 @@ function fieldText({ kind, enumType, isBig }: Field, value: unknown, hex: boolea
 
 /** Draws a table like etcdctl: centered headings, right-aligned cells, no lines between rows. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const widths = head.map((title, column) => Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)));
+  const widths = head.map((title, column) =>
+    Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
+  );
   const rule = (left: string, cross: string, right: string): string =>
     `${left}${widths.map((width) => '─'.repeat(width + 2)).join(cross)}${right}\n`;
   const line = (cells: readonly string[]): string =>
@@ -82,11 +104,21 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
     const space = (widths[column] ?? 0) - title.length;
     return title + ' '.repeat(Math.ceil(space / 2));
   });
-  return [rule('┌', '┬', '┐'), line(titles), rule('├', '┼', '┤'), ...rows.map(line), rule('└', '┴', '┘')].join('');
+  return [
+    rule('┌', '┬', '┐'),
+    line(titles),
+    rule('├', '┼', '┤'),
+    ...rows.map(line),
+    rule('└', '┴', '┘'),
+  ].join('');
 }
 
 /** Rows as -w simple or -w table prints them. */
-export function printRows({ format }: Globals, head: readonly string[], rows: readonly (readonly string[])[]): Output {
+export function printRows(
+  { format }: Globals,
+  head: readonly string[],
+  rows: readonly (readonly string[])[],
+): Output {
   return format === 'table' ? [table(head, rows)] : rows.map((row) => `${row.join(', ')}\n`);
 }
 

@@ -1,8 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 
-/** Aborted with the name of the signal by SIGINT, SIGTERM and SIGHUP, so that a command can release its resources first. */
-export function interruption(onEach: (signal: NodeJS.Signals) => void = () => undefined): AbortSignal {
+/**
+ * Aborted with the name of the signal by SIGINT, SIGTERM and SIGHUP, so that a command can release
+ * its resources first.
+ */
+export function interruption(
+  onEach: (signal: NodeJS.Signals) => void = () => undefined,
+): AbortSignal {
   const interrupt = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
@@ -15,20 +20,32 @@ export function interruption(onEach: (signal: NodeJS.Signals) => void = () => un
 
 export interface Program {
   readonly process: ChildProcess;
-  /** The exit code, or 128 plus the number of a signal, as in shells. Rejects with the system's error if it cannot be started. */
+  /**
+   * The exit code, or 128 plus the number of a signal, as in shells. Rejects with the system's
+   * error if it cannot be started.
+   */
   readonly ended: Promise<number>;
 }
 
-/** Starts a program of the user that shares our stdout and stderr. @param environment additional variables */
+/**
+ * Starts a program of the user that shares our stdout and stderr.
+ *
+ * @param environment additional variables
+ */
 export function startProgram(
   [name = '', ...args]: readonly string[],
   environment: Readonly<Record<string, string>>,
   stdin: 'ignore' | 'inherit',
 ): Program {
-  const child = spawn(name, args, { stdio: [stdin, 'inherit', 'inherit'], env: { ...process.env, ...environment } });
+  const child = spawn(name, args, {
+    stdio: [stdin, 'inherit', 'inherit'],
+    env: { ...process.env, ...environment },
+  });
   const ended = new Promise<number>((resolve, reject) => {
     child.once('error', reject);
-    child.once('close', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']));
+    child.once('close', (code, signal) =>
+      resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']),
+    );
   });
   return { process: child, ended };
 }

@@ -1,16 +1,16 @@
 import { createRequire } from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
-import type { Server } from '../server/server.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
-import type { LoadedConfig } from '../config/server-config.js';
-import { isExposed, prepareDataDir, hasData, identityAtStart } from '../server/data-directory.js';
 import { withDiscovered } from '../config/discovery-srv.js';
-import { etcdVariables } from '../config/flags.js';
 import { ConfigError } from '../config/errors.js';
+import { etcdVariables } from '../config/flags.js';
+import type { LoadedConfig } from '../config/server-config.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
+import { hasData, identityAtStart, isExposed, prepareDataDir } from '../server/data-directory.js';
+import type { Server } from '../server/server.js';
 import { ignorePipeErrors, note, writeOut } from './stdio.js';
 
 /** Exit codes of `raftkv server`. */
@@ -36,7 +36,10 @@ const UNUSABLE_DATA_CODES = new Set([
 /** Time after --shutdown-grace before the process exits without a clean stop. */
 const STOP_MARGIN_MS = 10_000;
 
-/** The program for `raftkv server`. Without the code of the other commands, a member needs less memory. */
+/**
+ * The program for `raftkv server`. Without the code of the other commands, a member needs less
+ * memory.
+ */
 export async function main([, ...args]: readonly string[]): Promise<void> {
   ignorePipeErrors();
   process.exitCode = await runServer(args);
@@ -69,7 +72,9 @@ export async function runServer(args: readonly string[]): Promise<number> {
     if (!(thrown instanceof RaftkvError)) throw thrown;
     // docs/errors.md explains the error codes. Configuration errors do not need an explanation.
     const isConfiguration =
-      thrown instanceof ConfigError || thrown.code === 'TLS_BAD_FILE' || thrown.code === 'AUDIT_BAD_FILE';
+      thrown instanceof ConfigError ||
+      thrown.code === 'TLS_BAD_FILE' ||
+      thrown.code === 'AUDIT_BAD_FILE';
     note(`raftkv: ${thrown.message}${isConfiguration ? '' : ` (${thrown.code})`}`);
     if (isConfiguration) return BAD_ARGUMENTS;
     return exitCodeOf(thrown);
@@ -97,7 +102,9 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
   const stopSignal = waitForSignal(logger);
 
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
-  if (etcdVariables.length > 0) logger.info({ variables: etcdVariables }, 'using the environment variables of etcd');
+  if (etcdVariables.length > 0) {
+    logger.info({ variables: etcdVariables }, 'using the environment variables of etcd');
+  }
   logger.info(
     {
       version: VERSION,
@@ -164,8 +171,9 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
 }
 
 /**
- * Returns the function that ends the start of a unit with `Type=notify`. Node.js has no datagram sockets for files, and by default systemd
- * ignores other processes such as `systemd-notify`. So this process calls the library of systemd.
+ * Returns the function that ends the start of a unit with `Type=notify`. Node.js has no datagram
+ * sockets for files, and by default systemd ignores other processes such as `systemd-notify`. So
+ * this process calls the library of systemd.
  *
  * @throws ConfigError if the library cannot be loaded: systemd would wait for ever
  */
@@ -181,23 +189,29 @@ function systemdNotifier(logger: Logger): () => void {
   } catch (thrown) {
     const [reason] = asError(thrown).message.split('\n');
     throw new ConfigError(
-      `cannot notify systemd: ${reason}; install libsystemd.so.0 and the optional dependency koffi, ` +
+      `cannot notify systemd: ${reason}; ` +
+        'install libsystemd.so.0 and the optional dependency koffi, ' +
         'or start without NOTIFY_SOCKET (Type=exec in the unit)',
     );
   }
 }
 
 /**
- * Makes V8 collect garbage when the heap has 2.5 times its size after the last full collection. With a heap limit of 2 GiB or more, it
- * would wait for up to 4 times that size (docs/decisions/0015). Called after the start, because V8 ignores the compile cache once a flag
+ * Makes V8 collect garbage when the heap has 2.5 times its size after the last full collection.
+ * With a heap limit of 2 GiB or more, it would wait for up to 4 times that size
+ * (docs/decisions/0015). Called after the start, because V8 ignores the compile cache once a flag
  * has changed.
  */
 function limitHeapGrowth(): void {
-  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) setFlagsFromString('--heap-growing-percent=150');
+  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
+    setFlagsFromString('--heap-growing-percent=150');
+  }
 }
 
 function exitCodeOf(error: Error): number {
-  return error instanceof RaftkvError && UNUSABLE_DATA_CODES.has(error.code) ? UNUSABLE_DATA : FAILED;
+  return error instanceof RaftkvError && UNUSABLE_DATA_CODES.has(error.code)
+    ? UNUSABLE_DATA
+    : FAILED;
 }
 
 /** A member that was removed from its cluster exits without an error. */

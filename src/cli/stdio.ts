@@ -5,14 +5,18 @@ import type { Login } from '../client/types.js';
 import { ExitCode, Failure } from './failure.js';
 import type { Output } from './print.js';
 
-/** Ignores the error events of closed pipes, which would end the program. `writeOut` reports the error to its caller. */
+/**
+ * Ignores the error events of closed pipes, which would end the program. `writeOut` reports the
+ * error to its caller.
+ */
 export function ignorePipeErrors(): void {
   process.stdout.on('error', () => undefined);
   process.stderr.on('error', () => undefined);
 }
 
 /**
- * Writes to stdout and waits until the data is written. Returns false when stdout is closed, as in `raftkv get ... | head -1`.
+ * Writes to stdout and waits until the data is written. Returns false when stdout is closed, as in
+ * `raftkv get ... | head -1`.
  * @throws Failure when writing fails, for example on a full disk
  */
 export function writeOut(output: Output): Promise<boolean> {
@@ -38,7 +42,10 @@ export function readStdin(): Promise<Buffer> {
 
 /** The lines of stdin. A command that stops reading does not wait for the end of the input. */
 export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, void> {
-  const lines = createInterface({ input: process.stdin, ...(output && { output, terminal: true }) });
+  const lines = createInterface({
+    input: process.stdin,
+    ...(output && { output, terminal: true }),
+  });
   lines.once('SIGINT', () => lines.close());
   try {
     yield* lines;
@@ -47,7 +54,9 @@ export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, v
   }
 }
 
-/** Reads a password from the first line of stdin. A terminal shows the prompt, but not the password. */
+/**
+ * Reads a password from the first line of stdin. A terminal shows the prompt, but not the password.
+ */
 async function readPassword(prompt: string): Promise<string> {
   const { isTTY } = process.stdin;
   if (isTTY) process.stderr.write(prompt);
@@ -62,8 +71,12 @@ async function readPassword(prompt: string): Promise<string> {
 /** Reads a new password, twice on a terminal. */
 export async function readNewPassword(user: string): Promise<string> {
   const first = await readPassword(`Password of ${user}: `);
-  if (!process.stdin.isTTY || first === (await readPassword(`Type password of ${user} again for confirmation: `)))
+  if (
+    !process.stdin.isTTY ||
+    first === (await readPassword(`Type password of ${user} again for confirmation: `))
+  ) {
     return first;
+  }
   throw new Failure(ExitCode.badArguments, 'given passwords are different');
 }
 

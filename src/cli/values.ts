@@ -1,8 +1,8 @@
+import { keyOf } from '../client/messages.js';
 import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
 import type { Invocation } from './command.js';
 import { ExitCode, Failure } from './failure.js';
-import { keyOf } from '../client/messages.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */
 
@@ -10,7 +10,10 @@ import { keyOf } from '../client/messages.js';
 export function integerOf(call: Invocation, flag: string): number {
   const value = parseGoInteger(call.text(flag));
   if (value !== null) return value;
-  throw new Failure(ExitCode.error, `invalid argument "${call.text(flag)}" for "--${flag}": expected a whole number`);
+  throw new Failure(
+    ExitCode.error,
+    `invalid argument "${call.text(flag)}" for "--${flag}": expected a whole number`,
+  );
 }
 
 /** An integer argument. */
@@ -26,7 +29,10 @@ export function durationOf(name: string, text: string, leastMs = 1): number {
   const ms = seconds === null ? parseGoDuration(text) : seconds * 1000;
   if (ms !== null && ms >= leastMs) return ms;
   const exitCode = name.startsWith('--') ? ExitCode.error : ExitCode.badArguments;
-  throw new Failure(exitCode, `invalid argument "${text}" for "${name}": expected a duration such as 30s`);
+  throw new Failure(
+    exitCode,
+    `invalid argument "${text}" for "${name}": expected a duration such as 30s`,
+  );
 }
 
 /** The flag --ttl in whole seconds, as leases need it. */
@@ -50,12 +56,20 @@ export interface RangeFields {
   readonly rangeEnd: string;
 }
 
-/** The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd`: only the key. */
-export function rangeFields(call: Invocation, [key = '', rangeEnd]: readonly string[]): RangeFields {
+/**
+ * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd`: only the key.
+ */
+export function rangeFields(
+  call: Invocation,
+  [key = '', rangeEnd]: readonly string[],
+): RangeFields {
   const prefix = call.isSet('prefix');
   const fromKey = call.isSet('from-key');
   if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {
-    throw new Failure(ExitCode.badArguments, 'range_end, `--prefix` and `--from-key` exclude each other, choose one');
+    throw new Failure(
+      ExitCode.badArguments,
+      'range_end, `--prefix` and `--from-key` exclude each other, choose one',
+    );
   }
   // Keys cannot be empty: a zero byte is the lowest key.
   if (key === '' && (prefix || fromKey)) return { key: '\0', rangeEnd: '\0' };

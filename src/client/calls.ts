@@ -14,7 +14,10 @@ import type { Answer, CallOptions } from './types.js';
 /** Pauses between attempts while no member has a leader. An election takes about a second. */
 const FIRST_PAUSE_MS = 25;
 const MAX_PAUSE_MS = 200;
-/** The part of the remaining time for the first attempt, if another member can answer too. Later attempts get more. */
+/**
+ * The part of the remaining time for the first attempt, if another member can answer too. Later
+ * attempts get more.
+ */
 const FIRST_ATTEMPT_PART = 1 / 3;
 const MIN_ATTEMPT_MS = 200;
 
@@ -41,15 +44,20 @@ export class Calls {
   ) {}
 
   /**
-   * Sends a request to the next endpoint, and to others as long as the failures are `retryable`. When all have failed, starts
-   * again if a member has no leader, or with `waitForReady`. Rejects with ClientError.
+   * Sends a request to the next endpoint, and to others as long as the failures are `retryable`.
+   * When all have failed, starts again if a member has no leader, or with `waitForReady`. Rejects
+   * with ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,
     message: Input<Message>,
     options: CallOptions = {},
   ): Promise<Answer<Response>> {
-    const { timeoutMs = this.commandTimeoutMs, isIdempotent = method.readOnly, waitForReady = false } = options;
+    const {
+      timeoutMs = this.commandTimeoutMs,
+      isIdempotent = method.readOnly,
+      waitForReady = false,
+    } = options;
     const bytes = method.request.encode(message);
     const request: Request<Answer<Response>> = {
       route: method,
@@ -58,7 +66,9 @@ export class Calls {
       deadline: this.clock.now() + timeoutMs,
       splitsTime: isIdempotent && this.endpoints.all.length > 1,
       send: async (channel, call) => {
-        const response = await (method.clientStreams ? sendOnStream(channel, call, bytes) : channel.unary(call, bytes));
+        const response = await (method.clientStreams
+          ? sendOnStream(channel, call, bytes)
+          : channel.unary(call, bytes));
         return withHeader(method.response.decode(response));
       },
     };
@@ -74,8 +84,8 @@ export class Calls {
   }
 
   /**
-   * Opens a stream to the next endpoint. Resolves when the server ends it with status OK. Rejects with ClientError, or with the
-   * error that `onMessage` throws.
+   * Opens a stream to the next endpoint. Resolves when the server ends it with status OK. Rejects
+   * with ClientError, or with the error that `onMessage` throws.
    */
   stream(
     route: Pick<Method, 'path' | 'local'>,
@@ -84,7 +94,8 @@ export class Calls {
     onMessage: (message: Buffer) => void,
   ): Promise<void> {
     const deadline = this.clock.now() + (options.timeoutMs ?? Infinity);
-    const send = (channel: Channel, call: ChannelCall) => exchange(channel, call, onOpen, onMessage);
+    const send = (channel: Channel, call: ChannelCall) =>
+      exchange(channel, call, onOpen, onMessage);
     return this.#send({ route, options, isIdempotent: true, deadline, splitsTime: false, send }, 0);
   }
 
@@ -104,7 +115,9 @@ export class Calls {
     throw failure as ClientError;
   }
 
-  /** Sends the request to the next endpoint, with the token of the user. Rejects with ClientError. */
+  /**
+   * Sends the request to the next endpoint, with the token of the user. Rejects with ClientError.
+   */
   async #send<T>(request: Request<T>, attempt: number): Promise<T> {
     const { route, options, isIdempotent, deadline } = request;
     const { signal, requireLeader = !route.local } = options;
@@ -114,19 +127,29 @@ export class Calls {
     try {
       const token = login && (await unlessAborted(login, signal));
       const timeoutMs = this.#timeoutOf(request, attempt);
-      return await request.send(channel, { path: route.path, timeoutMs, signal, requireLeader, token });
+      return await request.send(channel, {
+        path: route.path,
+        timeoutMs,
+        signal,
+        requireLeader,
+        token,
+      });
     } catch (thrown) {
       const failure = toClientError(thrown, channel.endpoint, !isIdempotent, signal);
       this.endpoints.onFailure(endpoint, failure);
       if (!login || !this.session?.canRenew(failure.message, login)) throw failure;
-      throw new ClientError('CLIENT_UNAVAILABLE', failure.message, { endpoint: channel.endpoint, retryable: true });
+      throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
+        endpoint: channel.endpoint,
+        retryable: true,
+      });
     }
   }
 
   #timeoutOf({ deadline, splitsTime }: Request<unknown>, attempt: number): number {
     const leftMs = deadline - this.clock.now();
     if (!splitsTime) return leftMs;
-    const partMs = (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** attempt;
+    const partMs =
+      (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** attempt;
     return Math.min(leftMs, Math.max(partMs, MIN_ATTEMPT_MS));
   }
 }
@@ -142,14 +165,22 @@ function hasNoLeader({ message }: ClientError): boolean {
 /** The header of a response from a server that sent none has no values. */
 function withHeader<Response>(response: Response): Answer<Response> {
   const answer = response as Answer<Response> & { readonly header?: ResponseHeader };
-  return 'header' in answer && answer.header === undefined ? { ...answer, header: NO_HEADER } : answer;
+  return 'header' in answer && answer.header === undefined
+    ? { ...answer, header: NO_HEADER }
+    : answer;
 }
 
 /** Sends one request on a stream, and returns the response. */
-async function sendOnStream(channel: Channel, call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+async function sendOnStream(
+  channel: Channel,
+  call: ChannelCall,
+  request: Uint8Array,
+): Promise<Buffer> {
   let response: Buffer | undefined;
   await exchange(channel, call, sendOnly(request), (message) => (response ??= message));
-  if (response === undefined) throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
+  if (response === undefined) {
+    throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
+  }
   return response;
 }
 
@@ -183,11 +214,25 @@ function exchange(
   });
 }
 
-/** Converts errors of calls and streams. Throws all other errors: they are bugs, or come from the application. */
-function toClientError(thrown: unknown, endpoint: string, isWrite: boolean, signal?: AbortSignal): ClientError {
+/**
+ * Converts errors of calls and streams. Throws all other errors: they are bugs, or come from the
+ * application.
+ */
+function toClientError(
+  thrown: unknown,
+  endpoint: string,
+  isWrite: boolean,
+  signal?: AbortSignal,
+): ClientError {
   if (thrown instanceof ClientError) return thrown;
-  if (thrown instanceof MalformedMessageError)
-    return fromStatus(Status.INTERNAL, `the server's reply cannot be read: ${thrown.message}`, endpoint, isWrite);
+  if (thrown instanceof MalformedMessageError) {
+    return fromStatus(
+      Status.INTERNAL,
+      `the server's reply cannot be read: ${thrown.message}`,
+      endpoint,
+      isWrite,
+    );
+  }
   if (!(thrown instanceof ChannelError)) throw thrown;
   const failure = fromStatus(thrown.status, thrown.message, endpoint, isWrite);
   return signal?.aborted === true ? aborted(endpoint, signal, failure.maybeApplied) : failure;

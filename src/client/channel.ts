@@ -14,7 +14,10 @@ export interface ChannelCall {
   /** Infinity: no limit. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** Sends the metadata `hasleader: true`: the member fails the call, or ends the stream, while it has no leader. */
+  /**
+   * Sends the metadata `hasleader: true`: the member fails the call, or ends the stream, while it
+   * has no leader.
+   */
   readonly requireLeader?: boolean | undefined;
   /** The token of the authenticated user (metadata `token`). */
   readonly token?: string | undefined;
@@ -32,20 +35,26 @@ export interface ChannelStream {
 
 export interface ChannelStreamListener {
   onMessage(message: Buffer): void;
-  /** `null`: the server ended the stream with status OK. Called at most once, and never after cancel(). */
+  /**
+   * `null`: the server ended the stream with status OK. Called at most once, and never after
+   * cancel().
+   */
   onEnd(error: ChannelError | null): void;
 }
 
 /**
- * A connection to one member: gRPC over the network, or direct calls to a member in this process. Both use the encoded
- * protobuf messages of etcd's API, so the same client works with both.
+ * A connection to one member: gRPC over the network, or direct calls to a member in this process.
+ * Both use the encoded protobuf messages of etcd's API, so the same client works with both.
  */
 export interface Channel {
   /** The name of the endpoint in errors. */
   readonly endpoint: string;
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;
-  /** Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE or CLIENT_ABORTED. */
+  /**
+   * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE or
+   * CLIENT_ABORTED.
+   */
   ready(timeoutMs: number, signal?: AbortSignal): Promise<void>;
   /** Rejects with ChannelError, or with ClientError if the request was not sent. */
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;

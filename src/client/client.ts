@@ -1,10 +1,10 @@
 import {
   ClusterService,
   KVService,
-  LeaseService,
-  type LeaseKeepAliveResponse,
   type LeaseGrantResponse,
+  type LeaseKeepAliveResponse,
   type LeaseRevokeResponse,
+  LeaseService,
   MaintenanceService,
 } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
@@ -81,7 +81,10 @@ export abstract class Client {
     return this.call(ClusterService.MemberList, {}, { requireLeader: false, ...call });
   }
 
-  /** The status of the member that answers. To query a particular member, use a client with only its endpoint. */
+  /**
+   * The status of the member that answers. To query a particular member, use a client with only its
+   * endpoint.
+   */
   status(call?: CallOptions): Promise<StatusResponse> {
     return this.call(MaintenanceService.Status, {}, call);
   }

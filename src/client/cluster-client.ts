@@ -16,7 +16,10 @@ export interface ClusterClientOptions {
   readonly dialTimeoutMs?: number;
   /** Timeout of a call. Default: 5000. */
   readonly commandTimeoutMs?: number;
-  /** The user, if authentication is enabled. The client renews its token automatically. Or a token, which it cannot renew. */
+  /**
+   * The user, if authentication is enabled. The client renews its token automatically. Or a token,
+   * which it cannot renew.
+   */
   readonly auth?: Login | Token | undefined;
   /** Default: the system clock. */
   readonly clock?: Clock;
@@ -31,10 +34,18 @@ export class ClusterClient extends Client {
   readonly #random: Random;
   readonly #closed = new AbortController();
 
-  /** @param channels one per endpoint. The client closes them. @throws ClientError CLIENT_BAD_ENDPOINT if there is none */
+  /**
+   * @param channels one per endpoint. The client closes them.
+   * @throws ClientError CLIENT_BAD_ENDPOINT if there is none
+   */
   constructor(channels: readonly Channel[], options: ClusterClientOptions = {}) {
     super();
-    const { dialTimeoutMs = 2_000, commandTimeoutMs = 5_000, auth, clock = new SystemClock() } = options;
+    const {
+      dialTimeoutMs = 2_000,
+      commandTimeoutMs = 5_000,
+      auth,
+      clock = new SystemClock(),
+    } = options;
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#channels = channels;
     this.#calls = new Calls(clock, endpoints, auth && new Session(auth), commandTimeoutMs);
@@ -54,9 +65,9 @@ export class ClusterClient extends Client {
   }
 
   /**
-   * Calls a method with a stream of responses, such as `MaintenanceService.Snapshot`. `onResponse` must process them
-   * synchronously, because there is no flow control. Default: no timeout. Rejects with ClientError, or with the error of
-   * `onResponse`.
+   * Calls a method with a stream of responses, such as `MaintenanceService.Snapshot`. `onResponse`
+   * must process them synchronously, because there is no flow control. Default: no timeout. Rejects
+   * with ClientError, or with the error of `onResponse`.
    */
   receive<Request, Response>(
     method: Method<Request, Response>,

@@ -7,14 +7,20 @@ import { ClientError, unreachable } from './errors.js';
 
 /** If an endpoint has not connected after this time, the client also connects to the next one. */
 const NEXT_DIAL_MS = 200;
-/** How long the client prefers other endpoints after a failure, and how often it probes an endpoint that is down. */
+/**
+ * How long the client prefers other endpoints after a failure, and how often it probes an endpoint
+ * that is down.
+ */
 const AVOID_MS = 1_000;
 
 /** One member, and what the client knows about its health. */
 export class Endpoint {
   /** Other endpoints are preferred until this time of the clock. */
   avoidUntil = -Infinity;
-  /** It could not be connected, or a call got no answer. Others are preferred until it has answered a probe. */
+  /**
+   * It could not be connected, or a call got no answer. Others are preferred until it has answered
+   * a probe.
+   */
   isDown = false;
 
   constructor(readonly channel: Channel) {}
@@ -30,18 +36,24 @@ export class Endpoints {
   /** @throws ClientError CLIENT_BAD_ENDPOINT */
   constructor(channels: readonly Channel[], clock: Clock, dialTimeoutMs: number) {
     if (channels.length === 0) {
-      throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; name one as host:port', { endpoint: '' });
+      throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; name one as host:port', {
+        endpoint: '',
+      });
     }
     this.all = channels.map((channel) => new Endpoint(channel));
     this.#clock = clock;
     this.#dialTimeoutMs = dialTimeoutMs;
   }
 
-  /** Returns a connected endpoint, or connects one. Rejects with CLIENT_ABORTED or CLIENT_UNREACHABLE. */
+  /**
+   * Returns a connected endpoint, or connects one. Rejects with CLIENT_ABORTED or
+   * CLIENT_UNREACHABLE.
+   */
   next(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
     const turn = this.#turn++ % this.all.length;
     const endpoint = this.all[turn] as Endpoint;
-    const isReady = endpoint.channel.isConnected && !endpoint.isDown && endpoint.avoidUntil <= this.#clock.now();
+    const isReady =
+      endpoint.channel.isConnected && !endpoint.isDown && endpoint.avoidUntil <= this.#clock.now();
     return isReady && signal?.aborted !== true ? endpoint : this.#connect(turn, signal, leftMs);
   }
 
@@ -73,16 +85,23 @@ export class Endpoints {
     endpoint.avoidUntil = this.#clock.now() + AVOID_MS;
   }
 
-  /** The endpoints in turn. Those that have just failed follow, and those that are down are last. */
+  /**
+   * The endpoints in turn. Those that have just failed follow, and those that are down are last.
+   */
   #inOrder(turn: number): readonly Endpoint[] {
     const { all } = this;
     const now = this.#clock.now();
-    for (const endpoint of all) if (endpoint.isDown && endpoint.avoidUntil <= now) void this.#probe(endpoint);
-    const rank = ({ isDown, avoidUntil }: Endpoint) => (isDown ? Number.MAX_VALUE : Math.max(avoidUntil, now));
+    for (const endpoint of all) {
+      if (endpoint.isDown && endpoint.avoidUntil <= now) void this.#probe(endpoint);
+    }
+    const rank = ({ isDown, avoidUntil }: Endpoint) =>
+      isDown ? Number.MAX_VALUE : Math.max(avoidUntil, now);
     return [...all.slice(turn), ...all.slice(0, turn)].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** The first connected endpoint. Null if all have failed, or if none has connected for a while. */
+  /**
+   * The first connected endpoint. Null if all have failed, or if none has connected for a while.
+   */
   async #firstOf(dials: readonly Promise<Endpoint>[]): Promise<Endpoint | null> {
     const settled = new AbortController();
     const slow = this.#clock.sleep(NEXT_DIAL_MS, settled.signal).then(() => null);
@@ -94,8 +113,8 @@ export class Endpoints {
   }
 
   /**
-   * Uses an endpoint again when it has answered a request: a process that is suspended keeps its connections. An error is an
-   * answer too.
+   * Uses an endpoint again when it has answered a request: a process that is suspended keeps its
+   * connections. An error is an answer too.
    */
   async #probe(endpoint: Endpoint): Promise<void> {
     this.#avoid(endpoint);
@@ -105,7 +124,13 @@ export class Endpoints {
       await endpoint.channel.unary({ path, timeoutMs: this.#dialTimeoutMs }, request.encode({}));
     } catch (thrown) {
       const { status } = thrown as Partial<ChannelError>;
-      if (status === undefined || status === Status.UNAVAILABLE || status === Status.DEADLINE_EXCEEDED) return;
+      if (
+        status === undefined ||
+        status === Status.UNAVAILABLE ||
+        status === Status.DEADLINE_EXCEEDED
+      ) {
+        return;
+      }
     }
     endpoint.isDown = false;
   }

@@ -2,16 +2,16 @@ import { RaftkvError } from '../lib/errors.js';
 import { EtcdError, Status } from '../rpc/status.js';
 
 /**
- * | code                 | what happened                                                | was a write done? |
- * |----------------------|--------------------------------------------------------------|-------------------|
- * | CLIENT_UNREACHABLE   | no endpoint could be connected to                            | no                |
- * | CLIENT_UNAVAILABLE   | the member cannot serve now, or the connection broke         | see maybeApplied  |
- * | CLIENT_TIMEOUT       | no answer within the time allowed                            | see maybeApplied  |
- * | CLIENT_REJECTED      | the server refused the request, in etcd's words              | no                |
- * | CLIENT_FAILED        | the server or the connection failed in another way           | see maybeApplied  |
- * | CLIENT_COMPACTED     | the history that a watch needs has been compacted            | no                |
- * | CLIENT_ABORTED       | the caller's signal fired, or the client was closed          | see maybeApplied  |
- * | CLIENT_BAD_ENDPOINT  | an endpoint is no host:port, or there is none                | no                |
+ * | code                | what happened                                    | was a write done? |
+ * |---------------------|--------------------------------------------------|-------------------|
+ * | CLIENT_UNREACHABLE  | no endpoint could be connected to                | no                |
+ * | CLIENT_UNAVAILABLE  | the member cannot serve, or the connection broke | see maybeApplied  |
+ * | CLIENT_TIMEOUT      | no answer within the time allowed                | see maybeApplied  |
+ * | CLIENT_REJECTED     | the server refused the request                   | no                |
+ * | CLIENT_FAILED       | the server or the connection failed otherwise    | see maybeApplied  |
+ * | CLIENT_COMPACTED    | the history that a watch needs was compacted     | no                |
+ * | CLIENT_ABORTED      | the signal fired, or the client was closed       | see maybeApplied  |
+ * | CLIENT_BAD_ENDPOINT | an endpoint is no host:port, or there is none    | no                |
  */
 export type ClientErrorCode =
   | 'CLIENT_UNREACHABLE'
@@ -63,22 +63,45 @@ export class ClientError extends RaftkvError {
 export function unreachable(failures: readonly ClientError[]): ClientError {
   const reasons = failures.map(({ endpoint, message }) => `${endpoint}: ${message}`).join('; ');
   const endpoint = failures.map((failure) => failure.endpoint).join();
-  return new ClientError('CLIENT_UNREACHABLE', `no endpoint answers (${reasons})`, { endpoint, retryable: true });
+  return new ClientError('CLIENT_UNREACHABLE', `no endpoint answers (${reasons})`, {
+    endpoint,
+    retryable: true,
+  });
 }
 
 /** The error of a call that the caller aborted. `maybeApplied`: a write had been sent. */
-export function aborted(endpoint: string, signal: AbortSignal | undefined, maybeApplied = false): ClientError {
-  const details = { endpoint, maybeApplied, retryable: !maybeApplied, cause: signal?.reason as unknown };
-  return new ClientError('CLIENT_ABORTED', signal ? 'the call was aborted' : 'the client is closed', details);
+export function aborted(
+  endpoint: string,
+  signal: AbortSignal | undefined,
+  maybeApplied = false,
+): ClientError {
+  const details = {
+    endpoint,
+    maybeApplied,
+    retryable: !maybeApplied,
+    cause: signal?.reason as unknown,
+  };
+  return new ClientError(
+    'CLIENT_ABORTED',
+    signal ? 'the call was aborted' : 'the client is closed',
+    details,
+  );
 }
 
-/** The text of grpc-js for REFUSED_STREAM: the server has not processed the call, for example because it stops (RFC 9113, 8.7). */
+/**
+ * The text of grpc-js for REFUSED_STREAM: the server has not processed the call, for example
+ * because it stops (RFC 9113, 8.7).
+ */
 const STREAM_REFUSED = 'Stream refused by server';
 
 /** Errors that prove that a write was not executed, although their status does not. */
-const NOT_APPLIED = new RegExp(
-  `^(?:${EtcdError.noLeader}|${EtcdError.notForLearners}|${EtcdError.unhealthyCluster}|${STREAM_REFUSED})`,
-);
+const NOT_APPLIED_TEXTS = [
+  EtcdError.noLeader,
+  EtcdError.notForLearners,
+  EtcdError.unhealthyCluster,
+  STREAM_REFUSED,
+];
+const NOT_APPLIED = new RegExp(`^(?:${NOT_APPLIED_TEXTS.join('|')})`);
 
 /** Definite rejections that etcd sends with status UNKNOWN. */
 const REJECTIONS = new Set<string>([
@@ -105,19 +128,36 @@ export function hasMessage(thrown: unknown, text: string): boolean {
 }
 
 /** Part of error messages: how to find the client port. */
-export const CLIENT_PORT_HINT = 'endpoints are the URLs of --listen-client-urls, port 2379 by default';
+export const CLIENT_PORT_HINT =
+  'endpoints are the URLs of --listen-client-urls, port 2379 by default';
 
 /** The answer of a gRPC server without etcd's services, such as the peer port of a member. */
-const UNKNOWN_SERVICE = /^(?:unknown service |The server does not implement the method \/)(etcdserverpb\.\w+)/;
+const UNKNOWN_SERVICE =
+  /^(?:unknown service |The server does not implement the method \/)(etcdserverpb\.\w+)/;
 
-/** Converts the status of a failed call. @param isWrite it changes something, and must not be applied twice */
-export function fromStatus(status: number, text: string, endpoint: string, isWrite: boolean): ClientError {
+/**
+ * Converts the status of a failed call.
+ *
+ * @param isWrite it changes something, and must not be applied twice
+ */
+export function fromStatus(
+  status: number,
+  text: string,
+  endpoint: string,
+  isWrite: boolean,
+): ClientError {
   const code = codeOf(status, text);
   if (code === 'CLIENT_REJECTED') {
     const service = status === Status.UNIMPLEMENTED ? UNKNOWN_SERVICE.exec(text)?.[1] : undefined;
-    const why = `no clients are served there, nothing knows ${service}; is it the port of peers? ${CLIENT_PORT_HINT}`;
+    const why =
+      `no clients are served there, nothing knows ${service}; ` +
+      `is it the port of peers? ${CLIENT_PORT_HINT}`;
     const retryable = text === EtcdError.tooManyRequests;
-    return new ClientError(code, service === undefined ? text : why, { endpoint, status, retryable });
+    return new ClientError(code, service === undefined ? text : why, {
+      endpoint,
+      status,
+      retryable,
+    });
   }
   const maybeApplied = isWrite && !NOT_APPLIED.test(text);
   const retryable = !maybeApplied && code !== 'CLIENT_FAILED';

@@ -83,7 +83,9 @@ export class GrpcChannel implements Channel {
       const channel = this.#client.getChannel();
       const state = channel.getConnectivityState(true);
       if (state === grpc.connectivityState.READY) return;
-      if (state === grpc.connectivityState.TRANSIENT_FAILURE) throw this.#unreachable(await this.#connectionError());
+      if (state === grpc.connectivityState.TRANSIENT_FAILURE) {
+        throw this.#unreachable(await this.#connectionError());
+      }
       const isLate = await new Promise<boolean>((resolve) => {
         const removeListener = signal && onAbort(signal, () => resolve(false));
         channel.watchConnectivityState(state, deadline, (late) => {
@@ -103,14 +105,36 @@ export class GrpcChannel implements Channel {
       }
       const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
         release();
-        if (response !== undefined) resolve(response);
-        else if (failure?.code === grpc.status.CANCELLED && !this.#isOver(call))
-          // etcd 3.7 cancels a call at its deadline, sometimes before the timer of the client.
-          reject(new ChannelError(Status.DEADLINE_EXCEEDED, 'the server has ended the call at its deadline'));
-        else reject(new ChannelError(failure?.code ?? Status.INTERNAL, failure?.details ?? 'the response is missing'));
+        if (response !== undefined) {
+          resolve(response);
+        } else if (failure?.code === grpc.status.CANCELLED && !this.#isOver(call))
+        // etcd 3.7 cancels a call at its deadline, sometimes before the timer of the client.
+        {
+          reject(
+            new ChannelError(
+              Status.DEADLINE_EXCEEDED,
+              'the server has ended the call at its deadline',
+            ),
+          );
+        } else {
+          reject(
+            new ChannelError(
+              failure?.code ?? Status.INTERNAL,
+              failure?.details ?? 'the response is missing',
+            ),
+          );
+        }
       };
       const { path } = call;
-      const active = this.#client.makeUnaryRequest(path, asIs, asIs, request, metadataOf(call), optionsOf(call), onEnd);
+      const active = this.#client.makeUnaryRequest(
+        path,
+        asIs,
+        asIs,
+        request,
+        metadataOf(call),
+        optionsOf(call),
+        onEnd,
+      );
       const release = this.#cancelAtEnd(active, call);
     });
   }
@@ -120,7 +144,13 @@ export class GrpcChannel implements Channel {
       setImmediate(() => listener.onEnd(CANCELLED));
       return { send: () => true, end: () => undefined, cancel: () => undefined };
     }
-    const active = this.#client.makeBidiStreamRequest(call.path, asIs, asIs, metadataOf(call), optionsOf(call));
+    const active = this.#client.makeBidiStreamRequest(
+      call.path,
+      asIs,
+      asIs,
+      metadataOf(call),
+      optionsOf(call),
+    );
     const release = this.#cancelAtEnd(active, call);
     let isOver = false;
     active.on('data', (message: Buffer) => {
@@ -153,7 +183,10 @@ export class GrpcChannel implements Channel {
     return this.#closed.signal.aborted || signal?.aborted === true;
   }
 
-  /** Cancels the call when its signal fires, or when the channel is closed. Returns a function that removes the listeners. */
+  /**
+   * Cancels the call when its signal fires, or when the channel is closed. Returns a function that
+   * removes the listeners.
+   */
   #cancelAtEnd(active: Cancelable, { signal }: ChannelCall): () => void {
     const signals = [this.#closed.signal, ...(signal ? [signal] : [])];
     const removeListeners = signals.map((one) => onAbort(one, () => cancelTwice(active)));
@@ -166,7 +199,10 @@ export class GrpcChannel implements Channel {
     return new ClientError('CLIENT_UNREACHABLE', why, { endpoint: this.endpoint, retryable: true });
   }
 
-  /** Channels do not expose the reason of a failure, but a failed call does. Status has no side effects if it succeeds. */
+  /**
+   * Channels do not expose the reason of a failure, but a failed call does. Status has no side
+   * effects if it succeeds.
+   */
   #connectionError(): Promise<string> {
     return new Promise((resolve) => {
       const onEnd = (failure: grpc.ServiceError | null): void => {
@@ -176,7 +212,15 @@ export class GrpcChannel implements Channel {
       };
       const { path } = MaintenanceService.Status;
       const options = { deadline: Date.now() + 100 };
-      this.#client.makeUnaryRequest(path, asIs, asIs, Buffer.alloc(0), new grpc.Metadata(), options, onEnd);
+      this.#client.makeUnaryRequest(
+        path,
+        asIs,
+        asIs,
+        Buffer.alloc(0),
+        new grpc.Metadata(),
+        options,
+        onEnd,
+      );
     });
   }
 }
@@ -187,7 +231,10 @@ interface Cancelable {
   cancel(): void;
 }
 
-/** grpc-js sends a call some microtasks after its creation, even if it was cancelled before. So this cancels it twice. */
+/**
+ * grpc-js sends a call some microtasks after its creation, even if it was cancelled before. So this
+ * cancels it twice.
+ */
 function cancelTwice(call: Cancelable): void {
   call.cancel();
   setImmediate(() => call.cancel());
@@ -210,7 +257,10 @@ export interface Target {
   readonly target: string;
   /** Host name or address, without brackets. Empty for a Unix socket. */
   readonly host: string;
-  /** Whether the scheme selects TLS. Null without a scheme: TLS is then used if TLS options are given. */
+  /**
+   * Whether the scheme selects TLS. Null without a scheme: TLS is then used if TLS options are
+   * given.
+   */
   readonly isSecure: boolean | null;
 }
 
@@ -221,7 +271,9 @@ function targetOf(endpoint: string): Target {
   };
   if (/^unixs:/i.test(endpoint)) return refuse('TLS needs a host; use https://host:port');
   if (/^unix:/i.test(endpoint)) return { target: endpoint, host: '', isSecure: false };
-  const parts = /^(?:(https?):\/\/)?(\[[0-9a-fA-F:.%]+\]|[^/:@?#[\]\s]+):(\d{1,5})\/?$/i.exec(endpoint);
+  const parts = /^(?:(https?):\/\/)?(\[[0-9a-fA-F:.%]+\]|[^/:@?#[\]\s]+):(\d{1,5})\/?$/i.exec(
+    endpoint,
+  );
   if (parts === null) return refuse('expected host:port, such as 127.0.0.1:2379');
   const [, scheme, host = '', port = ''] = parts;
   if (Number(port) > 65_535) return refuse('ports end at 65535');
@@ -238,11 +290,18 @@ function explain(text: string): string {
   if (/ENOTFOUND|EAI_AGAIN|Name resolution failed/.test(text)) return 'this host name is not known';
   if (/EHOSTUNREACH|ENETUNREACH/.test(text)) return 'no route to this host';
   // Errors of failed TLS handshakes are readable already.
-  if (/^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/.test(text))
+  if (/^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/.test(text)) {
     return 'the peer closed the connection; it may want TLS (https://), or another certificate';
-  if (text.includes('the peer does not use TLS')) return 'the peer does not use TLS; http:// does without';
+  }
+  if (text.includes('the peer does not use TLS')) {
+    return 'the peer does not use TLS; http:// does without';
+  }
   // Node's error when the first bytes are not HTTP/2.
-  if (text.startsWith('Protocol error'))
-    return `no gRPC is spoken there; is it a port for metrics, or of another program? ${CLIENT_PORT_HINT}`;
+  if (text.startsWith('Protocol error')) {
+    return (
+      'no gRPC is spoken there; is it a port for metrics, ' +
+      `or of another program? ${CLIENT_PORT_HINT}`
+    );
+  }
   return text === '' ? 'no connection' : text.replaceAll(/\s+/g, ' ');
 }

@@ -12,7 +12,15 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import { toBuffer } from './ranges.js';
-import type { Bytes, CompareTarget, DeleteOptions, GetOptions, KeyValue, PutOptions, Txn } from './types.js';
+import type {
+  Bytes,
+  CompareTarget,
+  DeleteOptions,
+  GetOptions,
+  KeyValue,
+  PutOptions,
+  Txn,
+} from './types.js';
 
 /** Converts a key for a request: there, keys are strings with one character per byte. */
 export function keyOf(key: Bytes): string {
@@ -34,7 +42,10 @@ export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): Inpu
   return { ...options, key: keyOf(key), value: toBuffer(value) };
 }
 
-export function deleteRequest(key: Bytes, { rangeEnd = '', ...rest }: DeleteOptions = {}): Input<DeleteRangeRequest> {
+export function deleteRequest(
+  key: Bytes,
+  { rangeEnd = '', ...rest }: DeleteOptions = {},
+): Input<DeleteRangeRequest> {
   return { ...rest, key: keyOf(key), rangeEnd: keyOf(rangeEnd) };
 }
 
@@ -71,7 +82,10 @@ const RELATIONS = {
 };
 export type Relation = keyof typeof RELATIONS;
 
-/** True if the field `target` of the key has this relation to `expected`. Revisions of a key that does not exist are 0. */
+/**
+ * True if the field `target` of the key has this relation to `expected`. Revisions of a key that
+ * does not exist are 0.
+ */
 export function compare(
   key: Bytes,
   target: CompareTarget,

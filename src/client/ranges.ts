@@ -3,13 +3,18 @@ import type { Bytes, CallOptions, GetOptions, GetResponse, KeyValue } from './ty
 
 export function toBuffer(bytes: Bytes): Buffer {
   if (typeof bytes === 'string') return Buffer.from(bytes, 'utf8');
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return Buffer.isBuffer(bytes)
+    ? bytes
+    : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 /** As `rangeEnd`: no upper bound. As `key` and `rangeEnd`: all keys. */
 export const ZERO_BYTE = Buffer.of(0);
 
-/** The `rangeEnd` for all keys with this prefix, as clientv3's `GetPrefixRangeEnd`: the last byte is incremented. */
+/**
+ * The `rangeEnd` for all keys with this prefix, as clientv3's `GetPrefixRangeEnd`: the last byte is
+ * incremented.
+ */
 export function prefixEnd(prefix: Bytes): Buffer {
   const end = Buffer.from(toBuffer(prefix));
   for (let position = end.length - 1; position >= 0; position--) {
@@ -57,7 +62,11 @@ export async function* pagesOf(
   let from = key;
   let left = options.limit || Infinity;
   for (let keys = Math.min(FIRST_PAGE_KEYS, maxPageKeys); ;) {
-    const page = await client.get(from, { ...options, rangeEnd, revision, limit: Math.min(keys, left) }, call);
+    const page = await client.get(
+      from,
+      { ...options, rangeEnd, revision, limit: Math.min(keys, left) },
+      call,
+    );
     yield page;
     const last = page.kvs.at(-1);
     left -= page.kvs.length;

@@ -2,7 +2,7 @@ import { AlarmType, MaintenanceService } from '../rpc/generated/etcdserverpb.js'
 import { Status } from '../rpc/status.js';
 import { ClusterClient, type ClusterClientOptions } from './cluster-client.js';
 import { ClientError } from './errors.js';
-import { GrpcChannel, type ChannelSecurity } from './grpc-channel.js';
+import { type ChannelSecurity, GrpcChannel } from './grpc-channel.js';
 import { nameIn } from './messages.js';
 import { sourceOf, type TlsOptions } from './tls-options.js';
 
@@ -26,7 +26,11 @@ export class RemoteClient extends ClusterClient {
 }
 
 function securityOf(tls: TlsOptions): ChannelSecurity {
-  return { source: sourceOf(tls), verifies: tls.insecureSkipVerify !== true, serverName: tls.serverName };
+  return {
+    source: sourceOf(tls),
+    verifies: tls.insecureSkipVerify !== true,
+    serverName: tls.serverName,
+  };
 }
 
 /** The health of one endpoint. */
@@ -40,8 +44,8 @@ export interface Health {
 }
 
 /**
- * Checks a member with a linearizable read, as `etcdctl endpoint health`. "Permission denied" also proves a quorum. A member of a
- * cluster with alarms is not healthy.
+ * Checks a member with a linearizable read, as `etcdctl endpoint health`. "Permission denied" also
+ * proves a quorum. A member of a cluster with alarms is not healthy.
  */
 export async function checkHealth(
   endpoint: string,
@@ -51,12 +55,21 @@ export async function checkHealth(
   const started = performance.now();
   try {
     await client.get('health').catch((thrown: unknown) => {
-      if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) throw thrown;
+      if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) {
+        throw thrown;
+      }
     });
     const tookMs = performance.now() - started;
-    const { alarms } = await client.call(MaintenanceService.Alarm, {}, { isIdempotent: true, requireLeader: false });
+    const { alarms } = await client.call(
+      MaintenanceService.Alarm,
+      {},
+      { isIdempotent: true, requireLeader: false },
+    );
     const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
-    const error = active === '' ? null : new ClientError('CLIENT_REJECTED', `Active Alarm(s): ${active}`, { endpoint });
+    const error =
+      active === ''
+        ? null
+        : new ClientError('CLIENT_REJECTED', `Active Alarm(s): ${active}`, { endpoint });
     return { endpoint, healthy: error === null, tookMs, error };
   } catch (thrown) {
     if (!(thrown instanceof ClientError)) throw thrown;

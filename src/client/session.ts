@@ -22,7 +22,11 @@ export class Session {
     return (this.#token ??= this.#authenticate(channel));
   }
 
-  /** Whether a call that failed with this error can succeed with a new token. @param used the result of `token` for the call */
+  /**
+   * Whether a call that failed with this error can succeed with a new token.
+   *
+   * @param used the result of `token` for the call
+   */
   canRenew(error: string, used: Promise<string | undefined>): boolean {
     if ('token' in this.login || !isTokenError(error)) return false;
     if (used === this.#token) this.#token = null;
@@ -36,7 +40,9 @@ export class Session {
       const call = { path, timeoutMs: AUTHENTICATE_MS, requireLeader: true };
       return response.decode(await channel.unary(call, request.encode({ name, password }))).token;
     } catch (thrown) {
-      if (thrown instanceof ChannelError && thrown.message === EtcdError.authNotEnabled) return undefined;
+      if (thrown instanceof ChannelError && thrown.message === EtcdError.authNotEnabled) {
+        return undefined;
+      }
       this.#token = null;
       throw thrown instanceof ChannelError
         ? fromStatus(thrown.status, thrown.message, channel.endpoint, false)

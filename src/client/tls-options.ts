@@ -8,7 +8,10 @@ import {
 } from '../tls/certificate-files.js';
 import { ClientError } from './errors.js';
 
-/** TLS settings of the client: as PEM, or as files. Default: trusts the certificate authorities of Node.js. */
+/**
+ * TLS settings of the client: as PEM, or as files. Default: trusts the certificate authorities of
+ * Node.js.
+ */
 export interface TlsOptions {
   /** Trusted certificate authorities, as PEM. */
   readonly ca?: string | Uint8Array;
@@ -19,7 +22,9 @@ export interface TlsOptions {
   readonly caFile?: string;
   readonly certFile?: string;
   readonly keyFile?: string;
-  /** The host name that the certificates of members must contain. Default: the host of the endpoint. */
+  /**
+   * The host name that the certificates of members must contain. Default: the host of the endpoint.
+   */
   readonly serverName?: string;
   /** Accepts any certificate. Insecure: the connection can be intercepted. */
   readonly insecureSkipVerify?: boolean;
@@ -30,7 +35,10 @@ export interface TlsOptions {
  * @param names the names of the options in errors
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
-export function sourceOf(options: TlsOptions, names: (option: string) => string = (option) => option): TlsSource {
+export function sourceOf(
+  options: TlsOptions,
+  names: (option: string) => string = (option) => option,
+): TlsSource {
   const { ca, cert, key, caFile, certFile, keyFile } = options;
   const hasPem = (ca ?? cert ?? key) !== undefined;
   if (hasPem && (caFile ?? certFile ?? keyFile) !== undefined) {
@@ -43,7 +51,8 @@ export function sourceOf(options: TlsOptions, names: (option: string) => string 
   }
   const named = (option: string, path: string | undefined): NamedFile | null =>
     path === undefined ? null : { option: names(option), path };
-  const pathOf = (pem: string | Uint8Array | undefined) => (pem === undefined ? undefined : '(PEM)');
+  const pathOf = (pem: string | Uint8Array | undefined) =>
+    pem === undefined ? undefined : '(PEM)';
   const files = {
     ca: named('ca', caFile ?? pathOf(ca)),
     cert: named('cert', certFile ?? pathOf(cert)),

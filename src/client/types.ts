@@ -1,4 +1,3 @@
-import type { Input } from '../rpc/message.js';
 import type {
   Compare,
   DeleteRangeRequest,
@@ -16,6 +15,7 @@ import type {
   TxnResponse as WireTxnResponse,
 } from '../rpc/generated/etcdserverpb.js';
 import type { KeyValue } from '../rpc/generated/mvccpb.js';
+import type { Input } from '../rpc/message.js';
 
 export type { KeyValue, ResponseHeader };
 
@@ -26,11 +26,17 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Timeout of the whole call. It includes connecting and repeated attempts. */
   readonly timeoutMs?: number | undefined;
-  /** Repeats the call until its timeout while no endpoint can be connected. Default: it fails at once. */
+  /**
+   * Repeats the call until its timeout while no endpoint can be connected. Default: it fails at
+   * once.
+   */
   readonly waitForReady?: boolean;
   /** The request can be applied more than once. Default: only requests that change nothing. */
   readonly isIdempotent?: boolean;
-  /** A member without a leader rejects the call. Default: true, except for methods that describe one member. */
+  /**
+   * A member without a leader rejects the call. Default: true, except for methods that describe one
+   * member.
+   */
   readonly requireLeader?: boolean;
 }
 
@@ -46,7 +52,10 @@ export type TxnResponse = Answer<WireTxnResponse>;
 export type MemberListResponse = Answer<WireMemberListResponse>;
 export type StatusResponse = Answer<WireStatusResponse>;
 
-/** A range: the keys from `key` to `rangeEnd`, which is exclusive. A single zero byte: no upper bound. */
+/**
+ * A range: the keys from `key` to `rangeEnd`, which is exclusive. A single zero byte: no upper
+ * bound.
+ */
 interface RangeEnd {
   readonly rangeEnd?: Bytes | undefined;
 }
@@ -59,7 +68,10 @@ export type GetOptions = RangeEnd &
 export type PutOptions = Omit<Input<PutRequest>, 'key' | 'value'>;
 export type DeleteOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'key' | 'rangeEnd'>;
 
-/** Executes `success` if all comparisons are true, otherwise `failure`. Create the parts with `compare`, `opPut` and others. */
+/**
+ * Executes `success` if all comparisons are true, otherwise `failure`. Create the parts with
+ * `compare`, `opPut` and others.
+ */
 export type Txn = Input<TxnRequest>;
 /** The field of a key that a comparison uses. */
 export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
@@ -80,26 +92,35 @@ export interface WatchEvent {
   readonly type: 'put' | 'delete';
   /** For deletions, only key and modRevision are set. */
   readonly kv: KeyValue;
-  /** Undefined without the option `prevKv`, for new keys, and if the previous revision was compacted. */
+  /**
+   * Undefined without the option `prevKv`, for new keys, and if the previous revision was
+   * compacted.
+   */
   readonly prevKv: KeyValue | undefined;
 }
 
-/** The events of complete revisions. Without events: the watch has received everything up to `header.revision`. */
+/**
+ * The events of complete revisions. Without events: the watch has received everything up to
+ * `header.revision`.
+ */
 export interface WatchResponse {
   readonly header: ResponseHeader;
   readonly events: readonly WatchEvent[];
 }
 
 /**
- * A watch that resumes at another member, after the last received revision, when its member fails or loses its leader. No
- * event is lost or repeated. Iterate it only once. The iteration ends after close() or the signal. It throws ClientError
- * CLIENT_COMPACTED (with `compactRevision`) if the next revision was compacted, and CLIENT_REJECTED if the server rejects
- * the watch.
+ * A watch that resumes at another member, after the last received revision, when its member fails
+ * or loses its leader. No event is lost or repeated. Iterate it only once. The iteration ends after
+ * close() or the signal. It throws ClientError CLIENT_COMPACTED (with `compactRevision`) if the
+ * next revision was compacted, and CLIENT_REJECTED if the server rejects the watch.
  */
 export interface Watcher extends AsyncIterable<WatchResponse> {
   /** Resolves with the current revision when the server has created the watch. */
   readonly created: Promise<number>;
-  /** Requests a response without events. A server ignores this while the watch receives older events. */
+  /**
+   * Requests a response without events. A server ignores this while the watch receives older
+   * events.
+   */
   requestProgress(): void;
   close(): void;
 }

@@ -1,5 +1,5 @@
-import { asError } from '../lib/errors.js';
 import { Condition } from '../lib/condition.js';
+import { asError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
 import {
@@ -15,15 +15,30 @@ import type { Calls } from './calls.js';
 import { ChannelError, type ChannelStream } from './channel.js';
 import { aborted, ClientError } from './errors.js';
 import { keyOf } from './messages.js';
-import type { Bytes, ResponseHeader, Watcher, WatchEvent, WatchOptions, WatchResponse } from './types.js';
+import type {
+  Bytes,
+  ResponseHeader,
+  Watcher,
+  WatchEvent,
+  WatchOptions,
+  WatchResponse,
+} from './types.js';
 
 const { Watch } = WatchService;
-const PROGRESS_REQUEST = Watch.request.encode({ requestUnion: { case: 'progressRequest', value: {} } });
+const PROGRESS_REQUEST = Watch.request.encode({
+  requestUnion: { case: 'progressRequest', value: {} },
+});
 
-/** Pauses between attempts to open a stream. They double with each failure; the first retry is immediate. */
+/**
+ * Pauses between attempts to open a stream. They double with each failure; the first retry is
+ * immediate.
+ */
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 1_000;
-/** Limit of unread responses. Beyond it, the stream is closed until the application has read everything. */
+/**
+ * Limit of unread responses. Beyond it, the stream is closed until the application has read
+ * everything.
+ */
 const MAX_UNREAD_BYTES = 4 * 1024 * 1024;
 /** The memory of a response in addition to its message. */
 const RESPONSE_BYTES = 1_000;
@@ -53,8 +68,20 @@ export class ResumingWatcher implements Watcher {
   #onCreated: (revision: number) => void = () => undefined;
 
   /** @param closed fires when the client is closed */
-  constructor(calls: Calls, random: Random, closed: AbortSignal, key: Bytes, options: WatchOptions) {
-    const { rangeEnd = '', startRevision = 0, prevKv = false, noPut = false, noDelete = false } = options;
+  constructor(
+    calls: Calls,
+    random: Random,
+    closed: AbortSignal,
+    key: Bytes,
+    options: WatchOptions,
+  ) {
+    const {
+      rangeEnd = '',
+      startRevision = 0,
+      prevKv = false,
+      noPut = false,
+      noDelete = false,
+    } = options;
     const { NOPUT, NODELETE } = WatchCreateRequest_FilterType;
     this.#calls = calls;
     this.#random = random;
@@ -65,13 +92,16 @@ export class ResumingWatcher implements Watcher {
       rangeEnd: keyOf(rangeEnd),
       prevKv,
       filters: [...(noPut ? [NOPUT] : []), ...(noDelete ? [NODELETE] : [])],
-      // Without progress notifications, a watch without events would resume at an old revision, which may be compacted.
+      // Without progress notifications, a watch without events would resume at an old revision,
+      // which may be compacted.
       progressNotify: true,
       fragment: true,
     };
     this.created = new Promise((resolve, reject) => {
       this.#onCreated = resolve;
-      this.#over.signal.addEventListener('abort', () => reject(this.#error ?? aborted('', options.signal)));
+      this.#over.signal.addEventListener('abort', () =>
+        reject(this.#error ?? aborted('', options.signal)),
+      );
     });
     // Callers that do not await `created` get the error from the iteration.
     this.created.catch(() => undefined);
@@ -101,9 +131,13 @@ export class ResumingWatcher implements Watcher {
           this.#unreadBytes -= next.bytes;
           if (this.#unread.length === 0) this.#changed.notifyAll();
           yield next.response;
-        } else if (!this.#over.signal.aborted) await this.#changed.wait();
-        else if (this.#error === null) return;
-        else throw this.#error;
+        } else if (!this.#over.signal.aborted) {
+          await this.#changed.wait();
+        } else if (this.#error === null) {
+          return;
+        } else {
+          throw this.#error;
+        }
       }
     } finally {
       this.close();
@@ -133,7 +167,8 @@ export class ResumingWatcher implements Watcher {
       stream.send(Watch.request.encode({ requestUnion: { case: 'createRequest', value } }));
       this.#stream = stream;
     };
-    const onMessage = (message: Buffer): void => this.#onReply(Watch.response.decode(message), message.length);
+    const onMessage = (message: Buffer): void =>
+      this.#onReply(Watch.response.decode(message), message.length);
     return this.#calls
       .stream(Watch, { signal: this.#over.signal }, onOpen, onMessage)
       .finally(() => (this.#stream = null));
@@ -141,14 +176,21 @@ export class ResumingWatcher implements Watcher {
 
   /** @throws an error that ends the stream */
   #onReply(reply: WatchReply, bytes: number): void {
-    const { header = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 }, created, canceled } = reply;
+    const {
+      header = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 },
+      created,
+      canceled,
+    } = reply;
     if (canceled) throw cancellation(reply);
     if (created) {
       this.#failures = 0;
       this.#nextRevision ||= header.revision + 1;
       this.#onCreated(header.revision);
-    } else if (reply.events.length > 0) this.#onEvents(reply, header, bytes);
-    else this.#onProgress(header, reply.watchId === -1n);
+    } else if (reply.events.length > 0) {
+      this.#onEvents(reply, header, bytes);
+    } else {
+      this.#onProgress(header, reply.watchId === -1n);
+    }
   }
 
   #onEvents(reply: WatchReply, header: ResponseHeader, bytes: number): void {
@@ -158,7 +200,9 @@ export class ResumingWatcher implements Watcher {
     }
     const last = this.#partial.at(-1)?.kv.modRevision;
     // The last revision may continue in the next fragment. Earlier ones are complete.
-    const end = reply.fragment ? this.#partial.findIndex(({ kv }) => kv.modRevision === last) : this.#partial.length;
+    const end = reply.fragment
+      ? this.#partial.findIndex(({ kv }) => kv.modRevision === last)
+      : this.#partial.length;
     const events = this.#partial.splice(0, end);
     const lastComplete = events.at(-1)?.kv.modRevision;
     if (lastComplete === undefined) return;
@@ -166,7 +210,10 @@ export class ResumingWatcher implements Watcher {
     this.#deliver({ header, events }, bytes);
   }
 
-  /** @param isRequested etcd before 3.4.25 sends these notifications too early, so the watch does not resume after them */
+  /**
+   * @param isRequested etcd before 3.4.25 sends these notifications too early, so the watch does
+   *   not resume after them
+   */
   #onProgress(header: ResponseHeader, isRequested: boolean): void {
     // Ignore a member that lags behind.
     if (this.#partial.length > 0 || header.revision < this.#nextRevision - 1) return;
@@ -203,10 +250,16 @@ function canResumeAfter(thrown: unknown): boolean {
 
 /** The error for a watch that the server has rejected or canceled. */
 function cancellation({ compactRevision, cancelReason }: WatchReply): ChannelError | ClientError {
-  if (compactRevision !== 0 || cancelReason === EtcdError.compacted)
-    return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { endpoint: '', compactRevision });
+  if (compactRevision !== 0 || cancelReason === EtcdError.compacted) {
+    return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, {
+      endpoint: '',
+      compactRevision,
+    });
+  }
   // Without a reason, the watch can be created again.
-  if (cancelReason === '') return new ChannelError(Status.UNAVAILABLE, 'the server has canceled the watch');
+  if (cancelReason === '') {
+    return new ChannelError(Status.UNAVAILABLE, 'the server has canceled the watch');
+  }
   const words = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
   return new ChannelError(Status.FAILED_PRECONDITION, words);
 }

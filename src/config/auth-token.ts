@@ -1,10 +1,10 @@
 import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { asError } from '../lib/errors.js';
 import { formatGoDuration, parseGoDuration } from '../lib/go-flags.js';
+import { didYouMean } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import type { Kind } from './option.js';
-import { didYouMean } from '../lib/names.js';
-import { asError } from '../lib/errors.js';
 
 /** Signature algorithms of JSON Web Tokens (RFC 7518, RFC 8037). */
 const SIGN_METHODS = [
@@ -43,7 +43,9 @@ export const authToken: Kind<AuthTokenPlan> = {
     const [kind = '', ...pairs] = given.split(',');
     const values = valuesOf(pairs, option);
     if (kind === 'simple' || kind === '') return { kind: 'simple' };
-    if (kind !== 'jwt') throw new ConfigError(`${option}: expected simple, or jwt with its options, found "${kind}"`);
+    if (kind !== 'jwt') {
+      throw new ConfigError(`${option}: expected simple, or jwt with its options, found "${kind}"`);
+    }
     const signMethod = signMethodOf(values.get('sign-method') ?? '', option);
     const publicKey = values.get('pub-key') || null;
     const privateKey = values.get('priv-key') || null;
@@ -52,11 +54,19 @@ export const authToken: Kind<AuthTokenPlan> = {
     }
     if (publicKey === null && privateKey === null) {
       throw new ConfigError(
-        `${option}: ${signMethod} needs priv-key=PATH to sign tokens, or pub-key=PATH to only verify them`,
+        `${option}: ${signMethod} needs priv-key=PATH to sign tokens, ` +
+          'or pub-key=PATH to only verify them',
       );
     }
     const unknown = [...values.keys()].filter((key) => !KNOWN.includes(key));
-    return { kind, signMethod, publicKey, privateKey, ttlMs: ttlOf(values.get('ttl') ?? '', option), unknown };
+    return {
+      kind,
+      signMethod,
+      publicKey,
+      privateKey,
+      ttlMs: ttlOf(values.get('ttl') ?? '', option),
+      unknown,
+    };
   },
 };
 
@@ -77,7 +87,9 @@ function signMethodOf(text: string, option: string): SignMethod {
   const found = SIGN_METHODS.find((method) => method === text);
   if (found !== undefined) return found;
   if (text === '') throw new ConfigError(`${option}: jwt needs sign-method=NAME, such as RS256`);
-  throw new ConfigError(`${option}: unknown sign-method "${text}"${didYouMean(text, SIGN_METHODS)}`);
+  throw new ConfigError(
+    `${option}: unknown sign-method "${text}"${didYouMean(text, SIGN_METHODS)}`,
+  );
 }
 
 function ttlOf(text: string, option: string): number {
@@ -97,15 +109,27 @@ export interface JwtKeys {
 }
 
 const LEAST_RSA_BITS = 2048;
-const CURVES: Readonly<Record<string, string>> = { ES256: 'prime256v1', ES384: 'secp384r1', ES512: 'secp521r1' };
+const CURVES: Readonly<Record<string, string>> = {
+  ES256: 'prime256v1',
+  ES384: 'secp384r1',
+  ES512: 'secp521r1',
+};
 
 /** Reads the key files and checks that they match the signature algorithm. @throws ConfigError */
-export function readJwtKeys({ signMethod, publicKey, privateKey, ttlMs }: JwtPlan, option: string): JwtKeys {
-  const file = (name: string, path: string): NamedKeyFile => ({ shown: `${option}: ${name} ${path}`, path });
+export function readJwtKeys(
+  { signMethod, publicKey, privateKey, ttlMs }: JwtPlan,
+  option: string,
+): JwtKeys {
+  const file = (name: string, path: string): NamedKeyFile => ({
+    shown: `${option}: ${name} ${path}`,
+    path,
+  });
   const secretFile = privateKey === null ? null : file('priv-key', privateKey);
   if (signMethod.startsWith('HS') && secretFile !== null) {
     const secret = read(secretFile);
-    if (secret.length === 0) throw new ConfigError(`${secretFile.shown} is empty, but must contain the secret`);
+    if (secret.length === 0) {
+      throw new ConfigError(`${secretFile.shown} is empty, but must contain the secret`);
+    }
     const key = createSecretKey(secret);
     return { signMethod, signing: key, verifying: key, ttlMs };
   }
@@ -113,7 +137,9 @@ export function readJwtKeys({ signMethod, publicKey, privateKey, ttlMs }: JwtPla
   const given = publicKey === null ? null : publicKeyIn(file('pub-key', publicKey), signMethod);
   const derived = signing === null ? null : createPublicKey(signing);
   if (given !== null && derived !== null && !given.equals(derived)) {
-    throw new ConfigError(`${option}: pub-key ${publicKey} and priv-key ${privateKey} do not belong together`);
+    throw new ConfigError(
+      `${option}: pub-key ${publicKey} and priv-key ${privateKey} do not belong together`,
+    );
   }
   const verifying = derived ?? given;
   if (verifying === null) throw new ConfigError(`${option}: ${signMethod} needs a key`);
@@ -131,7 +157,9 @@ function read({ shown, path }: NamedKeyFile): Buffer {
   } catch (thrown) {
     const { code, message } = asError(thrown) as NodeJS.ErrnoException;
     if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
-    if (code === 'EACCES') throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+    if (code === 'EACCES') {
+      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+    }
     throw new ConfigError(`${shown} cannot be read: ${message}`);
   }
 }
@@ -142,7 +170,9 @@ function privateKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
   try {
     key = createPrivateKey(bytes);
   } catch {
-    throw new ConfigError(`${file.shown} does not contain a private key in PEM format without a passphrase`);
+    throw new ConfigError(
+      `${file.shown} does not contain a private key in PEM format without a passphrase`,
+    );
   }
   return fitting(key, signMethod, file);
 }
@@ -158,7 +188,9 @@ function publicKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
   try {
     key = createPublicKey(bytes);
   } catch {
-    throw new ConfigError(`${file.shown} contains neither a public key nor a certificate in PEM format`);
+    throw new ConfigError(
+      `${file.shown} contains neither a public key nor a certificate in PEM format`,
+    );
   }
   return fitting(key, signMethod, file);
 }
@@ -166,14 +198,20 @@ function publicKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
 function fitting(key: KeyObject, signMethod: SignMethod, { shown }: NamedKeyFile): KeyObject {
   const { asymmetricKeyType: type = '', asymmetricKeyDetails: details = {} } = key;
   const wanted = signMethod === 'EdDSA' ? 'ed25519' : signMethod.startsWith('ES') ? 'ec' : 'rsa';
-  if (type !== wanted) throw new ConfigError(`${shown} is of type ${type}, but ${signMethod} needs ${wanted}`);
+  if (type !== wanted) {
+    throw new ConfigError(`${shown} is of type ${type}, but ${signMethod} needs ${wanted}`);
+  }
   const curve = CURVES[signMethod];
   if (curve !== undefined && details.namedCurve !== curve) {
-    throw new ConfigError(`${shown} has the curve ${details.namedCurve ?? ''}, but ${signMethod} needs ${curve}`);
+    throw new ConfigError(
+      `${shown} has the curve ${details.namedCurve ?? ''}, but ${signMethod} needs ${curve}`,
+    );
   }
   const { modulusLength = LEAST_RSA_BITS } = details;
   if (modulusLength < LEAST_RSA_BITS) {
-    throw new ConfigError(`${shown} has ${modulusLength} bits, but an RSA key needs at least ${LEAST_RSA_BITS}`);
+    throw new ConfigError(
+      `${shown} has ${modulusLength} bits, but an RSA key needs at least ${LEAST_RSA_BITS}`,
+    );
   }
   return key;
 }

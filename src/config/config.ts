@@ -1,11 +1,22 @@
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
-import { type Environment, type GatheredOptions, parseServerFlags, readEnvironment } from './flags.js';
+import {
+  type Environment,
+  type GatheredOptions,
+  parseServerFlags,
+  readEnvironment,
+} from './flags.js';
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
-import { configWarnings, flagOf, type LoadedConfig, resolveConfig, type ServerConfig } from './server-config.js';
+import {
+  configWarnings,
+  flagOf,
+  type LoadedConfig,
+  resolveConfig,
+  type ServerConfig,
+} from './server-config.js';
 import { checkUnsupported } from './unsupported.js';
 import type { HostPort } from './urls.js';
 
@@ -18,13 +29,21 @@ export interface ConfigSources {
   readonly stderrIsTerminal: boolean;
 }
 
-/** Merges all sources: flags override environment variables, which override the file. @throws ConfigError */
+/**
+ * Merges all sources: flags override environment variables, which override the file.
+ *
+ * @throws ConfigError
+ */
 export async function loadConfig(sources: ConfigSources): Promise<LoadedConfig> {
   return resolveOptions(await gatherOptions(sources), sources.stderrIsTerminal);
 }
 
-/** @throws ConfigError when a source cannot be read, or contains an unknown or unsupported option */
-export async function gatherOptions(sources: Pick<ConfigSources, 'args' | 'environment'>): Promise<GatheredOptions> {
+/**
+ * @throws ConfigError when a source cannot be read, or contains an unknown or unsupported option
+ */
+export async function gatherOptions(
+  sources: Pick<ConfigSources, 'args' | 'environment'>,
+): Promise<GatheredOptions> {
   const flags = parseServerFlags(sources.args);
   const environment = readEnvironment(sources.environment);
   const path = (flags.get('config-file') ?? environment.given.get('config-file'))?.text;
@@ -41,7 +60,10 @@ export async function gatherOptions(sources: Pick<ConfigSources, 'args' | 'envir
 }
 
 /** @throws ConfigError */
-export function resolveOptions({ given, warnings }: GatheredOptions, stderrIsTerminal: boolean): LoadedConfig {
+export function resolveOptions(
+  { given, warnings }: GatheredOptions,
+  stderrIsTerminal: boolean,
+): LoadedConfig {
   const values = readValues((key) => given.get(options[key].flag), flagOf);
   const config = resolveConfig(values, flagOf, stderrIsTerminal);
   return { config, warnings: [...warnings, ...configWarnings(config, flagOf)] };
@@ -55,10 +77,18 @@ function readValues(find: (key: OptionKey) => Given | undefined, nameOf: NameOf)
   return Object.fromEntries(entries) as OptionValues;
 }
 
-/** Options of an embedded node: lists are arrays, members are an object with a URL for each name, durations are in milliseconds. */
+/**
+ * Options of an embedded node: lists are arrays, members are an object with a URL for each name,
+ * durations are in milliseconds.
+ */
 export type GivenByProgram = Readonly<Partial<Record<OptionKey, unknown>>>;
 
-/** Returns the configuration of an embedded node. The checks and defaults are those of `raftkv server`. @throws ConfigError */
+/**
+ * Returns the configuration of an embedded node. The checks and defaults are those of
+ * `raftkv server`.
+ *
+ * @throws ConfigError
+ */
 export function programConfig(given: GivenByProgram, nameOf: NameOf): LoadedConfig {
   const isEmpty = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
   const values = readValues((key) => {
@@ -79,11 +109,14 @@ function asText(value: unknown, label: string, name: string): string {
   if (typeof value === 'number') return label === 'duration' ? `${value}ms` : String(value);
   if (typeof value === 'string' || typeof value === 'boolean') return String(value);
   if (Array.isArray(value)) return value.join();
-  if (typeof value === 'object' && value !== null)
+  if (typeof value === 'object' && value !== null) {
     return Object.entries(value)
       .map(([member, url]) => `${member}=${String(url)}`)
       .join();
-  throw new ConfigError(`${name}: expected a string, number, boolean, array or object, found ${String(value)}`);
+  }
+  throw new ConfigError(
+    `${name}: expected a string, number, boolean, array or object, found ${String(value)}`,
+  );
 }
 
 /** The value of an option, and where it comes from. */
@@ -96,7 +129,10 @@ export interface EffectiveOption {
 }
 
 /** Returns all options in the order of the help. */
-export function effectiveOptions({ given }: GatheredOptions, config: ServerConfig): EffectiveOption[] {
+export function effectiveOptions(
+  { given }: GatheredOptions,
+  config: ServerConfig,
+): EffectiveOption[] {
   return optionKeys.map((key) => {
     const { flag, defaultText } = options[key];
     const found = given.get(flag);
@@ -114,7 +150,9 @@ function derivedValue(key: OptionKey, config: ServerConfig): string | null {
     case 'advertiseClientUrls':
       return urlText(config[key]);
     case 'initialCluster':
-      return config.bootstrap instanceof ConfigError ? null : initialClusterText(config.bootstrap.members);
+      return config.bootstrap instanceof ConfigError
+        ? null
+        : initialClusterText(config.bootstrap.members);
     default:
       return null;
   }

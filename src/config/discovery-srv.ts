@@ -1,5 +1,5 @@
 import { asError, RaftkvError } from '../lib/errors.js';
-import { targetAddress, srvName, systemResolver, type Resolver } from '../lib/srv.js';
+import { type Resolver, srvName, systemResolver, targetAddress } from '../lib/srv.js';
 import { ConfigError } from './errors.js';
 import type { GatheredOptions } from './flags.js';
 import type { Given } from './option.js';
@@ -18,7 +18,8 @@ const SERVICES = [
 ] as const;
 
 /**
- * With `--discovery-srv`, looks up the members in DNS and adds them as `--initial-cluster`. A member with data does not need DNS.
+ * With `--discovery-srv`, looks up the members in DNS and adds them as `--initial-cluster`. A
+ * member with data does not need DNS.
  *
  * @param hasData whether a data directory contains a member
  * @throws DiscoveryError, ConfigError
@@ -33,8 +34,17 @@ export async function withDiscovered(
   const place = `--${options.discoverySrv.flag}`;
   const name = textOf(given, 'name');
   if (await hasData(textOf(given, 'dataDir') || `${name}.raftkv`)) return { given, warnings };
-  const members = await membersOf(domain, textOf(given, 'discoverySrvName'), name, ownUrls(given), resolver);
-  return { given: new Map(given).set(options.initialCluster.flag, { place, text: members }), warnings };
+  const members = await membersOf(
+    domain,
+    textOf(given, 'discoverySrvName'),
+    name,
+    ownUrls(given),
+    resolver,
+  );
+  return {
+    given: new Map(given).set(options.initialCluster.flag, { place, text: members }),
+    warnings,
+  };
 }
 
 async function membersOf(
@@ -60,19 +70,25 @@ async function membersOf(
     for (const target of targets) {
       const url = `${scheme}://${targetAddress(target)}`;
       const addresses = await addressesOf(target, resolver);
-      const ownUrl = ownAddresses.find((candidate) => candidate.addresses.some((one) => addresses.includes(one)))?.url;
+      const ownUrl = ownAddresses.find((candidate) =>
+        candidate.addresses.some((one) => addresses.includes(one)),
+      )?.url;
       if (ownUrl !== undefined && ownUrl.isSecure !== (scheme === 'https')) {
         throw new DiscoveryError(
-          `bootstrap at ${url} from DNS for ${service} has scheme mismatch with expected peer ${ownUrl.url}`,
+          `bootstrap at ${url} from DNS for ${service} has scheme mismatch with expected peer ` +
+            `${ownUrl.url}`,
         );
       }
       isListed ||= ownUrl !== undefined;
-      // Members publish their names when they start. Until then they are numbered; skip a number that is this member's name.
+      // Members publish their names when they start. Until then they are numbered; skip a number
+      // that is this member's name.
       if (ownUrl === undefined && String(nextNumber) === name) nextNumber++;
       members.push(`${ownUrl === undefined ? String(nextNumber++) : name}=${url}`);
     }
   }
-  if (members.length === 0) throw new DiscoveryError(`error querying DNS SRV records: ${failures.join('; ')}`);
+  if (members.length === 0) {
+    throw new DiscoveryError(`error querying DNS SRV records: ${failures.join('; ')}`);
+  }
   if (isListed) return members.join();
   const urls = own.map(({ url }) => url).join();
   throw new DiscoveryError(
@@ -80,8 +96,14 @@ async function membersOf(
   );
 }
 
-/** The host name and its addresses, each with the port. Two URLs with a common entry are the same member. */
-async function addressesOf({ host, port }: { host: string; port: number }, resolver: Resolver): Promise<string[]> {
+/**
+ * The host name and its addresses, each with the port. Two URLs with a common entry are the same
+ * member.
+ */
+async function addressesOf(
+  { host, port }: { host: string; port: number },
+  resolver: Resolver,
+): Promise<string[]> {
   const addresses = await resolver.addresses(host).catch(() => []);
   return [host, ...addresses].map((address) => `${address.toLowerCase()} ${port}`);
 }
@@ -102,6 +124,7 @@ function textOf(given: ReadonlyMap<string, Given>, key: keyof typeof options): s
 export function checkDiscoveryFlags(given: ReadonlyMap<string, Given>): void {
   if (textOf(given, 'discoverySrv') === '' || textOf(given, 'initialCluster') === '') return;
   throw new ConfigError(
-    'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster" or "discovery-srv"',
+    'multiple discovery or bootstrap flags are set. ' +
+      'Choose one of "initial-cluster" or "discovery-srv"',
   );
 }

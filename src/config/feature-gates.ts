@@ -2,8 +2,12 @@ import { didYouMean } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import { boolean, type Given } from './option.js';
 
-/** The feature gates of etcd 3.7, and the option of raftkv or whether raftkv always has the feature. */
-const GATES: Readonly<Record<string, { readonly stage: 'ALPHA' | 'BETA'; readonly is: boolean | string }>> = {
+/**
+ * The feature gates of etcd 3.7, and the option of raftkv or whether raftkv always has the feature.
+ */
+const GATES: Readonly<
+  Record<string, { readonly stage: 'ALPHA' | 'BETA'; readonly is: boolean | string }>
+> = {
   CompactHashCheck: { stage: 'ALPHA', is: 'compact-hash-check-enabled' },
   FastLeaseKeepAlive: { stage: 'BETA', is: true },
   InitialCorruptCheck: { stage: 'ALPHA', is: 'initial-corrupt-check' },
@@ -18,8 +22,10 @@ const GATES: Readonly<Record<string, { readonly stage: 'ALPHA' | 'BETA'; readonl
 const STAGES: Readonly<Record<string, string>> = { AllAlpha: 'ALPHA', AllBeta: 'BETA' };
 
 /**
- * Replaces `--feature-gates` in `given` by options, such as `InitialCorruptCheck=true` by `--initial-corrupt-check=true`. Returns
- * warnings. @throws ConfigError for an unknown gate or value
+ * Replaces `--feature-gates` in `given` by options, such as `InitialCorruptCheck=true` by
+ * `--initial-corrupt-check=true`. Returns warnings.
+ *
+ * @throws ConfigError for an unknown gate or value
  */
 export function readFeatureGates(given: Map<string, Given>): string[] {
   const gates = given.get('feature-gates');
@@ -31,8 +37,11 @@ export function readFeatureGates(given: Map<string, Given>): string[] {
   const values = new Map(
     pairs.map((pair) => {
       const [name = '', value = ''] = pair.split('=');
-      if (!Object.hasOwn(known, name))
-        throw new ConfigError(`${place}: unknown feature gate "${name}"${didYouMean(name, Object.keys(known))}`);
+      if (!Object.hasOwn(known, name)) {
+        throw new ConfigError(
+          `${place}: unknown feature gate "${name}"${didYouMean(name, Object.keys(known))}`,
+        );
+      }
       return [name, boolean.parse(value, `${place}: ${name}`)];
     }),
   );
@@ -44,7 +53,8 @@ export function readFeatureGates(given: Map<string, Given>): string[] {
       if (value !== undefined && !given.has(is)) given.set(is, { place, text: String(value) });
     } else if (own !== undefined && own !== is) {
       warnings.push(
-        `${place}: ${name}=${own} has no effect: raftkv ${own ? 'does not have' : 'always has'} this feature`,
+        `${place}: ${name}=${own} has no effect: ` +
+          `raftkv ${own ? 'does not have' : 'always has'} this feature`,
       );
     }
   }

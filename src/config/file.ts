@@ -22,10 +22,16 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 export function readConfigFile(path: string): { given: Map<string, Given>; warnings: string[] } {
   const lines = new LineCounter();
   // With this schema, all values are text: 0123 keeps its digits.
-  const document = parseDocument(readSource(path), { lineCounter: lines, prettyErrors: false, schema: 'failsafe' });
+  const document = parseDocument(readSource(path), {
+    lineCounter: lines,
+    prettyErrors: false,
+    schema: 'failsafe',
+  });
   const at = (offset = 0): string => `${path}:${lines.linePos(offset).line}`;
   const [problem] = document.errors;
-  if (problem) throw new ConfigError(`${at(problem.pos[0])}: invalid YAML or JSON: ${problem.message}`);
+  if (problem) {
+    throw new ConfigError(`${at(problem.pos[0])}: invalid YAML or JSON: ${problem.message}`);
+  }
   const given = new Map<string, Given>();
   const warnings: string[] = [];
   const set = (flag: string, value: unknown, place: string): void => {
@@ -37,21 +43,31 @@ export function readConfigFile(path: string): { given: Map<string, Given>; warni
     if (text === '') return;
     // etcd reads a number as nanoseconds.
     const isNanoseconds = findOption(flag)?.kind.label === 'duration' && /^[1-9]\d*$/.test(text);
-    if (isNanoseconds)
-      warnings.push(`${place} ${text} is read as nanoseconds, as etcd does; write a unit, such as 10s`);
+    if (isNanoseconds) {
+      warnings.push(
+        `${place} ${text} is read as nanoseconds, as etcd does; write a unit, such as 10s`,
+      );
+    }
     given.set(currentName(flag), { place, text: isNanoseconds ? `${text}ns` : text });
   };
   if (document.contents === null) return { given, warnings };
-  if (!isMap(document.contents)) throw new ConfigError(`${path}: expected a map with lines such as "name: n1"`);
+  if (!isMap(document.contents)) {
+    throw new ConfigError(`${path}: expected a map with lines such as "name: n1"`);
+  }
   for (const { key, value } of document.contents.items as Pair<Node, Node | null>[]) {
     const name = isScalar(key) ? String(key.value) : '';
     const place = `${at(key.range?.[0])}: ${name}`;
     const content: unknown = value?.toJS(document) ?? '';
     const flagOf = Object.hasOwn(SECTIONS, name) ? SECTIONS[name] : undefined;
-    if (flagOf === undefined) set(name, content, place);
-    else if (typeof content === 'object' && content !== null)
-      for (const [inner, one] of Object.entries(content)) set(flagOf(inner), one, `${place}: ${inner}`);
-    else if (content !== '') throw new ConfigError(`${place}: expected a map with lines such as "cert-file: /path"`);
+    if (flagOf === undefined) {
+      set(name, content, place);
+    } else if (typeof content === 'object' && content !== null) {
+      for (const [inner, one] of Object.entries(content)) {
+        set(flagOf(inner), one, `${place}: ${inner}`);
+      }
+    } else if (content !== '') {
+      throw new ConfigError(`${place}: expected a map with lines such as "cert-file: /path"`);
+    }
   }
   return { given, warnings };
 }
@@ -69,9 +85,13 @@ function asText(flag: string, value: unknown, place: string): string {
   if (typeof value === 'string') return value === 'null' ? '' : value;
   if (Array.isArray(value)) return value.join();
   const entries = Object.entries(value as Record<string, string | string[]>);
-  if (flag === 'initial-cluster')
+  if (flag === 'initial-cluster') {
     return entries.flatMap(([name, urls]) => [urls].flat().map((url) => `${name}=${url}`)).join();
-  // etcd's sample file has sections for features that raftkv does not have, in which nothing is enabled.
-  if (findOption(flag) === undefined) return entries.flatMap(([, inner]) => (inner === 'false' ? [] : inner)).join('');
+  }
+  // etcd's sample file has sections for features that raftkv does not have, in which nothing is
+  // enabled.
+  if (findOption(flag) === undefined) {
+    return entries.flatMap(([, inner]) => (inner === 'false' ? [] : inner)).join('');
+  }
   throw new ConfigError(`${place}: expected a single value, found a map`);
 }

@@ -1,4 +1,4 @@
-import { splitCommandLine, type FlagWord } from '../lib/go-flags.js';
+import { type FlagWord, splitCommandLine } from '../lib/go-flags.js';
 import { didYouMean, nearest } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import { boolean, type Given } from './option.js';
@@ -14,9 +14,16 @@ export interface GatheredOptions {
 
 /** Flags that select or stand for options. */
 const FLAGS_WITHOUT_OPTION: readonly string[] = ['config-file', 'feature-gates'];
-const FLAGS: readonly string[] = [...FLAGS_WITHOUT_OPTION, ...optionKeys.map((key) => options[key].flag)];
+const FLAGS: readonly string[] = [
+  ...FLAGS_WITHOUT_OPTION,
+  ...optionKeys.map((key) => options[key].flag),
+];
 
-/** Reads flags as Go's flag package does: `--name n1`, `--name=n1` and `-name n1`. @throws ConfigError */
+/**
+ * Reads flags as Go's flag package does: `--name n1`, `--name=n1` and `-name n1`.
+ *
+ * @throws ConfigError
+ */
 export function parseServerFlags(argv: readonly string[]): Map<string, Given> {
   const { flags, args, dashed } = splitCommandLine(argv, {
     read: readServerFlag,
@@ -24,7 +31,9 @@ export function parseServerFlags(argv: readonly string[]): Map<string, Given> {
   });
   const stray = dashed === null ? args[0] : '--';
   if (stray !== undefined) throw notFlag(stray);
-  return new Map([...flags].map(([flag, text]) => [currentName(flag), { place: `--${flag}`, text }]));
+  return new Map(
+    [...flags].map(([flag, text]) => [currentName(flag), { place: `--${flag}`, text }]),
+  );
 }
 
 function readServerFlag(word: string): FlagWord {
@@ -37,7 +46,9 @@ function readServerFlag(word: string): FlagWord {
 }
 
 function notFlag(word: string): ConfigError {
-  return new ConfigError(`"${word}" is not a flag: raftkv server takes only flags, such as --name n1`);
+  return new ConfigError(
+    `"${word}" is not a flag: raftkv server takes only flags, such as --name n1`,
+  );
 }
 
 /** Undefined when `raftkv server` has no such flag. */
@@ -56,28 +67,47 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
 }
 
 /**
- * Variables of the command-line client, those that Kubernetes sets for a Service with the name raftkv or etcd, those of images of
- * etcd, and those that `watch` and `lock` set for the program that they run.
+ * Variables of the command-line client, those that Kubernetes sets for a Service with the name
+ * raftkv or etcd, those of images of etcd, and those that `watch` and `lock` set for the program
+ * that they run.
  */
-const OTHER_VARIABLES =
-  /^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|CACERT|CERT|KEY|INSECURE_.*|USER|PASSWORD|AUTH_JWT_TOKEN|WATCH_.*)$|^(RAFTKV|ETCD)_(SERVICE|PORT)(_.*)?$|^ETCD_(VERSION|VER|UNSUPPORTED_ARCH|(WATCH|LOCK)_.*)$/;
+const OTHER_VARIABLES = new RegExp(
+  [
+    '^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$',
+    '^RAFTKV_(CACERT|CERT|KEY|INSECURE_.*|USER|PASSWORD|AUTH_JWT_TOKEN)$',
+    '^(RAFTKV|ETCD)_(SERVICE|PORT)(_.*)?$',
+    '^ETCD_(VERSION|VER|UNSUPPORTED_ARCH|(WATCH|LOCK)_.*)$',
+  ].join('|'),
+);
 
 /**
- * Reads the variables RAFTKV_* and, for those who replace etcd, ETCD_*, by flag name. RAFTKV_* have precedence. Ignores empty
- * values, as etcd does. Unknown names only cause a warning.
+ * Reads the variables RAFTKV_* and, for those who replace etcd, ETCD_*, by flag name. RAFTKV_* have
+ * precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
  */
-export function readEnvironment(environment: Environment): { given: Map<string, Given>; warnings: string[] } {
+export function readEnvironment(environment: Environment): {
+  given: Map<string, Given>;
+  warnings: string[];
+} {
   const etcd = new Map<string, Given>();
   const own = new Map<string, Given>();
   const warnings: string[] = [];
   for (const [place, text] of Object.entries(environment)) {
     const [, prefix, name = ''] = /^(RAFTKV|ETCD)_(.*)/.exec(place) ?? [];
-    if (prefix === undefined || text === undefined || text === '' || OTHER_VARIABLES.test(place)) continue;
+    if (prefix === undefined || text === undefined || text === '' || OTHER_VARIABLES.test(place)) {
+      continue;
+    }
     const flag = currentName(name.toLowerCase().replaceAll('_', '-'));
-    if (isBooleanFlag(flag) !== undefined) (prefix === 'ETCD' ? etcd : own).set(flag, { place, text });
-    else {
-      const meant = nearest(environmentName(flag), FLAGS.map(environmentName))?.replace('RAFTKV', prefix);
-      warnings.push(`unknown environment variable ${place}${meant === undefined ? '' : `; did you mean ${meant}?`}`);
+    if (isBooleanFlag(flag) !== undefined) {
+      (prefix === 'ETCD' ? etcd : own).set(flag, { place, text });
+    } else {
+      const meant = nearest(environmentName(flag), FLAGS.map(environmentName))?.replace(
+        'RAFTKV',
+        prefix,
+      );
+      warnings.push(
+        'unknown environment variable ' +
+          `${place}${meant === undefined ? '' : `; did you mean ${meant}?`}`,
+      );
     }
   }
   return { given: new Map([...etcd, ...own]), warnings };

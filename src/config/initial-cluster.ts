@@ -8,7 +8,12 @@ export interface InitialMember {
   readonly peerURLs: readonly string[];
 }
 
-/** Parses `n1=http://h1:2380,n2=http://h2:2380`. A member with several peer URLs has an entry for each. @throws ConfigError */
+/**
+ * Parses `n1=http://h1:2380,n2=http://h2:2380`. A member with several peer URLs has an entry for
+ * each.
+ *
+ * @throws ConfigError
+ */
 export function parseInitialCluster(text: string, option = '--initial-cluster'): InitialMember[] {
   const members = new Map<string, string[]>();
   const ownerByUrl = new Map<string, string>();
@@ -20,7 +25,9 @@ export function parseInitialCluster(text: string, option = '--initial-cluster'):
     }
     const { url } = parseUrl(option, part.slice(equals + 1));
     const owner = ownerByUrl.get(url);
-    if (owner === name) throw new ConfigError(`${option}: ${name}=${url} is listed twice; list it once`);
+    if (owner === name) {
+      throw new ConfigError(`${option}: ${name}=${url} is listed twice; list it once`);
+    }
     if (owner !== undefined) {
       throw new ConfigError(`${option}: ${owner} and ${name} have the same URL ${url}`);
     }
@@ -40,8 +47,8 @@ export interface IdentifiedMember extends InitialMember {
 }
 
 /**
- * Derives the id of a member as etcd does: the first eight bytes of the SHA-1 hash of its sorted peer URLs and the cluster token.
- * All members compute the same ids from the same flags.
+ * Derives the id of a member as etcd does: the first eight bytes of the SHA-1 hash of its sorted
+ * peer URLs and the cluster token. All members compute the same ids from the same flags.
  */
 export function memberIdOf(peerURLs: readonly string[], clusterToken: string): bigint {
   const hash = createHash('sha1');
@@ -49,7 +56,10 @@ export function memberIdOf(peerURLs: readonly string[], clusterToken: string): b
   return hash.update(clusterToken).digest().readBigUInt64BE(0);
 }
 
-/** Derives the cluster id as etcd does: the first eight bytes of the SHA-1 hash of the sorted member ids. */
+/**
+ * Derives the cluster id as etcd does: the first eight bytes of the SHA-1 hash of the sorted member
+ * ids.
+ */
 export function clusterIdOf(memberIds: readonly bigint[]): bigint {
   const hash = createHash('sha1');
   const bytes = Buffer.alloc(8);

@@ -1,11 +1,14 @@
-import { CIPHER_SUITES } from '../tls/port-tls.js';
 import { formatGoDuration, parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
 import { didYouMean } from '../lib/names.js';
+import { CIPHER_SUITES } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
-import { parseInitialCluster, type InitialMember } from './initial-cluster.js';
-import { parseUrls, type HostPort } from './urls.js';
+import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
+import { type HostPort, parseUrls } from './urls.js';
 
-/** An option of `raftkv server`. Flag, environment variable, key of the file, help and documentation follow from it. */
+/**
+ * An option of `raftkv server`. Flag, environment variable, key of the file, help and documentation
+ * follow from it.
+ */
 export interface Option<T> {
   /** The name in etcd, if etcd has the option. */
   readonly flag: string;
@@ -32,9 +35,19 @@ export interface Kind<T> {
   parse(text: string, option: string): T;
 }
 
-export function option<T>(flag: string, kind: Kind<T>, defaultText: string, help: string): Option<T>;
-export function option<T>(flag: string, kind: Kind<T>, defaultText: null, help: string): Option<T | null>;
-export function option<T>(flag: string, kind: Kind<T>, defaultText: string | null, help: string): Option<T | null> {
+interface Definition<T, Default> extends Pick<Option<T>, 'flag' | 'help'> {
+  readonly kind: Kind<T>;
+  readonly defaultText: Default;
+}
+
+export function option<T>(definition: Definition<T, string>): Option<T>;
+export function option<T>(definition: Definition<T, null>): Option<T | null>;
+export function option<T>({
+  flag,
+  kind,
+  defaultText,
+  help,
+}: Definition<T, string | null>): Option<T | null> {
   const read = (text: string | undefined, place: string): T | null => {
     const given = text ?? defaultText;
     return given === null ? null : kind.parse(given, place);
@@ -51,7 +64,9 @@ export const hostAndPort: Kind<string> = {
   label: 'host:port',
   parse(given, name) {
     if (/^\S+:\d+$/.test(given)) return given;
-    throw new ConfigError(`${name}: expected a host and a port such as localhost:4317, found "${given}"`);
+    throw new ConfigError(
+      `${name}: expected a host and a port such as localhost:4317, found "${given}"`,
+    );
   },
 };
 
@@ -78,7 +93,10 @@ export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): 
 
 /** A duration such as 10s. In milliseconds. */
 export function duration(leastMs: number, mostMs: number): Kind<number> {
-  return { label: 'duration', parse: (given, name) => boundedMs(parseGoDuration(given), given, name, leastMs, mostMs) };
+  return {
+    label: 'duration',
+    parse: (given, name) => boundedMs(parseGoDuration(given), given, name, leastMs, mostMs),
+  };
 }
 
 /** A number of milliseconds, or a duration: as etcd's two Raft intervals. */
@@ -88,10 +106,18 @@ export function milliseconds(leastMs: number, mostMs: number): Kind<number> {
   return { label: 'milliseconds', parse };
 }
 
-function boundedMs(valueMs: number | null, given: string, name: string, leastMs: number, mostMs: number): number {
+function boundedMs(
+  valueMs: number | null,
+  given: string,
+  name: string,
+  leastMs: number,
+  mostMs: number,
+): number {
   if (valueMs !== null && valueMs >= leastMs && valueMs <= mostMs) return valueMs;
   const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
-  throw new ConfigError(`${name}: expected a duration such as 500ms, 10s or 2h, ${bounds}, found "${given}"`);
+  throw new ConfigError(
+    `${name}: expected a duration such as 500ms, 10s or 2h, ${bounds}, found "${given}"`,
+  );
 }
 
 export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
@@ -148,12 +174,23 @@ export const cipherSuites: Kind<readonly string[]> = {
     const suites = list.parse(given, name);
     const stranger = suites.find((suite) => !CIPHER_SUITES.includes(suite));
     if (stranger === undefined) return suites;
-    throw new ConfigError(`${name}: unknown cipher suite "${stranger}"${didYouMean(stranger, CIPHER_SUITES)}`);
+    throw new ConfigError(
+      `${name}: unknown cipher suite "${stranger}"${didYouMean(stranger, CIPHER_SUITES)}`,
+    );
   },
 };
 
-/** The options of lumberjack, which etcd uses: MiB, days, and the number of old files to keep. 0: all. */
-const DEFAULT_ROTATION = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, compress: false };
+/**
+ * The options of lumberjack, which etcd uses: MiB, days, and the number of old files to keep. 0:
+ * all.
+ */
+const DEFAULT_ROTATION = {
+  maxsize: 100,
+  maxage: 0,
+  maxbackups: 0,
+  localtime: false,
+  compress: false,
+};
 export type LogRotation = Readonly<typeof DEFAULT_ROTATION>;
 
 export const logRotation: Kind<LogRotation> = {
@@ -162,7 +199,9 @@ export const logRotation: Kind<LogRotation> = {
     try {
       // Go's JSON decoder ignores case.
       const found = JSON.parse(given || '{}') as Record<string, unknown>;
-      const entries = Object.entries(found).map(([key, value]) => [key.toLowerCase(), value] as const);
+      const entries = Object.entries(found).map(
+        ([key, value]) => [key.toLowerCase(), value] as const,
+      );
       const isRight = entries.every(
         ([key, value]) => typeof value === typeof DEFAULT_ROTATION[key as keyof LogRotation],
       );
@@ -170,6 +209,8 @@ export const logRotation: Kind<LogRotation> = {
     } catch {
       // The same error as for other wrong values.
     }
-    throw new ConfigError(`${name}: expected JSON such as ${JSON.stringify(DEFAULT_ROTATION)}, found "${given}"`);
+    throw new ConfigError(
+      `${name}: expected JSON such as ${JSON.stringify(DEFAULT_ROTATION)}, found "${given}"`,
+    );
   },
 };

@@ -5,7 +5,7 @@ import type { PeerSecret } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionValues } from './options.js';
-import { isLoopback, type HostPort } from './urls.js';
+import { type HostPort, isLoopback } from './urls.js';
 
 const MIN_CHARACTERS = 32;
 const MAX_SECRETS = 2;
@@ -24,14 +24,19 @@ export function readPeerSecret(
     .map((line) => line.trim());
   const secrets = lines.filter((line) => line !== '').map((line) => Buffer.from(line));
   const [first, ...others] = secrets;
-  if (first === undefined) throw new ConfigError(`${shown} is empty; create a secret with: openssl rand -hex 32`);
+  if (first === undefined) {
+    throw new ConfigError(`${shown} is empty; create a secret with: openssl rand -hex 32`);
+  }
   if (secrets.length > MAX_SECRETS) {
-    throw new ConfigError(`${shown} has ${secrets.length} secrets, expected one, or two while it is being replaced`);
+    throw new ConfigError(
+      `${shown} has ${secrets.length} secrets, expected one, or two while it is being replaced`,
+    );
   }
   const short = secrets.find(({ length }) => length < MIN_CHARACTERS);
   if (short !== undefined) {
     throw new ConfigError(
-      `${shown} has a secret of ${short.length} characters, expected at least ${MIN_CHARACTERS}; create one with: openssl rand -hex 32`,
+      `${shown} has a secret of ${short.length} characters, ` +
+        `expected at least ${MIN_CHARACTERS}; create one with: openssl rand -hex 32`,
     );
   }
   return { secrets: [first, ...others], isOptional: peerSecretOptional };
@@ -43,7 +48,9 @@ function read(path: string, shown: string): string {
   } catch (thrown) {
     const { code, message } = asError(thrown) as NodeJS.ErrnoException;
     if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
-    if (code === 'EACCES') throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+    if (code === 'EACCES') {
+      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+    }
     throw new ConfigError(`${shown} cannot be read: ${message}`);
   }
 }
@@ -58,7 +65,10 @@ interface PeerPort extends SecretOptions {
   readonly peerTls: Pick<TlsPlan, 'requiresClientCertificate'>;
 }
 
-/** Warns when anybody who reaches the peer port could act as a member, and when other users can read the secret. */
+/**
+ * Warns when anybody who reaches the peer port could act as a member, and when other users can read
+ * the secret.
+ */
 export function peerSecretWarnings(
   { listenPeerUrls, peerTls, peerSecretFile, peerSecretOptional }: PeerPort,
   nameOf: NameOf,
@@ -74,12 +84,14 @@ export function peerSecretWarnings(
         ? `set ${nameOf('peerSecretFile')}, or use TLS with ${nameOf('peerClientCertAuth')}`
         : `remove ${nameOf('peerSecretOptional')} when all members have the secret`;
     warnings.push(
-      `${nameOf('listenPeerUrls')} ${open.url}: anybody who reaches this port can act as a member, and so read and change all data; ${remedy}`,
+      `${nameOf('listenPeerUrls')} ${open.url}: anybody who reaches this port can act as a ` +
+        `member, and so read and change all data; ${remedy}`,
     );
   }
   if (peerSecretFile !== null && isReadableByOthers(peerSecretFile)) {
     warnings.push(
-      `${nameOf('peerSecretFile')} ${peerSecretFile} is accessible to other users; run chmod 600 ${peerSecretFile}`,
+      `${nameOf('peerSecretFile')} ${peerSecretFile} is accessible to other users; ` +
+        `run chmod 600 ${peerSecretFile}`,
     );
   }
   return warnings;

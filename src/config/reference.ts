@@ -5,9 +5,15 @@ import { environmentName, groups, optionKeys, options } from './options.js';
 export function optionReference(): string {
   const rows = optionKeys.map((key) => {
     const { flag, kind, defaultText, help } = options[key];
-    return `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`;
+    return (
+      `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ` +
+      `${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`
+    );
   });
-  return ['| Flag and key | Value | Default | Description |\n| --- | --- | --- | --- |\n', ...rows].join('');
+  return [
+    '| Flag and key | Value | Default | Description |\n| --- | --- | --- | --- |\n',
+    ...rows,
+  ].join('');
 }
 
 /** The text of config/raftkv.example.yaml: every key with its default, commented out. */
@@ -17,17 +23,23 @@ export function exampleFile(): string {
     '#',
     '#   raftkv server --config-file raftkv.yaml',
     '#',
-    `# Flags (--name) override environment variables (${environmentName('name')}), which override this file. The file can also be JSON.`,
+    `# Flags (--name) override environment variables (${environmentName('name')}), ` +
+      'which override this file. The file can also be JSON.',
     ...inGroups(
       (group) => ['', `# ---- ${group} ----`],
       ({ flag, defaultText, help }) => [
         '',
         `# ${help}`,
-        `# ${flag}:${defaultText === null ? '' : /^$|\{/.test(defaultText) ? ` '${defaultText}'` : ` ${defaultText}`}`.trimEnd(),
+        `# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
       ],
     ),
     '',
   ].join('\n');
+}
+
+function yamlOf(defaultText: string | null): string {
+  if (defaultText === null) return '';
+  return /^$|\{/.test(defaultText) ? `'${defaultText}'` : defaultText;
 }
 
 /** The output of `raftkv server --help`. */
@@ -35,8 +47,10 @@ export function serverHelp(): string {
   return [
     'raftkv server [flags]',
     '',
-    'Runs a member of a cluster. Without flags, it starts a single-member cluster on localhost:2379.',
-    'Every flag can also be set as an environment variable (RAFTKV_NAME for --name) or in --config-file.',
+    'Runs a member of a cluster. Without flags, ' +
+      'it starts a single-member cluster on localhost:2379.',
+    'Every flag can also be set as an environment variable (RAFTKV_NAME for --name) or in ' +
+      '--config-file.',
     'Flags override environment variables, which override the file.',
     ...inGroups(
       (group) => ['', `${group}:`],
@@ -62,7 +76,10 @@ export function serverHelp(): string {
   ].join('\n');
 }
 
-function inGroups(heading: (group: string) => string[], lines: (option: Option<unknown>) => string[]): string[] {
+function inGroups(
+  heading: (group: string) => string[],
+  lines: (option: Option<unknown>) => string[],
+): string[] {
   return Object.entries(groups).flatMap(([group, members]) => [
     ...heading(group),
     ...Object.values<Option<unknown>>(members).flatMap(lines),

@@ -2,13 +2,16 @@ import { isAbsolute, relative, resolve } from 'node:path';
 import { parseGoDuration } from '../lib/go-flags.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
-import { identifyCluster, type IdentifiedMember } from './initial-cluster.js';
-import { options, type NameOf, type OptionValues } from './options.js';
+import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
+import { type NameOf, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
-import { advertised, isLoopback, isWildcard, parseUrl, type HostPort } from './urls.js';
+import { advertised, type HostPort, isLoopback, isWildcard, parseUrl } from './urls.js';
 
-/** The valid configuration of a server. Most options keep the name and value of their definition; the others are listed here. */
+/**
+ * The valid configuration of a server. Most options keep the name and value of their definition;
+ * the others are listed here.
+ */
 export interface ServerConfig extends Omit<OptionValues, ResolvedKey> {
   readonly dataDir: string;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
@@ -23,7 +26,10 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey> {
   /** Null: the history is compacted only on request. */
   readonly autoCompaction: AutoCompaction | null;
   /** How often the leader compares the members. Null: never. */
-  readonly comparison: { readonly intervalMs: number | null; readonly compactionIntervalMs: number | null };
+  readonly comparison: {
+    readonly intervalMs: number | null;
+    readonly compactionIntervalMs: number | null;
+  };
   /** Null: this member writes no backups. */
   readonly backups: BackupPlan | null;
   /** TLS for the client, metrics and HTTP ports. */
@@ -61,8 +67,9 @@ export interface BackupPlan {
 }
 
 /**
- * What a member without data starts with: the members in `--initial-cluster`, and the ids that follow from them and from the cluster
- * token. A member with data ignores these options, as in etcd.
+ * What a member without data starts with: the members in `--initial-cluster`, and the ids that
+ * follow from them and from the cluster token. A member with data ignores these options, as in
+ * etcd.
  */
 export interface Bootstrap {
   /** In ascending order of their ids. */
@@ -93,7 +100,11 @@ const DEFAULT_RETENTION = { periodic: '1h', revision: '0' } as const;
 export const flagOf: NameOf = (key) => `--${options[key].flag}`;
 
 /** Derives the options that were not given, and checks all of them together. @throws ConfigError */
-export function resolveConfig(values: OptionValues, nameOf: NameOf, stderrIsTerminal: boolean): ServerConfig {
+export function resolveConfig(
+  values: OptionValues,
+  nameOf: NameOf,
+  stderrIsTerminal: boolean,
+): ServerConfig {
   checkName(values.name, nameOf);
   checkTimes(values.heartbeatIntervalMs, values.electionTimeoutMs, nameOf);
   checkPorts(values, nameOf);
@@ -130,13 +141,16 @@ export function resolveConfig(values: OptionValues, nameOf: NameOf, stderrIsTerm
 
 function checkName(name: string, nameOf: NameOf): void {
   if (/^[^\s,=/\\\0]+$/.test(name)) return;
-  throw new ConfigError(`${nameOf('name')}: expected a name without spaces, commas, "=" and slashes, found "${name}"`);
+  throw new ConfigError(
+    `${nameOf('name')}: expected a name without spaces, commas, "=" and slashes, found "${name}"`,
+  );
 }
 
 function checkTimes(heartbeatMs: number, electionMs: number, nameOf: NameOf): void {
   if (electionMs >= 5 * heartbeatMs) return;
   throw new ConfigError(
-    `${nameOf('electionTimeoutMs')} ${electionMs} ms is too short for ${nameOf('heartbeatIntervalMs')} ${heartbeatMs} ms; ` +
+    `${nameOf('electionTimeoutMs')} ${electionMs} ms is too short for ` +
+      `${nameOf('heartbeatIntervalMs')} ${heartbeatMs} ms; ` +
       `it must be at least 5 times as long (${5 * heartbeatMs} ms)`,
   );
 }
@@ -144,21 +158,27 @@ function checkTimes(heartbeatMs: number, electionMs: number, nameOf: NameOf): vo
 /** Names that the data directory uses itself for its databases. */
 const RESERVED = /^(raft|kv-[01]|lock)(\/|$)/;
 
-/** The log may be inside the data directory, but not in a place that the data directory uses itself. @throws ConfigError */
+/**
+ * The log may be inside the data directory, but not in a place that the data directory uses itself.
+ *
+ * @throws ConfigError
+ */
 export function checkWalDir(dataDir: string, walDir: string | null, nameOf: NameOf): void {
   if (walDir === null) return;
   const path = relative(dataDir, walDir);
   if (path !== '' && !RESERVED.test(path)) return;
   const problem = path === '' ? 'is the same as' : 'is reserved by the data in';
   throw new ConfigError(
-    `${nameOf('walDir')} ${walDir} ${problem} ${nameOf('dataDir')} ${dataDir}; use another directory`,
+    `${nameOf('walDir')} ${walDir} ${problem} ${nameOf('dataDir')} ${dataDir}; ` +
+      'use another directory',
   );
 }
 
 function checkLogRotation({ enableLogRotation, logOutputs }: OptionValues, nameOf: NameOf): void {
   if (!enableLogRotation || !logOutputs.every(isStream)) return;
   throw new ConfigError(
-    `${nameOf('enableLogRotation')} needs a log file, but ${nameOf('logOutputs')} is ${logOutputs.join()}; add a file`,
+    `${nameOf('enableLogRotation')} needs a log file, ` +
+      `but ${nameOf('logOutputs')} is ${logOutputs.join()}; add a file`,
   );
 }
 
@@ -167,25 +187,41 @@ function isStream(output: string): boolean {
   return ['default', 'stderr', 'stdout', 'systemd/journal'].includes(output);
 }
 
-const LISTEN_KEYS = ['listenPeerUrls', 'listenClientUrls', 'listenMetricsUrls', 'listenClientHttpUrls'] as const;
+const LISTEN_KEYS = [
+  'listenPeerUrls',
+  'listenClientUrls',
+  'listenMetricsUrls',
+  'listenClientHttpUrls',
+] as const;
 
 function checkPorts(values: OptionValues, nameOf: NameOf): void {
   const all = LISTEN_KEYS.flatMap((key) => values[key].map((at) => ({ key, at })));
   for (const [position, { key, at }] of all.entries()) {
-    const other = all.slice(position + 1).find((later) => later.key !== key && isSamePort(at, later.at));
+    const other = all
+      .slice(position + 1)
+      .find((later) => later.key !== key && isSamePort(at, later.at));
     if (other === undefined) continue;
     throw new ConfigError(
-      `${nameOf(key)} ${at.url} and ${nameOf(other.key)} ${other.at.url} use the same port; give each its own`,
+      `${nameOf(key)} ${at.url} and ${nameOf(other.key)} ${other.at.url} use the same port; ` +
+        'give each its own',
     );
   }
 }
 
 function isSamePort(a: HostPort, b: HostPort): boolean {
   if (a.socketPath !== null || b.socketPath !== null) return a.socketPath === b.socketPath;
-  return a.port !== 0 && a.port === b.port && (a.host === b.host || isWildcard(a.host) || isWildcard(b.host));
+  return (
+    a.port !== 0 &&
+    a.port === b.port &&
+    (a.host === b.host || isWildcard(a.host) || isWildcard(b.host))
+  );
 }
 
-function bootstrapOf(values: OptionValues, peerUrls: readonly HostPort[], nameOf: NameOf): Bootstrap {
+function bootstrapOf(
+  values: OptionValues,
+  peerUrls: readonly HostPort[],
+  nameOf: NameOf,
+): Bootstrap {
   const { name, initialCluster, initialClusterToken, listenPeerUrls } = values;
   if (initialCluster instanceof ConfigError) throw initialCluster;
   const ownUrls = peerUrls.map(({ url }) => url);
@@ -194,16 +230,20 @@ function bootstrapOf(values: OptionValues, peerUrls: readonly HostPort[], nameOf
   if (own === undefined) {
     const names = members.map((member) => member.name).join(', ');
     throw new ConfigError(
-      `${nameOf('name')} ${name} is not in ${nameOf('initialCluster')} (${names}); use one of these names, or add ${name}`,
+      `${nameOf('name')} ${name} is not in ${nameOf('initialCluster')} (${names}); ` +
+        `use one of these names, or add ${name}`,
     );
   }
   if (own.peerURLs.toSorted().join() !== ownUrls.toSorted().join()) {
     throw new ConfigError(
-      `${nameOf('initialCluster')} has ${name}=${own.peerURLs.join()}, but ${nameOf('initialAdvertisePeerUrls')} is ${ownUrls.join()}; make them equal`,
+      `${nameOf('initialCluster')} has ${name}=${own.peerURLs.join()}, ` +
+        `but ${nameOf('initialAdvertisePeerUrls')} is ${ownUrls.join()}; make them equal`,
     );
   }
   if (listenPeerUrls.length === 0 && members.length > 1) {
-    throw new ConfigError(`${nameOf('listenPeerUrls')} is empty, but the cluster has other members; add a peer URL`);
+    throw new ConfigError(
+      `${nameOf('listenPeerUrls')} is empty, but the cluster has other members; add a peer URL`,
+    );
   }
   const identified = identifyCluster(members, initialClusterToken);
   const memberId = identified.members.find((member) => member.name === name)?.id ?? 0n;
@@ -222,7 +262,9 @@ function autoCompactionOf(values: OptionValues, nameOf: NameOf): AutoCompaction 
   const name = nameOf('autoCompactionRetention');
   const isNumber = /^\d{1,15}$/.test(text);
   if (mode === 'revision') {
-    if (!isNumber) throw new ConfigError(`${name}: expected a number of revisions, found "${text}"`);
+    if (!isNumber) {
+      throw new ConfigError(`${name}: expected a number of revisions, found "${text}"`);
+    }
     return Number(text) === 0 ? null : { mode, retainedRevisions: Number(text) };
   }
   const retentionMs = isNumber ? Number(text) * HOUR_MS : parseGoDuration(text);
@@ -230,16 +272,21 @@ function autoCompactionOf(values: OptionValues, nameOf: NameOf): AutoCompaction 
   if (retentionMs !== null && retentionMs >= MIN_RETENTION_MS && retentionMs <= MAX_RETENTION_MS) {
     return { mode, retentionMs };
   }
-  throw new ConfigError(`${name}: expected a duration such as 30m or 24h, a number of hours, or 0, found "${text}"`);
+  throw new ConfigError(
+    `${name}: expected a duration such as 30m or 24h, a number of hours, or 0, found "${text}"`,
+  );
 }
 
 function backupsOf(values: OptionValues, dataDir: string, nameOf: NameOf): BackupPlan | null {
   const { backupDir: directory, backupIntervalMs: intervalMs, backupRetention: retention } = values;
   if (directory === null) return null;
   const path = relative(resolve(dataDir), resolve(directory));
-  if (path === '..' || path.startsWith('../') || isAbsolute(path)) return { directory, intervalMs, retention };
+  if (path === '..' || path.startsWith('../') || isAbsolute(path)) {
+    return { directory, intervalMs, retention };
+  }
   throw new ConfigError(
-    `${nameOf('backupDir')} ${directory} is inside ${nameOf('dataDir')} ${dataDir}: backups would be lost with the data; ` +
+    `${nameOf('backupDir')} ${directory} is inside ${nameOf('dataDir')} ${dataDir}: ` +
+      'backups would be lost with the data; ' +
       'use another directory',
   );
 }
@@ -254,19 +301,30 @@ export function configWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   ];
   if (quotaBytes !== null && quotaBytes > LARGE_QUOTA_BYTES) {
     warnings.push(
-      `${nameOf('quotaBackendBytes')} ${quotaBytes} is above 8 GiB: members take long to start and to join the cluster`,
+      `${nameOf('quotaBackendBytes')} ${quotaBytes} is above 8 GiB: ` +
+        'members take long to start and to join the cluster',
     );
   }
   if (authToken.kind === 'jwt' && authToken.unknown.length > 0) {
-    warnings.push(`${nameOf('authToken')}: jwt has no option ${authToken.unknown.join(', ')}; remove it`);
+    warnings.push(
+      `${nameOf('authToken')}: jwt has no option ${authToken.unknown.join(', ')}; remove it`,
+    );
   }
   if (config.unsafeNoFsync) {
-    warnings.push(`${nameOf('unsafeNoFsync')}: a crash of the machine loses acknowledged writes and votes`);
+    warnings.push(
+      `${nameOf('unsafeNoFsync')}: a crash of the machine loses acknowledged writes and votes`,
+    );
   }
   if (maxRequestBytes === MOST_REQUEST_BYTES) {
-    warnings.push(`${nameOf('maxRequestBytes')}: requests above ${MOST_REQUEST_BYTES} bytes are always rejected`);
+    warnings.push(
+      `${nameOf('maxRequestBytes')}: ` +
+        `requests above ${MOST_REQUEST_BYTES} bytes are always rejected`,
+    );
   } else if (maxRequestBytes > LARGE_REQUEST_BYTES) {
-    warnings.push(`${nameOf('maxRequestBytes')} ${maxRequestBytes}: requests above 10 MiB delay all other requests`);
+    warnings.push(
+      `${nameOf('maxRequestBytes')} ${maxRequestBytes}: ` +
+        'requests above 10 MiB delay all other requests',
+    );
   }
   return warnings;
 }
@@ -281,13 +339,20 @@ function advertisedUrlWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   for (const key of ['initialAdvertisePeerUrls', 'advertiseClientUrls'] as const) {
     for (const { url, host, port, socketPath } of config[key]) {
       const name = `${nameOf(key)} ${url}`;
-      if (isWildcard(host)) warnings.push(`${name} is a wildcard address: use the address of this machine`);
-      else if (spansMachines && isLoopback(host)) {
+      if (isWildcard(host)) {
+        warnings.push(`${name} is a wildcard address: use the address of this machine`);
+      } else if (spansMachines && isLoopback(host)) {
         warnings.push(
-          `${name} is a loopback address, but the cluster has members on other machines: use an address they can reach`,
+          `${name} is a loopback address, but the cluster has members on other machines: ` +
+            'use an address they can reach',
         );
       }
-      if (key === 'initialAdvertisePeerUrls' && members.length > 1 && port === 0 && socketPath === null) {
+      if (
+        key === 'initialAdvertisePeerUrls' &&
+        members.length > 1 &&
+        port === 0 &&
+        socketPath === null
+      ) {
         warnings.push(`${name} has port 0: other members cannot connect; set the port`);
       }
     }

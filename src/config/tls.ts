@@ -1,17 +1,24 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { SecureVersion } from 'node:tls';
+import type { NamedFile, TlsRules } from '../tls/certificate-files.js';
 import { hasAllowList, notMemberReason } from '../tls/peer-certificate.js';
 import { ciphersOf, type TlsPlan } from '../tls/port-tls.js';
-import type { NamedFile, TlsRules } from '../tls/certificate-files.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionKey, OptionValues } from './options.js';
-import { isLoopback, type HostPort } from './urls.js';
+import { type HostPort, isLoopback } from './urls.js';
 
 type FileKey = { [K in OptionKey]: OptionValues[K] extends string | null ? K : never }[OptionKey];
 
-/** The TLS settings for client and peer traffic. @throws ConfigError when TLS options contradict each other or are incomplete */
-export function tlsPlans(values: OptionValues, nameOf: NameOf): { readonly client: TlsPlan; readonly peer: TlsPlan } {
+/**
+ * The TLS settings for client and peer traffic.
+ *
+ * @throws ConfigError when TLS options contradict each other or are incomplete
+ */
+export function tlsPlans(
+  values: OptionValues,
+  nameOf: NameOf,
+): { readonly client: TlsPlan; readonly peer: TlsPlan } {
   const rules = rulesOf(values, nameOf);
   const file = (key: FileKey): NamedFile | null => {
     const path = values[key];
@@ -29,7 +36,12 @@ export function tlsPlans(values: OptionValues, nameOf: NameOf): { readonly clien
     rules,
   };
   const peer: TlsPlan = {
-    ...pairs(file, nameOf, ['peerCertFile', 'peerKeyFile'], ['peerClientCertFile', 'peerClientKeyFile']),
+    ...pairs(
+      file,
+      nameOf,
+      ['peerCertFile', 'peerKeyFile'],
+      ['peerClientCertFile', 'peerClientKeyFile'],
+    ),
     ca: file('peerTrustedCaFile'),
     crl: file('peerCrlFile'),
     isAuto: values.peerAutoTls && values.peerCertFile === null,
@@ -43,31 +55,53 @@ export function tlsPlans(values: OptionValues, nameOf: NameOf): { readonly clien
     const [cn, hostname] = [nameOf('peerCertAllowedCn'), nameOf('peerCertAllowedHostname')];
     throw new ConfigError(`${cn} and ${hostname} cannot be used together`);
   }
-  const needs = (urls: readonly HostPort[], plan: TlsPlan, [listen, cert, key, auto, auth]: readonly OptionKey[]) =>
-    checkPort(urls, plan, { listen, cert, key, auto, auth }, nameOf);
-  needs(values.listenClientUrls, client, ['listenClientUrls', 'certFile', 'keyFile', 'autoTls', 'clientCertAuth']);
+  const needs = (
+    urls: readonly HostPort[],
+    plan: TlsPlan,
+    [listen, cert, key, auto, auth]: readonly OptionKey[],
+  ) => checkPort(urls, plan, { listen, cert, key, auto, auth }, nameOf);
+  needs(values.listenClientUrls, client, [
+    'listenClientUrls',
+    'certFile',
+    'keyFile',
+    'autoTls',
+    'clientCertAuth',
+  ]);
   for (const listen of ['listenMetricsUrls', 'listenClientHttpUrls'] as const) {
     needs(values[listen], client, [listen, 'certFile', 'keyFile', 'autoTls', 'clientCertAuth']);
   }
   needs(values.listenPeerUrls, peer, [
-    ...(['listenPeerUrls', 'peerCertFile', 'peerKeyFile', 'peerAutoTls', 'peerClientCertAuth'] as const),
+    ...([
+      'listenPeerUrls',
+      'peerCertFile',
+      'peerKeyFile',
+      'peerAutoTls',
+      'peerClientCertAuth',
+    ] as const),
   ]);
   return { client, peer };
 }
 
 type PortOptions = Record<'listen' | 'cert' | 'key' | 'auto' | 'auth', OptionKey | undefined>;
 
-function checkPort(urls: readonly HostPort[], plan: TlsPlan, keys: PortOptions, nameOf: NameOf): void {
+function checkPort(
+  urls: readonly HostPort[],
+  plan: TlsPlan,
+  keys: PortOptions,
+  nameOf: NameOf,
+): void {
   const name = (key: keyof PortOptions): string => nameOf(keys[key] as OptionKey);
   const secure = urls.find(({ isSecure }) => isSecure);
   if (secure && !plan.cert && !plan.isAuto) {
     throw new ConfigError(
-      `${name('listen')} ${secure.url}: https:// needs ${name('cert')} and ${name('key')}, or ${name('auto')}`,
+      `${name('listen')} ${secure.url}: https:// needs ${name('cert')} and ${name('key')}, ` +
+        `or ${name('auto')}`,
     );
   }
   if (plan.isAuto && plan.requiresClientCertificate) {
     throw new ConfigError(
-      `${name('auto')} cannot verify certificates, but ${name('auth')} requires it; use ${name('cert')} and ${name('key')} instead`,
+      `${name('auto')} cannot verify certificates, but ${name('auth')} requires it; ` +
+        `use ${name('cert')} and ${name('key')} instead`,
     );
   }
 }
@@ -88,14 +122,18 @@ function pairs(
   return { cert, key, clientCert: clientCert ?? cert, clientKey: clientKey ?? key };
 }
 
-function rulesOf({ tlsMinVersion, tlsMaxVersion, cipherSuites }: OptionValues, nameOf: NameOf): TlsRules {
+function rulesOf(
+  { tlsMinVersion, tlsMaxVersion, cipherSuites }: OptionValues,
+  nameOf: NameOf,
+): TlsRules {
   const [min, max] = [nameOf('tlsMinVersion'), nameOf('tlsMaxVersion')];
   if (tlsMinVersion === 'TLS1.3' && tlsMaxVersion === 'TLS1.2') {
     throw new ConfigError(`${min} ${tlsMinVersion} is above ${max} ${tlsMaxVersion}`);
   }
   if (tlsMinVersion === 'TLS1.3' && cipherSuites.length > 0) {
     throw new ConfigError(
-      `${nameOf('cipherSuites')} has no effect on TLS 1.3, the only version that ${min} allows; remove it`,
+      `${nameOf('cipherSuites')} has no effect on TLS 1.3, ` +
+        `the only version that ${min} allows; remove it`,
     );
   }
   return {
@@ -105,9 +143,15 @@ function rulesOf({ tlsMinVersion, tlsMaxVersion, cipherSuites }: OptionValues, n
   };
 }
 
-const VERSIONS: Readonly<Record<'TLS1.2' | 'TLS1.3', SecureVersion>> = { 'TLS1.2': 'TLSv1.2', 'TLS1.3': 'TLSv1.3' };
+const VERSIONS: Readonly<Record<'TLS1.2' | 'TLS1.3', SecureVersion>> = {
+  'TLS1.2': 'TLSv1.2',
+  'TLS1.3': 'TLSv1.3',
+};
 
-/** Warns about TLS options that have no effect on a URL without TLS, and about a certificate that the other members will reject. */
+/**
+ * Warns about TLS options that have no effect on a URL without TLS, and about a certificate that
+ * the other members will reject.
+ */
 export function tlsWarnings(config: TlsOptions, nameOf: NameOf): string[] {
   const { listenClientUrls, listenPeerUrls, clientTls, peerTls } = config;
   const checks = [
@@ -122,22 +166,42 @@ export function tlsWarnings(config: TlsOptions, nameOf: NameOf): string[] {
   return [...ineffective, ...peerCertificateWarnings(config, nameOf)];
 }
 
-/** Without a list of allowed certificates, members accept only one that names the host of its member. */
-function peerCertificateWarnings({ peerTls, initialAdvertisePeerUrls }: TlsOptions, nameOf: NameOf): string[] {
+/**
+ * Without a list of allowed certificates, members accept only one that names the host of its
+ * member.
+ */
+function peerCertificateWarnings(
+  { peerTls, initialAdvertisePeerUrls }: TlsOptions,
+  nameOf: NameOf,
+): string[] {
   const { clientCert, requiresClientCertificate, allowed } = peerTls;
   // A member that has data may have been started without the option, whose default is localhost.
-  const hosts = initialAdvertisePeerUrls.flatMap(({ host, isSecure }) => (isSecure && !isLoopback(host) ? [host] : []));
-  if (clientCert === null || !requiresClientCertificate || hasAllowList(allowed) || hosts.length === 0) return [];
+  const hosts = initialAdvertisePeerUrls.flatMap(({ host, isSecure }) =>
+    isSecure && !isLoopback(host) ? [host] : [],
+  );
+  if (
+    clientCert === null ||
+    !requiresClientCertificate ||
+    hasAllowList(allowed) ||
+    hosts.length === 0
+  ) {
+    return [];
+  }
   let reason: string | null;
   try {
-    reason = notMemberReason(new X509Certificate(readFileSync(clientCert.path)).toLegacyObject(), hosts);
+    reason = notMemberReason(
+      new X509Certificate(readFileSync(clientCert.path)).toLegacyObject(),
+      hosts,
+    );
   } catch {
     return []; // reported when the certificate is loaded
   }
   if (reason === null) return [];
   return [
-    `${clientCert.option} ${clientCert.path}: the other members will reject this member, because ${reason}; ` +
-      `use another certificate, or allow this one on all members with ${nameOf('peerCertAllowedCn')}`,
+    `${clientCert.option} ${clientCert.path}: the other members will reject this member, ` +
+      `because ${reason}; ` +
+      'use another certificate, ' +
+      `or allow this one on all members with ${nameOf('peerCertAllowedCn')}`,
   ];
 }
 

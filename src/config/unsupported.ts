@@ -3,10 +3,14 @@ import { ConfigError } from './errors.js';
 import type { Given } from './option.js';
 import { currentName } from './options.js';
 
-/** Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a warning. */
+/**
+ * Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a
+ * warning.
+ */
 const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   [
-    'backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bootstrap-defrag-threshold-megabytes ' +
+    'backend-batch-interval backend-batch-limit backend-bbolt-freelist-type ' +
+      'bootstrap-defrag-threshold-megabytes ' +
       'max-snapshots max-wals memory-mlock txn-mode-write-with-shared-buffer',
     'raftkv stores its data in LevelDB and removes old files itself',
   ],
@@ -20,18 +24,27 @@ const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ],
   ['initial-election-tick-advance', 'elections do not depend on ticks'],
   ['raft-read-timeout raft-write-timeout', 'members detect broken connections with pings'],
-  ['downgrade-check-time next-cluster-version-compatible', 'there is no other version of the cluster'],
-  ['socket-options socket-reuse-address socket-reuse-port', 'a port can be used again at once after a restart'],
+  [
+    'downgrade-check-time next-cluster-version-compatible',
+    'there is no other version of the cluster',
+  ],
+  [
+    'socket-options socket-reuse-address socket-reuse-port',
+    'a port can be used again at once after a restart',
+  ],
   ['enable-pprof', 'use the profiler of Node.js: node --cpu-prof'],
   ['v2-deprecation', 'raftkv has no v2 store'],
   [
-    'discovery-cacert discovery-cert discovery-dial-timeout discovery-fallback discovery-insecure-skip-tls-verify ' +
-      'discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout discovery-key discovery-password ' +
+    'discovery-cacert discovery-cert discovery-dial-timeout discovery-fallback ' +
+      'discovery-insecure-skip-tls-verify ' +
+      'discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout ' +
+      'discovery-key discovery-password ' +
       'discovery-proxy discovery-request-timeout discovery-user',
     'it concerns only --discovery and --discovery-endpoints',
   ],
   [
-    'proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout',
+    'proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval ' +
+      'proxy-write-timeout',
     'it concerns only --proxy',
   ],
   ['logger', 'there is only one'],
@@ -39,7 +52,10 @@ const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
 
 /** Flags that are rejected, unless their value turns the feature off. */
 const REJECTED: typeof IGNORED = [
-  ['discovery discovery-config discovery-endpoints discovery-token', 'use --initial-cluster or --discovery-srv'],
+  [
+    'discovery discovery-config discovery-endpoints discovery-token',
+    'use --initial-cluster or --discovery-srv',
+  ],
   ['ca-file peer-ca-file', 'use --trusted-ca-file and --peer-trusted-ca-file'],
   ['enable-v2 enable-v2v3', 'raftkv does not serve the v2 API'],
   ['proxy', 'raftkv has no proxy mode'],
@@ -47,8 +63,10 @@ const REJECTED: typeof IGNORED = [
 ];
 const OFF = ['false', 'off', ''];
 
-const BOOLEANS =
-  /^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|next-.*|socket-reuse-.*|stop-.*|txn-.*)$/;
+const BOOLEANS = new RegExp(
+  '^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|' +
+    'next-.*|socket-reuse-.*|stop-.*|txn-.*)$',
+);
 
 const reasonsIn = (table: typeof IGNORED) =>
   new Map(table.flatMap(([flags, reason]) => flags.split(' ').map((flag) => [flag, reason])));
@@ -63,7 +81,11 @@ export function isUnsupportedBoolean(flag: string): boolean | undefined {
   return unsupportedFlags.includes(name) ? BOOLEANS.test(name) : undefined;
 }
 
-/** Returns a warning when a flag is ignored, and null for a supported flag. @throws ConfigError when the flag is rejected */
+/**
+ * Returns a warning when a flag is ignored, and null for a supported flag.
+ *
+ * @throws ConfigError when the flag is rejected
+ */
 export function checkUnsupported(flag: string, { text, place }: Given): string | null {
   const name = currentName(flag);
   const reason = ignored.get(name) ?? rejected.get(name);
@@ -76,7 +98,9 @@ export function checkUnsupported(flag: string, { text, place }: Given): string |
 /** The table of these flags in config/README.md. */
 export function unsupportedReference(): string {
   const rows = (table: typeof IGNORED, result: string) =>
-    table.map(([flags, reason]) => `| \`${flags.replaceAll(' ', '`, `')}\` | ${result} | ${reason} |\n`);
+    table.map(
+      ([flags, reason]) => `| \`${flags.replaceAll(' ', '`, `')}\` | ${result} | ${reason} |\n`,
+    );
   return [
     '| Flag of etcd | In raftkv | Reason |\n| --- | --- | --- |\n',
     ...rows(IGNORED, 'ignored'),

@@ -27,7 +27,13 @@ export function parseUrl(option: string, text: string): HostPort {
   const port = Number(parts[3]);
   if (port > 65_535) throw new ConfigError(`${wanted}: the port must be between 0 and 65535`);
   const host = (parts[1] ?? parts[2]) as string;
-  return { url: text.replace(/\/$/, ''), host, port, isSecure: /^https/i.test(text), socketPath: null };
+  return {
+    url: text.replace(/\/$/, ''),
+    host,
+    port,
+    isSecure: /^https/i.test(text),
+    socketPath: null,
+  };
 }
 
 function urlProblem(text: string): string {

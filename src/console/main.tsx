@@ -70,7 +70,9 @@ function ClusterState() {
   const state = resilience.value;
   return (
     <span class={`tag ${state?.health ?? ''}`} role="status" title={state?.text}>
-      {state ? `${state.title}${leader.value ? ` · ${leader.value.name} leads` : ''}` : 'Connecting …'}
+      {state
+        ? `${state.title}${leader.value ? ` · ${leader.value.name} leads` : ''}`
+        : 'Connecting …'}
     </span>
   );
 }
@@ -114,18 +116,30 @@ function Shortcuts({ onClose }: { readonly onClose: () => void }) {
   );
 }
 
-/** An element with `data-shortcut` is focused, or clicked if it is a button, when its key is pressed. */
+/**
+ * An element with `data-shortcut` is focused, or clicked if it is a button, when its key is
+ * pressed.
+ */
 function useShortcuts(onHelp: () => void): void {
   useEffect(() => {
     const onKeyDown = (event: KeyboardEvent): void => {
       const target = event.target as HTMLElement;
       const isTyping = target.matches('input, textarea, select');
-      if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector('dialog[open]')) return;
+      if (
+        event.ctrlKey ||
+        event.metaKey ||
+        event.altKey ||
+        document.querySelector('dialog[open]')
+      ) {
+        return;
+      }
       if (isTyping) {
         if (event.key === 'Escape') target.blur();
         return;
       }
-      const element = document.querySelector<HTMLElement>(`[data-shortcut="${CSS.escape(event.key)}"]`);
+      const element = document.querySelector<HTMLElement>(
+        `[data-shortcut="${CSS.escape(event.key)}"]`,
+      );
       const chosen = PAGES[Number(event.key) - 1];
       if (event.key === '?') onHelp();
       else if (element instanceof HTMLButtonElement) element.click();

@@ -1,7 +1,9 @@
 import { computed, signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 
-/** The address of the page. Each state that a user may want to share or to return to is part of it. */
+/**
+ * The address of the page. Each state that a user may want to share or to return to is part of it.
+ */
 export const address = signal(new URL(location.href));
 
 window.addEventListener('popstate', () => (address.value = new URL(location.href)));
@@ -17,7 +19,9 @@ export type Parameters = Readonly<Record<string, string | null>>;
 /** Parameters that are null or empty are omitted. */
 export function linkTo(name: string, parameters: Parameters = {}): string {
   const query = new URLSearchParams();
-  for (const [key, value] of Object.entries(parameters)) if (value !== null && value !== '') query.set(key, value);
+  for (const [key, value] of Object.entries(parameters)) {
+    if (value !== null && value !== '') query.set(key, value);
+  }
   return `${BASE}${name}${query.size > 0 ? `?${query.toString()}` : ''}`;
 }
 
@@ -31,7 +35,10 @@ export function navigate(target: string, replaces = false): void {
 
 /** Changes parameters of the current page. Null removes one. */
 export function setParameters(changes: Parameters, replaces = false): void {
-  navigate(linkTo(page.value, { ...Object.fromEntries(address.value.searchParams), ...changes }), replaces);
+  navigate(
+    linkTo(page.value, { ...Object.fromEntries(address.value.searchParams), ...changes }),
+    replaces,
+  );
 }
 
 export function parameter(name: string): string {

@@ -24,13 +24,19 @@ export interface ConnectOptions {
 }
 
 /**
- * Connects to a cluster. Resolves when one endpoint has answered. Rejects with CLIENT_UNREACHABLE if none can be connected in
- * time, and with CLIENT_BAD_ENDPOINT if an endpoint is invalid.
+ * Connects to a cluster. Resolves when one endpoint has answered. Rejects with CLIENT_UNREACHABLE
+ * if none can be connected in time, and with CLIENT_BAD_ENDPOINT if an endpoint is invalid.
  */
 export async function connect(options: ConnectOptions): Promise<Coordinator> {
   const { namespace, encoding, defaultTimeoutMs, signal, ...connection } = options;
   const client = new RemoteClient(connection);
-  const coordinator = createCoordinator({ client, ownsClient: true, namespace, encoding, defaultTimeoutMs });
+  const coordinator = createCoordinator({
+    client,
+    ownsClient: true,
+    namespace,
+    encoding,
+    defaultTimeoutMs,
+  });
   try {
     await coordinator.status({ signal });
     return coordinator;

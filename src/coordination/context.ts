@@ -20,7 +20,10 @@ export interface Context {
   readonly deadlines: Deadlines;
   /** Fires when the coordinator is closed, with COORDINATION_CLOSED. */
   readonly closing: AbortSignal;
-  /** What the coordinator closes with itself: open leases, and the revocation of others. `close` must not reject. */
+  /**
+   * What the coordinator closes with itself: open leases, and the revocation of others. `close`
+   * must not reject.
+   */
   readonly open: Set<{ close(): Promise<void> }>;
 }
 
@@ -32,14 +35,22 @@ export class Operation {
   readonly #deadline: number;
   readonly #removeListeners: readonly (() => void)[] = [];
 
-  /** @param others signals that end the operation, in addition to those of the caller and the coordinator */
-  constructor(context: Context, { signal, timeoutMs = context.defaultTimeoutMs }: Call, ...others: AbortSignal[]) {
+  /**
+   * @param others signals that end the operation, in addition to those of the caller and the
+   *   coordinator
+   */
+  constructor(
+    context: Context,
+    { signal, timeoutMs = context.defaultTimeoutMs }: Call,
+    ...others: AbortSignal[]
+  ) {
     this.#context = context;
     this.#deadline = context.clock.now() + timeoutMs;
     const signals = [...(signal === undefined ? [] : [signal]), ...others, context.closing];
     // Hot path: most calls have no signal.
-    if (signals.length === 1) this.signal = context.closing;
-    else {
+    if (signals.length === 1) {
+      this.signal = context.closing;
+    } else {
       const first = new AbortController();
       this.signal = first.signal;
       this.#removeListeners = signals.map((one) => onAbort(one, () => first.abort(one.reason)));
@@ -55,7 +66,10 @@ export class Operation {
     return { signal: this.signal, timeoutMs: this.leftMs, waitForReady: true };
   }
 
-  /** Options for a request that can be applied more than once. The client repeats it after any failure. */
+  /**
+   * Options for a request that can be applied more than once. The client repeats it after any
+   * failure.
+   */
   get repeatable(): CallOptions {
     return { ...this.request, isIdempotent: true };
   }
@@ -73,7 +87,9 @@ export class Operation {
   }
 }
 
-/** Runs `work` with the timeout and the signal of the caller. Closing the coordinator ends it too. */
+/**
+ * Runs `work` with the timeout and the signal of the caller. Closing the coordinator ends it too.
+ */
 export async function run<T>(
   context: Context,
   call: Call,
@@ -110,8 +126,9 @@ export async function within<T>(
 }
 
 /**
- * An iterable over the values of `body`, which starts with the iteration. Throws the reason of the caller's signal. Ends when the
- * coordinator is closed, and with `return()`, also if `body` is waiting.
+ * An iterable over the values of `body`, which starts with the iteration. Throws the reason of the
+ * caller's signal. Ends when the coordinator is closed, and with `return()`, also if `body` is
+ * waiting.
  */
 export function iterate<T>(
   context: Context,
@@ -124,7 +141,8 @@ export function iterate<T>(
       operation.signal.throwIfAborted();
       yield* body(operation);
     } catch (thrown) {
-      const isClosed = context.closing.aborted && operation.signal.reason === context.closing.reason;
+      const isClosed =
+        context.closing.aborted && operation.signal.reason === context.closing.reason;
       if (!returned.aborted && !isClosed) throw operation.errorFor(thrown);
     } finally {
       operation.end();

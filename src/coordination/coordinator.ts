@@ -56,7 +56,16 @@ export function createCoordinator(options: CoordinatorOptions): Coordinator {
   const closing = new AbortController();
   const open: Context['open'] = new Set();
   const deadlines = new Deadlines(clock);
-  const context = { client, clock, random, encoding, defaultTimeoutMs, deadlines, closing: closing.signal, open };
+  const context = {
+    client,
+    clock,
+    random,
+    encoding,
+    defaultTimeoutMs,
+    deadlines,
+    closing: closing.signal,
+    open,
+  };
   const close = async (): Promise<void> => {
     closing.abort(closed());
     removeListener();
@@ -79,8 +88,9 @@ function within(context: Context, prefix: string, encoding: Encoding = context.e
 }
 
 /**
- * Keys, locks, elections and other recipes. The same over the network (`connect`) and for an embedded member (`startNode`).
- * Every call ends, with a result or with an error that has `retryable` and `maybeApplied`.
+ * Keys, locks, elections and other recipes. The same over the network (`connect`) and for an
+ * embedded member (`startNode`). Every call ends, with a result or with an error that has
+ * `retryable` and `maybeApplied`.
  */
 export class Coordinator implements AsyncDisposable {
   readonly #context: Context;
@@ -112,7 +122,10 @@ export class Coordinator implements AsyncDisposable {
     return remove(this.#context, key, call);
   }
 
-  /** Replaces the value with the result of `change`. Repeats this if another client has written in between. */
+  /**
+   * Replaces the value with the result of `change`. Repeats this if another client has written in
+   * between.
+   */
   update<T = string>(
     key: Key,
     change: (old: T | undefined) => T | Promise<T>,
@@ -125,7 +138,10 @@ export class Coordinator implements AsyncDisposable {
     return new TxnBuilder(this.#context);
   }
 
-  watch<T = string>(prefix: Key | { readonly key: Key }, options?: WatchOptions): AsyncIterable<WatchEvent<T>> {
+  watch<T = string>(
+    prefix: Key | { readonly key: Key },
+    options?: WatchOptions,
+  ): AsyncIterable<WatchEvent<T>> {
     return watch<T>(this.#context, prefix, options);
   }
 
@@ -146,18 +162,24 @@ export class Coordinator implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` while it owns the lock, and always releases the lock. Rejects with the error of `work`. If the lock was lost
-   * before `work` ended, rejects with COORDINATION_LEASE_LOST and `maybeApplied`.
+   * Runs `work` while it owns the lock, and always releases the lock. Rejects with the error of
+   * `work`. If the lock was lost before `work` ended, rejects with COORDINATION_LEASE_LOST and
+   * `maybeApplied`.
    */
   withLock<R>(name: string, options: LockOptions, work: (lock: Lock) => Promise<R>): Promise<R> {
     return withLock(this.#context, name, options, work);
   }
 
   /**
-   * Campaigns and runs `work` while it leads. After a loss, waits until `work` has ended, ignores its result, and campaigns
-   * again. Ends like `work` if it ends while it leads, or with the signal.
+   * Campaigns and runs `work` while it leads. After a loss, waits until `work` has ended, ignores
+   * its result, and campaigns again. Ends like `work` if it ends while it leads, or with the
+   * signal.
    */
-  lead(name: string, work: (term: LeaderTerm) => Promise<void>, options?: LeadOptions): Promise<void> {
+  lead(
+    name: string,
+    work: (term: LeaderTerm) => Promise<void>,
+    options?: LeadOptions,
+  ): Promise<void> {
     return lead(this.#context, name, work, options);
   }
 
@@ -184,14 +206,20 @@ export class Coordinator implements AsyncDisposable {
 
   /** A coordinator that adds a prefix to all keys and names. Closing it has no effect. */
   namespace(prefix: string, options?: { readonly encoding?: Encoding }): Coordinator {
-    return new Coordinator(within(this.#context, prefix, options?.encoding), () => Promise.resolve());
+    return new Coordinator(within(this.#context, prefix, options?.encoding), () =>
+      Promise.resolve(),
+    );
   }
 
   /** The cluster as one member sees it. */
   status(call: Call = {}): Promise<ClusterStatus> {
     return run(this.#context, call, async (operation) => {
       const { members } = await this.#context.client.memberList(operation.request);
-      const { header, leader: leaderId, raftTerm } = await this.#context.client.status(operation.request);
+      const {
+        header,
+        leader: leaderId,
+        raftTerm,
+      } = await this.#context.client.status(operation.request);
       return {
         clusterId: hexId(header.clusterId),
         leader: leaderId === 0n ? null : hexId(leaderId),
@@ -207,7 +235,10 @@ export class Coordinator implements AsyncDisposable {
     });
   }
 
-  /** Revokes all leases and ends all calls and watches. Takes at most two seconds. Can be called twice. */
+  /**
+   * Revokes all leases and ends all calls and watches. Takes at most two seconds. Can be called
+   * twice.
+   */
   close(): Promise<void> {
     return this.#close();
   }

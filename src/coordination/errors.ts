@@ -1,15 +1,15 @@
 import { RaftkvError } from '../lib/errors.js';
 
 /**
- * | code                       | what happened                                                                     |
- * |----------------------------|-----------------------------------------------------------------------------------|
- * | COORDINATION_CLOSED        | the coordinator is closed, or was closed meanwhile                                |
- * | COORDINATION_TIMEOUT       | what the call waits for did not happen within `waitMs`                            |
- * | COORDINATION_CONFLICT      | the key does not match `ifRevision`, `ifAbsent` or a registration: not applied    |
- * | COORDINATION_LOCK_TIMEOUT  | another client owned the lock for all of `waitMs`                                 |
- * | COORDINATION_LEASE_LOST    | a lease and its keys have expired, or may have expired                            |
- * | COORDINATION_BAD_VALUE     | a value does not fit its encoding                                                 |
- * | COORDINATION_BAD_ARGUMENT  | arguments that contradict each other                                              |
+ * | code                      | what happened                                                  |
+ * |---------------------------|----------------------------------------------------------------|
+ * | COORDINATION_CLOSED       | the coordinator is closed, or was closed meanwhile             |
+ * | COORDINATION_TIMEOUT      | what the call waits for did not happen within `waitMs`         |
+ * | COORDINATION_CONFLICT     | `ifRevision`, `ifAbsent` or a registration failed: not applied |
+ * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
+ * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
+ * | COORDINATION_BAD_VALUE    | a value does not fit its encoding                              |
+ * | COORDINATION_BAD_ARGUMENT | arguments that contradict each other                           |
  */
 export type CoordinationErrorCode =
   | 'COORDINATION_CLOSED'
@@ -30,7 +30,11 @@ export class CoordinationError extends RaftkvError {
   constructor(
     readonly code: CoordinationErrorCode,
     message: string,
-    details: { readonly retryable?: boolean; readonly maybeApplied?: boolean; readonly cause?: unknown } = {},
+    details: {
+      readonly retryable?: boolean;
+      readonly maybeApplied?: boolean;
+      readonly cause?: unknown;
+    } = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.retryable = details.retryable ?? false;
@@ -40,7 +44,9 @@ export class CoordinationError extends RaftkvError {
 
 /** @param maybeApplied a write had been sent */
 export function closed(maybeApplied = false): CoordinationError {
-  return new CoordinationError('COORDINATION_CLOSED', 'the coordinator is closed', { maybeApplied });
+  return new CoordinationError('COORDINATION_CLOSED', 'the coordinator is closed', {
+    maybeApplied,
+  });
 }
 
 export function leaseLost(why: string, cause?: unknown): CoordinationError {

@@ -7,11 +7,23 @@ import { type Context, Operation, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import { grantOnce, type Lease, revoke } from './lease.js';
 import type { Call, Encoding, Entry, Key, ListOptions, PutOptions, ReadOptions } from './types.js';
-import { decodeValue, encodeValue, isCreatedAt, keyText, prefixRange, rangeOf, toEntry } from './values.js';
+import {
+  decodeValue,
+  encodeValue,
+  isCreatedAt,
+  keyText,
+  prefixRange,
+  rangeOf,
+  toEntry,
+} from './values.js';
 
 const DEFAULT_PAGE_SIZE = 1_000;
 
-export function get<T>(context: Context, key: Key, options: ReadOptions = {}): Promise<Entry<T> | undefined> {
+export function get<T>(
+  context: Context,
+  key: Key,
+  options: ReadOptions = {},
+): Promise<Entry<T> | undefined> {
   const { serializable = false, revision = 0, encoding = context.encoding } = options;
   return run(context, options, async ({ request }) => {
     const [kv] = (await context.client.get(key, { serializable, revision }, request)).kvs;
@@ -25,17 +37,34 @@ export async function* list<T>(
   prefix: Key,
   options: ListOptions = {},
 ): AsyncGenerator<Entry<T>, void, undefined> {
-  const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, encoding = context.encoding, keysOnly = false } = options;
-  const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false, order } = options;
+  const {
+    pageSize = DEFAULT_PAGE_SIZE,
+    limit = Infinity,
+    encoding = context.encoding,
+    keysOnly = false,
+  } = options;
+  const {
+    timeoutMs = context.defaultTimeoutMs,
+    revision = 0,
+    serializable = false,
+    order,
+  } = options;
   if (!(pageSize >= 1)) throw badArgument(`a page of ${pageSize} keys holds none`);
   if (limit <= 0) return;
   const { key, rangeEnd } = prefixRange(prefix);
-  const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE'; // NONE is ascending, without sorting
+  // NONE is ascending, without sorting.
+  const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';
   const range = { rangeEnd, revision, serializable, keysOnly, limit, sortOrder } as const;
   const operation = new Operation(context, options);
   try {
     operation.signal.throwIfAborted();
-    for await (const { kvs } of pagesOf(context.client, key, range, { ...operation.request, timeoutMs }, pageSize)) {
+    for await (const { kvs } of pagesOf(
+      context.client,
+      key,
+      range,
+      { ...operation.request, timeoutMs },
+      pageSize,
+    )) {
       for (const kv of kvs) yield toEntry<T>(kv, encoding, keysOnly);
     }
   } catch (thrown) {
@@ -57,7 +86,9 @@ export async function put(
     throw badArgument('a key has one lease: give ttlMs or lease, not both');
   }
   return run(context, options, async (operation) => {
-    if (ttlMs === undefined) return putOnce(context, operation, key, bytes, leaseIdOf(lease), options);
+    if (ttlMs === undefined) {
+      return putOnce(context, operation, key, bytes, leaseIdOf(lease), options);
+    }
     const leaseId = await grantOnce(context, ttlMs, operation);
     try {
       return await putOnce(context, operation, key, bytes, leaseId, options);
@@ -103,13 +134,15 @@ export async function remove(
   call: Call = {},
 ): Promise<{ readonly deleted: number; readonly revision: number }> {
   const { key, rangeEnd } = rangeOf(keys);
-  const { deleted, header } = await run(context, call, ({ request }) => context.client.del(key, { rangeEnd }, request));
+  const { deleted, header } = await run(context, call, ({ request }) =>
+    context.client.del(key, { rangeEnd }, request),
+  );
   return { deleted, revision: header.revision };
 }
 
 /**
- * Compares and swaps until no other client has written in between. The key keeps its lease. Errors with `maybeApplied` are
- * not retried, because `change` could be applied twice.
+ * Compares and swaps until no other client has written in between. The key keeps its lease. Errors
+ * with `maybeApplied` are not retried, because `change` could be applied twice.
  */
 export function update<T>(
   context: Context,
@@ -136,7 +169,12 @@ export function update<T>(
         continue;
       }
       const { revision } = response.header;
-      const entry = { key: keyText(key), value, revision, createRevision: old?.createRevision ?? revision };
+      const entry = {
+        key: keyText(key),
+        value,
+        revision,
+        createRevision: old?.createRevision ?? revision,
+      };
       const lease = old === undefined || old.lease === 0n ? {} : { lease: hexId(old.lease) };
       return { ...entry, version: (old?.version ?? 0) + 1, ...lease };
     }

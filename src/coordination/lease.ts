@@ -4,9 +4,9 @@ import { type Context, isLeaseNotFound, type Operation } from './context.js';
 import { leaseLost } from './errors.js';
 
 /**
- * The fraction of the TTL after which the client considers a lease lost. The client counts from sending a renewal, the server
- * from receiving it, so the client's time ends first. The remaining tenth covers clock differences and the time that the
- * application needs to stop.
+ * The fraction of the TTL after which the client considers a lease lost. The client counts from
+ * sending a renewal, the server from receiving it, so the client's time ends first. The remaining
+ * tenth covers clock differences and the time that the application needs to stop.
  */
 const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
@@ -49,7 +49,11 @@ export class Lease implements Bounded, AsyncDisposable {
     for (;;) {
       const grantedAt = context.clock.now();
       // If the client repeats the request, unused leases can remain until they expire.
-      const { ID, TTL } = await context.client.leaseGrant(secondsOf(ttlMs), 0n, operation.repeatable);
+      const { ID, TTL } = await context.client.leaseGrant(
+        secondsOf(ttlMs),
+        0n,
+        operation.repeatable,
+      );
       const lease = new Lease(context, ID, TTL, grantedAt);
       if (!lease.signal.aborted) return lease;
       void lease.close(); // the response was late
@@ -60,21 +64,27 @@ export class Lease implements Bounded, AsyncDisposable {
     return this.#ttlMs;
   }
 
-  /** Fires when the lease is lost, and before it can expire if it was not renewed. Reason: COORDINATION_LEASE_LOST. */
+  /**
+   * Fires when the lease is lost, and before it can expire if it was not renewed. Reason:
+   * COORDINATION_LEASE_LOST.
+   */
   get signal(): AbortSignal {
     if (this.#context.clock.now() >= this.deadline) this.onDeadline();
     return this.#over.signal;
   }
 
   /**
-   * Throws COORDINATION_LEASE_LOST if the lease is lost. Checks the clock, so the result is also correct immediately after the
-   * process was paused, when timers have not fired yet.
+   * Throws COORDINATION_LEASE_LOST if the lease is lost. Checks the clock, so the result is also
+   * correct immediately after the process was paused, when timers have not fired yet.
    */
   throwIfLost(): void {
     this.signal.throwIfAborted();
   }
 
-  /** Revokes the lease, which deletes its keys. Takes at most two seconds and never rejects: otherwise the lease expires. */
+  /**
+   * Revokes the lease, which deletes its keys. Takes at most two seconds and never rejects:
+   * otherwise the lease expires.
+   */
   close(): Promise<void> {
     return (this.#end ??= this.#close());
   }
@@ -102,7 +112,8 @@ export class Lease implements Bounded, AsyncDisposable {
 
   async #close(): Promise<void> {
     const wasLost = this.signal.aborted;
-    // Sent before the listeners of the signal run: another client may be waiting for the keys of this lease.
+    // Sent before the listeners of the signal run: another client may be waiting for the keys of
+    // this lease.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
     this.lose(`lease ${this.id} was closed`);
     // Do not wait after a loss, because the cluster may be unavailable.
@@ -113,7 +124,10 @@ export class Lease implements Bounded, AsyncDisposable {
     const { clock, client } = this.#context;
     const { signal } = this.#over;
     for (let pauseMs = 0; !signal.aborted; pauseMs = RETRY_PAUSE_MS) {
-      await clock.sleep(Math.max(pauseMs, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION - clock.now()), signal);
+      await clock.sleep(
+        Math.max(pauseMs, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION - clock.now()),
+        signal,
+      );
       const sentAt = clock.now();
       const call = { signal, timeoutMs: this.deadline - sentAt, waitForReady: true };
       // Ignore a response after the deadline: `signal` may already have reported the loss.
@@ -142,7 +156,11 @@ function secondsOf(ttlMs: number): number {
 }
 
 /** Grants a lease that is not renewed. */
-export async function grantOnce(context: Context, ttlMs: number, operation: Operation): Promise<bigint> {
+export async function grantOnce(
+  context: Context,
+  ttlMs: number,
+  operation: Operation,
+): Promise<bigint> {
   return (await context.client.leaseGrant(secondsOf(ttlMs), 0n, operation.repeatable)).ID;
 }
 

@@ -1,7 +1,15 @@
 import { Client } from '../client/client.js';
 import { keyOf } from '../client/messages.js';
 import { prefixEnd } from '../client/ranges.js';
-import type { Answer, Bytes, CallOptions, KeyValue, Txn, Watcher, WatchOptions } from '../client/types.js';
+import type {
+  Answer,
+  Bytes,
+  CallOptions,
+  KeyValue,
+  Txn,
+  Watcher,
+  WatchOptions,
+} from '../client/types.js';
 import { KVService, type RequestOp, type ResponseOp } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
@@ -19,7 +27,10 @@ interface WithKeys {
   readonly responses?: readonly ResponseOp[];
 }
 
-/** A client for the keys below a prefix, as clientv3/namespace: adds it to requests and removes it from responses. */
+/**
+ * A client for the keys below a prefix, as clientv3/namespace: adds it to requests and removes it
+ * from responses.
+ */
 export class NamespacedClient extends Client {
   readonly #prefix: string;
 
@@ -45,14 +56,23 @@ export class NamespacedClient extends Client {
     request: Input<Request>,
     options?: CallOptions,
   ): Promise<Answer<Response>> {
-    if (method.service !== KVService.Range.service) return this.inner.call(method, request, options);
-    const below = method.path === KVService.Txn.path ? this.#txn(request as Txn) : this.#range(request as Range);
-    return this.#strip(await this.inner.call<Request, Response>(method, below as Input<Request>, options));
+    if (method.service !== KVService.Range.service) {
+      return this.inner.call(method, request, options);
+    }
+    const below =
+      method.path === KVService.Txn.path
+        ? this.#txn(request as Txn)
+        : this.#range(request as Range);
+    return this.#strip(
+      await this.inner.call<Request, Response>(method, below as Input<Request>, options),
+    );
   }
 
   override watch(key: Bytes, { rangeEnd = '', ...options }: WatchOptions = {}): Watcher {
     const range = this.#range({ key: keyOf(key), rangeEnd: keyOf(rangeEnd) });
-    const [from, end] = [range.key, range.rangeEnd].map((one = '') => Buffer.from(one, 'latin1')) as [Buffer, Buffer];
+    const [from, end] = [range.key, range.rangeEnd].map((one = '') =>
+      Buffer.from(one, 'latin1'),
+    ) as [Buffer, Buffer];
     const watcher = this.inner.watch(from, { ...options, rangeEnd: end });
     const strip = (kv: KeyValue): KeyValue => this.#stripKey(kv);
     return {
@@ -75,7 +95,10 @@ export class NamespacedClient extends Client {
   /** A range without an upper bound ends with the namespace. */
   #range<T extends Range>(range: T): T {
     const { key = '', rangeEnd = '' } = range;
-    const end = rangeEnd === '\0' ? keyOf(prefixEnd(Buffer.from(this.#prefix, 'latin1'))) : this.#prefix + rangeEnd;
+    const end =
+      rangeEnd === '\0'
+        ? keyOf(prefixEnd(Buffer.from(this.#prefix, 'latin1')))
+        : this.#prefix + rangeEnd;
     return { ...range, key: this.#prefix + key, rangeEnd: rangeEnd === '' ? '' : end };
   }
 

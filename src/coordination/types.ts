@@ -68,7 +68,10 @@ export interface PutOptions extends Call {
 
 export interface WatchOptions extends Call {
   readonly encoding?: Encoding;
-  /** `now` (default): changes from now on. `snapshot`: first all existing keys. A number: changes from this revision on. */
+  /**
+   * `now` (default): changes from now on. `snapshot`: first all existing keys. A number: changes
+   * from this revision on.
+   */
   readonly from?: 'now' | 'snapshot' | number;
   readonly keysOnly?: boolean;
   /** Sets `previous` of events, unless that revision was compacted. */
@@ -76,10 +79,10 @@ export interface WatchOptions extends Call {
 }
 
 /**
- * An event of a watch.
- * `synced`: the watch has returned everything up to `revision`. Follows each snapshot. It is the first event of a watch from
- * `now`, which receives all later changes.
- * `resync`: revisions were compacted before the watch received them. Discard your state: a snapshot follows, then `synced`.
+ * An event of a watch. `synced`: the watch has returned everything up to `revision`. Follows each
+ * snapshot. It is the first event of a watch from `now`, which receives all later changes.
+ * `resync`: revisions were compacted before the watch received them. Discard your state: a snapshot
+ * follows, then `synced`.
  */
 export type WatchEvent<T> =
   | {
@@ -90,15 +93,20 @@ export type WatchEvent<T> =
       readonly entry: Entry<T>;
       readonly previous?: Entry<T>;
     }
-  | { readonly type: 'delete'; readonly key: string; readonly revision: number; readonly previous?: Entry<T> }
+  | {
+      readonly type: 'delete';
+      readonly key: string;
+      readonly revision: number;
+      readonly previous?: Entry<T>;
+    }
   | { readonly type: 'synced'; readonly revision: number }
   | { readonly type: 'resync'; readonly revision: number };
 
 export interface MirrorOptions extends Call {
   readonly encoding?: Encoding;
   /**
-   * Called for each value that does not match the encoding (COORDINATION_BAD_VALUE). The map does not contain its key.
-   * Default: emits a process warning.
+   * Called for each value that does not match the encoding (COORDINATION_BAD_VALUE). The map does
+   * not contain its key. Default: emits a process warning.
    */
   readonly onUnreadable?: (error: CoordinationError, key: string) => void;
 }
@@ -111,11 +119,17 @@ export interface RegisterOptions extends Call {
 
 /** `timeoutMs` limits the creation of the lock's key, `waitMs` the wait for the lock. */
 export interface LockOptions extends Call {
-  /** How long the lock remains after its owner has crashed. Default: 10,000. The server has a minimum. */
+  /**
+   * How long the lock remains after its owner has crashed. Default: 10,000. The server has a
+   * minimum.
+   */
   readonly ttlMs?: number;
   /** How long to wait until COORDINATION_LOCK_TIMEOUT. 0: one attempt. Default: no limit. */
   readonly waitMs?: number;
-  /** Called for each key without a lease that blocks the lock. No client owns such a key, and it does not expire. */
+  /**
+   * Called for each key without a lease that blocks the lock. No client owns such a key, and it
+   * does not expire.
+   */
   readonly onPlainKey?: (key: string) => void;
 }
 
@@ -142,7 +156,10 @@ export interface TxnResult {
   readonly succeeded: boolean;
   readonly revision: number;
   /** One result per operation of the executed branch. */
-  readonly results: readonly { readonly entries: readonly Entry<unknown>[]; readonly deleted: number }[];
+  readonly results: readonly {
+    readonly entries: readonly Entry<unknown>[];
+    readonly deleted: number;
+  }[];
 }
 
 export interface ClusterStatus {

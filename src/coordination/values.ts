@@ -18,7 +18,8 @@ export function encodeValue(value: unknown, encoding: Encoding): Bytes {
   const wanted = encoding === 'utf8' ? 'a string' : 'a Uint8Array';
   const given = value === null ? 'null' : typeof value;
   throw badValue(
-    `a value with encoding ${encoding} must be ${wanted}, not ${given}; encoding 'json' accepts other values`,
+    `a value with encoding ${encoding} must be ${wanted}, not ${given}; ` +
+      `encoding 'json' accepts other values`,
   );
 }
 
@@ -38,7 +39,10 @@ export function decodeValue<T>(kv: KeyValue, encoding: Encoding): T {
   try {
     return JSON.parse(text) as T;
   } catch (cause) {
-    throw badValue(`the value of ${kv.key.toString()} at revision ${kv.modRevision} is no JSON`, cause);
+    throw badValue(
+      `the value of ${kv.key.toString()} at revision ${kv.modRevision} is no JSON`,
+      cause,
+    );
   }
 }
 

@@ -1,7 +1,12 @@
 import { EventEmitter } from 'node:events';
 import { SERVER_STOPPED } from '../api/errors.js';
+import { LocalChannel, LocalServices } from '../api/local-channel.js';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
-import { type Coordinator, type CoordinatorOptions, createCoordinator } from '../coordination/coordinator.js';
+import {
+  type Coordinator,
+  type CoordinatorOptions,
+  createCoordinator,
+} from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
@@ -11,7 +16,6 @@ import { MemberError } from '../member/errors.js';
 import { identityAtStart, prepareDataDir } from '../server/data-directory.js';
 import { type Server, startServer } from '../server/server.js';
 import { NodeError } from './errors.js';
-import { LocalChannel, LocalServices } from '../api/local-channel.js';
 import { nodeConfig, type NodeOptions } from './node-options.js';
 import { type LeaderChange, Leaderless, leaderOf, watchLeader } from './readiness.js';
 
@@ -72,7 +76,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#leaderless = new Leaderless(server, this.#clock);
     void watchLeader(server.member, (change) => {
       this.#leaderless.onLeaderChange(change);
-      // In a separate turn of the event loop, so that an error in a listener does not affect the member.
+      // In a separate turn of the event loop, so that an error in a listener does not affect the
+      // member.
       setImmediate(() => this.emit('leader', change));
     });
   }
@@ -82,7 +87,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * @param options.timeoutMs default: 30 seconds
    * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED, or the reason of the signal
    */
-  async ready(options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {}): Promise<void> {
+  async ready(
+    options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
+  ): Promise<void> {
     const { timeoutMs = READY_TIMEOUT_MS, signal } = options;
     const late = AbortSignal.timeout(Math.min(timeoutMs, MAX_TIMER_MS));
     const over = AbortSignal.any([this.#stopped.signal, late, ...(signal ? [signal] : [])]);
@@ -91,7 +98,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const caughtUp = async (): Promise<void> => {
       await this.#parts.server.ready;
       // A linearizable read waits for everything that was committed before.
-      await client.get('\0', { keysOnly: true }, { signal: over, timeoutMs: Infinity, waitForReady: true });
+      await client.get(
+        '\0',
+        { keysOnly: true },
+        { signal: over, timeoutMs: Infinity, waitForReady: true },
+      );
     };
     try {
       await Promise.race([
@@ -106,18 +117,32 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     }
   }
 
-  /** Creates a coordinator for locks, leases, elections, watches and keys. It is closed with the node. @throws NodeError NODE_CLOSED */
+  /**
+   * Creates a coordinator for locks, leases, elections, watches and keys. It is closed with the
+   * node.
+   *
+   * @throws NodeError NODE_CLOSED
+   */
   coordinator(
     options: Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'> & AsUser = {},
   ): Coordinator {
     const { user, ...rest } = options;
     const [channel, client] = this.#connect({ user });
-    const coordinator = createCoordinator({ ...rest, client, clock: this.#clock, ownsClient: true });
+    const coordinator = createCoordinator({
+      ...rest,
+      client,
+      clock: this.#clock,
+      ownsClient: true,
+    });
     this.#open.set(channel, coordinator);
     return coordinator;
   }
 
-  /** Creates a client for the etcd API. It is closed with the node. @throws NodeError NODE_CLOSED */
+  /**
+   * Creates a client for the etcd API. It is closed with the node.
+   *
+   * @throws NodeError NODE_CLOSED
+   */
   client(options: Pick<ClusterClientOptions, 'commandTimeoutMs'> & AsUser = {}): ClusterClient {
     return this.#connect(options)[1];
   }
@@ -159,13 +184,19 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const { member } = this.#parts.server;
     if (target === undefined) return member.transferLeadership();
     const record = member.members().find(({ id, name }) => name === target || hexId(id) === target);
-    if (record !== undefined || !member.isLeader) return member.transferLeadership(record?.id ?? 0n);
+    if (record !== undefined || !member.isLeader) {
+      return member.transferLeadership(record?.id ?? 0n);
+    }
     const names = member.members().map(({ name, id }) => name || hexId(id));
-    throw new MemberError('MEMBER_BAD_TRANSFEREE', `there is no member ${target}; there are ${names.join(', ')}`);
+    throw new MemberError(
+      'MEMBER_BAD_TRANSFEREE',
+      `there is no member ${target}; there are ${names.join(', ')}`,
+    );
   }
 
   /**
-   * Closes all coordinators and clients, transfers the leadership, and stops the member. Can be called several times.
+   * Closes all coordinators and clients, transfers the leadership, and stops the member. Can be
+   * called several times.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(): Promise<void> {
@@ -178,7 +209,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /** Called by startNode when the member has failed. */
   fail(error: Error): void {
-    const failure = new NodeError('NODE_FAILED', `member ${this.name} has stopped: ${error.message}`, { cause: error });
+    const failure = new NodeError(
+      'NODE_FAILED',
+      `member ${this.name} has stopped: ${error.message}`,
+      { cause: error },
+    );
     this.#stopped.abort(failure);
     for (const channel of this.#open.keys()) channel.cutOff(SERVER_STOPPED);
     setImmediate(() => this.emit('failed', failure));
@@ -216,7 +251,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const timeoutMs = shutdownGraceMs + STOP_MARGIN_MS;
     let timer: NodeJS.Timeout | undefined;
     const timedOut = new Promise<never>((_resolve, reject) => {
-      const message = `member ${this.name} has not stopped within ${timeoutMs} ms; its data directory stays locked`;
+      const message =
+        `member ${this.name} has not stopped within ${timeoutMs} ms; ` +
+        'its data directory stays locked';
       timer = setTimeout(() => reject(new NodeError('NODE_CLOSE_TIMEOUT', message)), timeoutMs);
     });
     await Promise.race([server.stop(), timedOut]).finally(() => clearTimeout(timer));
@@ -224,11 +261,16 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 }
 
 /**
- * Starts a member of a cluster in this process. Resolves when the member runs, but it may not have a leader yet: see
- * EmbeddedNode.ready. A process can have several nodes.
- * @throws ConfigError, ListenError, STORAGE_LOCKED when the data directory is in use, STORAGE_DAMAGE, or the reason of `signal`
+ * Starts a member of a cluster in this process. Resolves when the member runs, but it may not have
+ * a leader yet: see EmbeddedNode.ready. A process can have several nodes.
+ * @throws ConfigError, ListenError, STORAGE_LOCKED when the data directory is in use,
+ *   STORAGE_DAMAGE, or the reason of `signal`
  */
-export async function startNode({ logger = silentLogger, signal, ...options }: NodeOptions): Promise<EmbeddedNode> {
+export async function startNode({
+  logger = silentLogger,
+  signal,
+  ...options
+}: NodeOptions): Promise<EmbeddedNode> {
   const { config, warnings } = nodeConfig(options);
   signal?.throwIfAborted();
   await identityAtStart(config); // report errors before anything is created
@@ -246,7 +288,8 @@ export async function startNode({ logger = silentLogger, signal, ...options }: N
   const started = new EmbeddedNode({ name, server, maxRequestBytes, shutdownGraceMs, logger });
   node = started;
   if (failure !== null) started.fail(failure);
-  const closed = (thrown: unknown): void => logger.error({ err: asError(thrown) }, 'failed to close the node');
+  const closed = (thrown: unknown): void =>
+    logger.error({ err: asError(thrown) }, 'failed to close the node');
   if (signal) onAbort(signal, () => void started.close().catch(closed));
   return started;
 }

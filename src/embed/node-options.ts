@@ -3,12 +3,18 @@ import { ConfigError } from '../config/errors.js';
 import { type OptionKey, optionKeys, type OptionValues } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { HostPort } from '../config/urls.js';
-import { didYouMean } from '../lib/names.js';
 import type { Logger } from '../lib/logger.js';
+import { didYouMean } from '../lib/names.js';
 
 /** Options of `raftkv server` that concern only the program. */
 type ProgramOption =
-  'logLevel' | 'logFormat' | 'logOutputs' | 'enableLogRotation' | 'logRotation' | 'discoverySrv' | 'discoverySrvName';
+  | 'logLevel'
+  | 'logFormat'
+  | 'logOutputs'
+  | 'enableLogRotation'
+  | 'logRotation'
+  | 'discoverySrv'
+  | 'discoverySrvName';
 
 /** How an application writes the value of an option. */
 type Written<T> = T extends readonly HostPort[]
@@ -19,11 +25,14 @@ type Written<T> = T extends readonly HostPort[]
       ? T
       : string;
 
-/** The options of `raftkv server` in camel case. Times are in milliseconds. config/README.md describes them. */
+/**
+ * The options of `raftkv server` in camel case. Times are in milliseconds. config/README.md
+ * describes them.
+ */
 type ServerOptions = {
-  readonly [Key in Exclude<OptionKey, ProgramOption | 'initialCluster' | 'initialAdvertisePeerUrls'>]?: Written<
-    OptionValues[Key]
-  >;
+  readonly [
+    Key in Exclude<OptionKey, ProgramOption | 'initialCluster' | 'initialAdvertisePeerUrls'>
+  ]?: Written<OptionValues[Key]>;
 };
 
 /** The options of startNode. The defaults are those of `raftkv server`, except for the URLs. */
@@ -36,7 +45,9 @@ export interface NodeOptions extends ServerOptions {
   readonly initialCluster?: Readonly<Record<string, string>>;
   /** Peer URLs to advertise. Default: the entry in `initialCluster`. */
   readonly advertisePeerUrls?: readonly string[];
-  /** URLs to listen on for peers. Default: `advertisePeerUrls`, and none in a single-member cluster. */
+  /**
+   * URLs to listen on for peers. Default: `advertisePeerUrls`, and none in a single-member cluster.
+   */
   readonly listenPeerUrls?: readonly string[];
   /** URLs to listen on for other clients. Default: none. */
   readonly listenClientUrls?: readonly string[];
@@ -54,7 +65,9 @@ export function nodeConfig(options: Omit<NodeOptions, 'logger' | 'signal'>): Loa
   const { name, initialCluster, advertisePeerUrls, ...others } = options;
   const unknown = Object.keys(others).find((key) => !optionKeys.includes(key as OptionKey));
   if (unknown !== undefined) {
-    throw new ConfigError(`${unknown} is not an option of startNode${didYouMean(unknown, optionKeys)}`);
+    throw new ConfigError(
+      `${unknown} is not an option of startNode${didYouMean(unknown, optionKeys)}`,
+    );
   }
   const advertised = advertisePeerUrls ?? [initialCluster?.[name] ?? LONE_PEER_URL];
   const isAlone = initialCluster === undefined || Object.keys(initialCluster).length === 1;

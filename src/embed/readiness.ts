@@ -19,13 +19,18 @@ export class Leaderless {
     this.#since = id === null ? (this.#since ?? this.clock.now()) : null;
   }
 
-  /** For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not answer`. */
+  /**
+   * For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not
+   * answer`.
+   */
   explain(): string {
     const { member, reaches } = this.server;
     const forMs = this.#since === null ? 0 : this.clock.now() - this.#since;
     const none = `none known for ${(forMs / 1000).toFixed(1)} s, in term ${member.status().term}`;
     const peers = member.members().filter(({ id }) => id !== member.memberId);
-    if (peers.length === 0) return `${none}; this member is alone, and will lead after its election timeout`;
+    if (peers.length === 0) {
+      return `${none}; this member is alone, and will lead after its election timeout`;
+    }
     const list = (those: typeof peers, one: string, several: string): string => {
       if (those.length === 0) return '';
       const urls = those.map(({ peerURLs }) => peerURLs.join()).join(' and ');
@@ -53,7 +58,10 @@ export interface LeaderChange {
 }
 
 /** Reports each change of the leader until the member stops. */
-export async function watchLeader(member: Member, tell: (change: LeaderChange) => void): Promise<void> {
+export async function watchLeader(
+  member: Member,
+  tell: (change: LeaderChange) => void,
+): Promise<void> {
   let known = leaderOf(member);
   while (!member.isStopped) {
     await member.leadershipChanged.wait();

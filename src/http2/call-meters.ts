@@ -63,7 +63,11 @@ export class CallMeters {
     let meter = this.#meters.get(path);
     if (!meter) {
       const [, service = '', method = ''] = path.split('/');
-      const kind = !isStream ? 'unary' : METHODS.get(path)?.clientStreams === false ? 'server_stream' : 'bidi_stream';
+      const kind = !isStream
+        ? 'unary'
+        : METHODS.get(path)?.clientStreams === false
+          ? 'server_stream'
+          : 'bidi_stream';
       this.#meters.set(path, (meter = new CallMeter(service, method, kind, this.isTimed)));
     }
     return meter;

@@ -8,7 +8,10 @@ import type { RequestHead } from './request-headers.js';
 import type { Outgoing, SendingCall } from './sender.js';
 import type { ServerConnection } from './server-connection.js';
 
-/** One call of one client. It ends when the handler replies, or before that by the client, its deadline or the server. */
+/**
+ * One call of one client. It ends when the handler replies, or before that by the client, its
+ * deadline or the server.
+ */
 export abstract class Call implements CallContext, SendingCall {
   readonly outgoing: Outgoing;
   /** Monotonic time in ms; Infinity without a deadline. */
@@ -93,9 +96,13 @@ export abstract class Call implements CallContext, SendingCall {
     const reader = (this.#reader ??= this.#createReader());
     reader.push(bytes, start, end);
     if (this.isOver) return;
-    if (!isLast) this.hold(reader.heldBytes + this.waitingBytes);
-    else if (reader.isOpen) this.failWith({ code: Status.INTERNAL, message: 'the request ends within a message' });
-    else this.onRequestEnd();
+    if (!isLast) {
+      this.hold(reader.heldBytes + this.waitingBytes);
+    } else if (reader.isOpen) {
+      this.failWith({ code: Status.INTERNAL, message: 'the request ends within a message' });
+    } else {
+      this.onRequestEnd();
+    }
   }
 
   #createReader(): MessageReader {
@@ -117,8 +124,15 @@ export abstract class Call implements CallContext, SendingCall {
     this.#receivedBytes += bytes;
     if (isLast) this.hasEnded = true;
     const announced = this.head.contentLength;
-    if (announced >= 0 && (this.#receivedBytes > announced || (isLast && this.#receivedBytes < announced))) {
-      throw new StreamError(this.id, ErrorCode.PROTOCOL_ERROR, 'the length differs from content-length');
+    if (
+      announced >= 0 &&
+      (this.#receivedBytes > announced || (isLast && this.#receivedBytes < announced))
+    ) {
+      throw new StreamError(
+        this.id,
+        ErrorCode.PROTOCOL_ERROR,
+        'the length differs from content-length',
+      );
     }
   }
 
@@ -178,7 +192,10 @@ export abstract class Call implements CallContext, SendingCall {
     try {
       this.notifyCancelled();
     } catch (thrown) {
-      this.connection.server.logger.error({ err: asError(thrown) }, 'cancelling a call failed unexpectedly');
+      this.connection.server.logger.error(
+        { err: asError(thrown) },
+        'cancelling a call failed unexpectedly',
+      );
     }
   }
 

@@ -99,8 +99,11 @@ export class ClientCall implements SendingCall {
   }
 
   onDeadline(): void {
-    // If the process was suspended or busy, the reply may wait to be read. It is read before setImmediate.
-    setImmediate(() => this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }));
+    // If the process was suspended or busy, the reply may wait to be read. It is read before
+    // setImmediate.
+    setImmediate(() =>
+      this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }),
+    );
   }
 
   onFlushed(): void {}
@@ -109,7 +112,13 @@ export class ClientCall implements SendingCall {
 
   #onMessage(flag: number, message: Buffer): void {
     if (this.isOver) return;
-    if (flag === 0) this.listener.onMessage(message);
-    else this.end({ code: Status.INTERNAL, message: 'the reply is compressed, which was not requested' });
+    if (flag === 0) {
+      this.listener.onMessage(message);
+    } else {
+      this.end({
+        code: Status.INTERNAL,
+        message: 'the reply is compressed, which was not requested',
+      });
+    }
   }
 }

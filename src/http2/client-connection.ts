@@ -27,7 +27,10 @@ const MAX_STREAM_ID = 2 ** 31 - 1;
 
 const NO_PREFACE = Buffer.alloc(0);
 
-/** The client's end of an HTTP/2 connection. It is made for a few long-lived calls with many messages. */
+/**
+ * The client's end of an HTTP/2 connection. It is made for a few long-lived calls with many
+ * messages.
+ */
 export class ClientConnection implements CallConnection, MessageHeaders, FrameListener<ReplyHead> {
   /** The server speaks HTTP/2. */
   hasSettings = false;
@@ -42,7 +45,10 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   #initialWindow = DEFAULT_WINDOW;
   /** Why the connection ends. */
   #reason = 'the connection was closed';
-  /** Monotonic times in ms: of the last bytes of the server, and of an unanswered ping (0: none). The server has to send SETTINGS first. */
+  /**
+   * Monotonic times in ms: of the last bytes of the server, and of an unanswered ping (0: none).
+   * The server has to send SETTINGS first.
+   */
   #receivedAt = performance.now();
   #pingedAt = this.#receivedAt;
 
@@ -66,7 +72,9 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     stream.on('error', (error: Error) => (this.#reason = error.message)); // `close` follows
     stream.on('end', () => this.close('the server closed the connection'));
     stream.on('close', () => {
-      for (const call of [...this.#calls.values()]) call.end({ code: Status.UNAVAILABLE, message: this.#reason });
+      for (const call of [...this.#calls.values()]) {
+        call.end({ code: Status.UNAVAILABLE, message: this.#reason });
+      }
       onClosed(this.#reason);
     });
     stream.write(PREFACE);
@@ -97,7 +105,10 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#stream.destroy();
   }
 
-  /** Pings a silent server, and closes the connection if it does not answer. Returns when to call this again. */
+  /**
+   * Pings a silent server, and closes the connection if it does not answer. Returns when to call
+   * this again.
+   */
   check(now: number): number {
     if (this.#pingedAt > 0) {
       const lostAt = this.#pingedAt + RESPONSE_MS;
@@ -159,7 +170,14 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     }
   }
 
-  onData(streamId: number, flowBytes: number, bytes: Buffer, start: number, end: number, isLast: boolean): void {
+  onData(
+    streamId: number,
+    flowBytes: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    isLast: boolean,
+  ): void {
     this.#unacknowledgedBytes += flowBytes;
     if (this.#unacknowledgedBytes >= WINDOW_UPDATE_BYTES) {
       this.#control.windowUpdate(0, this.#unacknowledgedBytes);
@@ -179,11 +197,23 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   onHeaders(streamId: number, head: ReplyHead | null, isLast: boolean): void {
     const call = this.#calls.get(streamId);
     if (!call) return; // it was cancelled
-    if (!head) throw new StreamError(streamId, ErrorCode.ENHANCE_YOUR_CALM, 'the headers of the reply are too large');
+    if (!head) {
+      throw new StreamError(
+        streamId,
+        ErrorCode.ENHANCE_YOUR_CALM,
+        'the headers of the reply are too large',
+      );
+    }
     const { httpStatus } = head;
     const isWrong = httpStatus !== null && httpStatus !== '200' && !httpStatus.startsWith('1');
-    if (isWrong) call.end({ code: Status.UNKNOWN, message: `the server responds with HTTP status ${httpStatus}` });
-    else if (isLast) this.#onEnd(call, head.status ?? NO_STATUS);
+    if (isWrong) {
+      call.end({
+        code: Status.UNKNOWN,
+        message: `the server responds with HTTP status ${httpStatus}`,
+      });
+    } else if (isLast) {
+      this.#onEnd(call, head.status ?? NO_STATUS);
+    }
   }
 
   #onEnd(call: ClientCall, status: CallStatus): void {
@@ -194,7 +224,12 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   onReset(streamId: number, code: number): void {
     const call = this.#calls.get(streamId);
     const status = code === ErrorCode.REFUSED_STREAM ? Status.UNAVAILABLE : Status.INTERNAL;
-    if (call) this.#onEnd(call, { code: status, message: `the server has reset the call with code ${code}` });
+    if (call) {
+      this.#onEnd(call, {
+        code: status,
+        message: `the server has reset the call with code ${code}`,
+      });
+    }
   }
 
   onStreamError({ streamId, message }: StreamError): void {

@@ -8,7 +8,10 @@ import { ClientConnection } from './client-connection.js';
 import { type CallStatus, Status } from './handlers.js';
 import { OutputPool } from './output.js';
 
-/** After a failed attempt to connect, calls fail at once for this time. It doubles with each attempt. */
+/**
+ * After a failed attempt to connect, calls fail at once for this time. It doubles with each
+ * attempt.
+ */
 const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 1_000;
 
@@ -29,7 +32,10 @@ export interface GrpcClientOptions {
    * @param signal closes the connection, also later
    */
   readonly dial: (signal: AbortSignal) => Promise<Dialed>;
-  /** A server that has been silent for this time is pinged. The connection is closed if it does not answer within two seconds. */
+  /**
+   * A server that has been silent for this time is pinged. The connection is closed if it does not
+   * answer within two seconds.
+   */
   readonly keepaliveMs?: number;
   /** The largest reply. */
   readonly maxMessageBytes: number;
@@ -45,7 +51,10 @@ export class CallError extends Error {
   }
 }
 
-/** Calls one gRPC server over one connection, which it opens for the first call, and again after it has ended. */
+/**
+ * Calls one gRPC server over one connection, which it opens for the first call, and again after it
+ * has ended.
+ */
 export class GrpcClient {
   readonly #options: GrpcClientOptions;
   readonly #calls = new Set<ClientCall>();
@@ -62,7 +71,10 @@ export class GrpcClient {
     this.#options = options;
   }
 
-  /** Opens a call with any number of messages. The listener is not called before this method has returned. */
+  /**
+   * Opens a call with any number of messages. The listener is not called before this method has
+   * returned.
+   */
   stream(path: string, listener: ReplyListener, timeoutMs = Infinity): ClientCall {
     const deadline = timeoutMs === Infinity ? Infinity : performance.now() + timeoutMs;
     const forget = (ended: ClientCall): void => {
@@ -72,9 +84,13 @@ export class GrpcClient {
     const call = new ClientCall(path, deadline, this.#options.maxMessageBytes, listener, forget);
     this.#calls.add(call);
     deadlines.add(call);
-    if (this.#connection?.isOpen) this.#connection.start(call);
-    else if (this.#isClosed || performance.now() < this.#retryAt) process.nextTick(() => call.end(this.#unavailable));
-    else if (!this.#isConnecting) void this.#connect();
+    if (this.#connection?.isOpen) {
+      this.#connection.start(call);
+    } else if (this.#isClosed || performance.now() < this.#retryAt) {
+      process.nextTick(() => call.end(this.#unavailable));
+    } else if (!this.#isConnecting) {
+      void this.#connect();
+    }
     return call;
   }
 
@@ -86,7 +102,9 @@ export class GrpcClient {
         if (status.code === Status.OK && reply) resolve(reply);
         else reject(new CallError(status));
       };
-      this.stream(path, { onMessage: (message) => (reply = message), onEnd }, timeoutMs).sendLast(request);
+      this.stream(path, { onMessage: (message) => (reply = message), onEnd }, timeoutMs).sendLast(
+        request,
+      );
     });
   }
 
@@ -144,12 +162,18 @@ export class GrpcClient {
     for (const call of [...this.#calls]) if (call.id === 0) call.end(this.#unavailable);
   }
 
-  /** Pings or closes a silent connection, and plans the next check. As for calls, input is read before it. */
+  /**
+   * Pings or closes a silent connection, and plans the next check. As for calls, input is read
+   * before it.
+   */
   #checkConnection(): void {
     if (this.#nextCheck) deadlines.delete(this.#nextCheck);
     if (!this.#connection) return;
     const deadline = this.#connection.check(performance.now());
-    this.#nextCheck = { deadline, onDeadline: () => void setImmediate(() => this.#checkConnection()) };
+    this.#nextCheck = {
+      deadline,
+      onDeadline: () => void setImmediate(() => this.#checkConnection()),
+    };
     deadlines.add(this.#nextCheck);
   }
 }

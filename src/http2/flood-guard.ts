@@ -14,7 +14,9 @@ export class FloodGuard {
     const now = performance.now();
     this.#left = Math.min(BURST, this.#left + ((now - this.#at) / 1000) * PER_SECOND) - cost;
     this.#at = now;
-    if (this.#left < 0) throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'too many frames without effect');
+    if (this.#left < 0) {
+      throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'too many frames without effect');
+    }
   }
 }
 
@@ -23,8 +25,8 @@ const MAX_STRIKES = 2;
 const IDLE_MS = 2 * 60 * 60 * 1000;
 
 /**
- * `--grpc-keepalive-min-time`, enforced as in etcd: a ping that comes too early is a strike, and the third strike ends the connection. Data
- * sent to the client resets the strikes.
+ * `--grpc-keepalive-min-time`, enforced as in etcd: a ping that comes too early is a strike, and
+ * the third strike ends the connection. Data sent to the client resets the strikes.
  */
 export class PingPolicy {
   #strikes = 0;

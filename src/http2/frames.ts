@@ -59,7 +59,10 @@ export const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
 /** The initial and the largest size of a flow control window. */
 export const DEFAULT_WINDOW = 65_535;
 export const MAX_WINDOW = 2 ** 31 - 1;
-/** A receiver extends the window of a connection at least this often. On a slow link, this shows the sender that its data arrives. */
+/**
+ * A receiver extends the window of a connection at least this often. On a slow link, this shows the
+ * sender that its data arrives.
+ */
 export const WINDOW_UPDATE_BYTES = 64 * 1024;
 
 /** A connection error: the connection ends with a GOAWAY (RFC 9113, 5.4.1). */
@@ -83,8 +86,15 @@ export class StreamError extends Error {
   }
 }
 
-/** Calls `onSetting` for each setting of a frame, in order. @throws ConnectionError if a value is invalid (RFC 9113, 6.5.2) */
-export function readSettings(payload: Buffer, onSetting: (setting: number, value: number) => void): void {
+/**
+ * Calls `onSetting` for each setting of a frame, in order.
+ *
+ * @throws ConnectionError if a value is invalid (RFC 9113, 6.5.2)
+ */
+export function readSettings(
+  payload: Buffer,
+  onSetting: (setting: number, value: number) => void,
+): void {
   if (payload.length % SETTING_BYTES !== 0) {
     throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'SETTINGS that end within a setting');
   }
@@ -97,7 +107,9 @@ export function readSettings(payload: Buffer, onSetting: (setting: number, value
 }
 
 /** A payload of SETTINGS. */
-export function settingsPayload(settings: readonly (readonly [setting: number, value: number])[]): Buffer {
+export function settingsPayload(
+  settings: readonly (readonly [setting: number, value: number])[],
+): Buffer {
   const payload = Buffer.alloc(settings.length * SETTING_BYTES);
   settings.forEach(([setting, value], position) => {
     payload.writeUInt16BE(setting, position * SETTING_BYTES);
@@ -113,7 +125,10 @@ function assertAllowed(setting: number, value: number): void {
   if (setting === Setting.INITIAL_WINDOW_SIZE && value > MAX_WINDOW) {
     throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, `INITIAL_WINDOW_SIZE of ${value}`);
   }
-  if (setting === Setting.MAX_FRAME_SIZE && (value < MAX_FRAME_BYTES || value > LARGEST_FRAME_BYTES)) {
+  if (
+    setting === Setting.MAX_FRAME_SIZE &&
+    (value < MAX_FRAME_BYTES || value > LARGEST_FRAME_BYTES)
+  ) {
     throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `MAX_FRAME_SIZE of ${value}`);
   }
 }

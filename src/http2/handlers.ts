@@ -12,11 +12,20 @@ export interface CallStatus {
   readonly message: string;
 }
 
-export const DEADLINE_PASSED: CallStatus = { code: Status.DEADLINE_EXCEEDED, message: 'context deadline exceeded' };
+export const DEADLINE_PASSED: CallStatus = {
+  code: Status.DEADLINE_EXCEEDED,
+  message: 'context deadline exceeded',
+};
 /** etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends. */
-export const TOO_MANY_REQUESTS: CallStatus = { code: Status.UNKNOWN, message: EtcdError.tooManyRequests };
+export const TOO_MANY_REQUESTS: CallStatus = {
+  code: Status.UNKNOWN,
+  message: EtcdError.tooManyRequests,
+};
 
-/** The properties of a call. The gRPC server, the JSON gateway and the channel inside the process implement it. */
+/**
+ * The properties of a call. The gRPC server, the JSON gateway and the channel inside the process
+ * implement it.
+ */
 export interface CallContext extends MemberCallContext {
   /** First value of a metadata key, lower case, or undefined. */
   metadata(key: string): string | undefined;
@@ -24,13 +33,17 @@ export interface CallContext extends MemberCallContext {
   readonly peerCommonName: string | null;
   /** The verified certificate of a member, on the port for members. */
   readonly peerCertificate?: PeerCertificate | null;
-  /** Where the call comes from: `10.0.0.7:51234`, `@` over a unix socket, `local` for callers in this process. */
+  /**
+   * Where the call comes from: `10.0.0.7:51234`, `@` over a unix socket, `local` for callers in
+   * this process.
+   */
   readonly peerAddress: string;
   /** Milliseconds until the deadline; Infinity without one. */
   readonly remainingMs: number;
   /**
-   * The authenticated user; null: not authenticated. The authorize interceptor sets it while authentication is enabled, for a stream with
-   * each message. Calls inside the process have it from the start.
+   * The authenticated user; null: not authenticated. The authorize interceptor sets it while
+   * authentication is enabled, for a stream with each message. Calls inside the process have it
+   * from the start.
    */
   caller?: Credentials | null;
   /**
@@ -40,7 +53,9 @@ export interface CallContext extends MemberCallContext {
   charge?(bytes: number): void;
   /** False: the client holds too much already, and gets no further watch. */
   readonly mayGrow?: boolean;
-  /** Reports that the caller has valid credentials. Until then its connection gets little memory. */
+  /**
+   * Reports that the caller has valid credentials. Until then its connection gets little memory.
+   */
   onAuthenticated?(): void;
   /** For watch streams: why no watch may be created. */
   denial?: CallStatus | null;
@@ -51,25 +66,37 @@ export interface CallContext extends MemberCallContext {
 /** The context of a call with one request and one response. */
 export interface UnaryContext extends CallContext {
   /**
-   * Sets the listener that is called once if the call ends before the reply: the client cancels it, its deadline passes, or the server
-   * stops. Replaces an earlier listener; null removes it.
+   * Sets the listener that is called once if the call ends before the reply: the client cancels it,
+   * its deadline passes, or the server stops. Replaces an earlier listener; null removes it.
    */
   onCancel(listener: (() => void) | null): void;
 }
 
-/** Ends the call with an encoded response or a status. Called once, or not at all after the call was cancelled. */
+/**
+ * Ends the call with an encoded response or a status. Called once, or not at all after the call was
+ * cancelled.
+ */
 export type UnaryReply = (failure: CallStatus | null, response?: Uint8Array) => void;
 
-/** Handles encoded requests, with a callback, since the hot methods use it. For other methods see api/services/handler.ts. */
+/**
+ * Handles encoded requests, with a callback, since the hot methods use it. For other methods see
+ * api/services/handler.ts.
+ */
 export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: UnaryReply) => void;
 
 /** The server side of a stream. */
 export interface ServerStream {
-  /** Sends the message in any case. False: the client is slow, and the caller should wait for `onDrain` if it can. */
+  /**
+   * Sends the message in any case. False: the client is slow, and the caller should wait for
+   * `onDrain` if it can.
+   */
   send(message: Uint8Array): boolean;
   /** Whether a message of this size may be built now. If not, `onDrain` follows. Default: true. */
   hasRoom?(bytes: number): boolean;
-  /** Sets the listener that is called when, after `send` or `hasRoom` has returned false, there is room again. */
+  /**
+   * Sets the listener that is called when, after `send` or `hasRoom` has returned false, there is
+   * room again.
+   */
   onDrain(listener: () => void): void;
   end(status: CallStatus | null): void;
 }
@@ -79,7 +106,9 @@ export interface StreamListener {
   onMessage(message: Buffer): void;
   /** The client has half-closed. */
   onEnd(): void;
-  /** The client has cancelled the call, or its deadline has passed. Nothing may be sent any more. */
+  /**
+   * The client has cancelled the call, or its deadline has passed. Nothing may be sent any more.
+   */
   onCancel(): void;
 }
 

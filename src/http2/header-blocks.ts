@@ -2,15 +2,27 @@ import { GrowingBuffer } from '../lib/growing-buffer.js';
 import { ConnectionError, ErrorCode } from './frames.js';
 import { HpackDecoder } from './hpack.js';
 
-/** The limit for the headers of one call (SETTINGS_MAX_HEADER_LIST_SIZE). Node's HTTP/2 server has the same. gRPC clients send far less. */
+/**
+ * The limit for the headers of one call (SETTINGS_MAX_HEADER_LIST_SIZE). Node's HTTP/2 server has
+ * the same. gRPC clients send far less.
+ */
 export const MAX_HEADER_LIST_BYTES = 64 * 1024;
 /** The limit for one encoded header block. */
 const MAX_BLOCK_BYTES = 64 * 1024;
-/** The limit for cached header blocks. A client that calls ten methods with the same metadata needs ten. */
+/**
+ * The limit for cached header blocks. A client that calls ten methods with the same metadata needs
+ * ten.
+ */
 const MAX_CACHED_BLOCKS = 64;
-/** The limit for their decoded headers, which a block of a few bytes can name many times. A call usually has about 400 bytes. */
+/**
+ * The limit for their decoded headers, which a block of a few bytes can name many times. A call
+ * usually has about 400 bytes.
+ */
 const MAX_CACHED_BYTES = 16 * 1024;
-/** Longer blocks are not cached: they contain literal values, which are usually different in the next call. */
+/**
+ * Longer blocks are not cached: they contain literal values, which are usually different in the
+ * next call.
+ */
 const MAX_CACHED_BLOCK_BYTES = 64;
 
 /** Decoded headers. Immutable, so calls with equal headers can share one object. */
@@ -23,8 +35,9 @@ export interface Head {
 export class HeaderBlocks<H extends Head> {
   readonly #decoder = new HpackDecoder(MAX_HEADER_LIST_BYTES);
   /**
-   * Decoded headers by their encoded block. After the first call of a method, a client usually sends only references to the dynamic table.
-   * Equal blocks have equal headers until the table changes.
+   * Decoded headers by their encoded block. After the first call of a method, a client usually
+   * sends only references to the dynamic table. Equal blocks have equal headers until the table
+   * changes.
    */
   readonly #cache = new Map<string, H>();
   #cacheGeneration = 0;
@@ -63,8 +76,8 @@ export class HeaderBlocks<H extends Head> {
   }
 
   /**
-   * Decodes a complete block; null: the headers are too large. Call it for every block, in the order received, even if the headers are not
-   * needed: each block can change the dynamic table.
+   * Decodes a complete block; null: the headers are too large. Call it for every block, in the
+   * order received, even if the headers are not needed: each block can change the dynamic table.
    *
    * @throws ConnectionError when the block is malformed
    */

@@ -1,15 +1,27 @@
 import { ConnectionError, ErrorCode } from './frames.js';
 
-/** The limit for the bytes of an integer after its prefix: 28 bits. Valid lengths, table indexes and table sizes are far smaller. */
+/**
+ * The limit for the bytes of an integer after its prefix: 28 bits. Valid lengths, table indexes and
+ * table sizes are far smaller.
+ */
 const MAX_INTEGER_BYTES = 4;
 
-/** Decodes the header blocks of one connection (RFC 7541). It must decode every block, in the order received. */
+/**
+ * Decodes the header blocks of one connection (RFC 7541). It must decode every block, in the order
+ * received.
+ */
 export class HpackDecoder {
   readonly #limitBytes: number;
   readonly #table = new DynamicTable();
-  /** Changes whenever the dynamic table changes. Equal blocks have equal fields while it stays the same. */
+  /**
+   * Changes whenever the dynamic table changes. Equal blocks have equal fields while it stays the
+   * same.
+   */
   generation = 0;
-  /** Whether the fields of the last block exceeded the limit. `decode` has omitted the fields beyond it. */
+  /**
+   * Whether the fields of the last block exceeded the limit. `decode` has omitted the fields beyond
+   * it.
+   */
   isTooLarge = false;
   #block: Buffer = Buffer.alloc(0);
   #at = 0;
@@ -20,7 +32,11 @@ export class HpackDecoder {
     this.#limitBytes = limitBytes;
   }
 
-  /** Returns names and values, alternating, with one character per byte. @throws ConnectionError when the block is malformed. */
+  /**
+   * Returns names and values, alternating, with one character per byte.
+   *
+   * @throws ConnectionError when the block is malformed.
+   */
   decode(block: Buffer, start: number, end: number): string[] {
     this.#block = block;
     this.#at = start;
@@ -37,7 +53,10 @@ export class HpackDecoder {
     return fields;
   }
 
-  /** A block may begin with up to two table size updates: the smallest size since the last block, and the current one (RFC 7541, 4.2). */
+  /**
+   * A block may begin with up to two table size updates: the smallest size since the last block,
+   * and the current one (RFC 7541, 4.2).
+   */
   #readTableSizes(): void {
     for (let count = 0; this.#at < this.#end && (this.#peek() & 0xe0) === 0x20; count++) {
       const bytes = this.#integer(5);
@@ -139,11 +158,16 @@ export const STATIC_TABLE: readonly HeaderField[] = [
   field('accept-charset'),
   field('accept-encoding', 'gzip, deflate'),
   ...[
-    'accept-language accept-ranges accept access-control-allow-origin age allow authorization cache-control',
-    'content-disposition content-encoding content-language content-length content-location content-range content-type',
-    'cookie date etag expect expires from host if-match if-modified-since if-none-match if-range if-unmodified-since',
-    'last-modified link location max-forwards proxy-authenticate proxy-authorization range referer refresh retry-after',
-    'server set-cookie strict-transport-security transfer-encoding user-agent vary via www-authenticate',
+    'accept-language accept-ranges accept access-control-allow-origin age allow authorization ' +
+      'cache-control',
+    'content-disposition content-encoding content-language content-length content-location ' +
+      'content-range content-type',
+    'cookie date etag expect expires from host if-match if-modified-since if-none-match ' +
+      'if-range if-unmodified-since',
+    'last-modified link location max-forwards proxy-authenticate proxy-authorization range ' +
+      'referer refresh retry-after',
+    'server set-cookie strict-transport-security transfer-encoding user-agent vary via ' +
+      'www-authenticate',
   ]
     .join(' ')
     .split(' ')
@@ -153,12 +177,17 @@ export const STATIC_TABLE: readonly HeaderField[] = [
 /** The default of SETTINGS_HEADER_TABLE_SIZE (RFC 9113, 6.5.2). */
 export const DEFAULT_TABLE_BYTES = 4096;
 
-/** The size of a field in a dynamic table (RFC 7541, 4.1) and in a header list (RFC 9113, 6.5.2). */
+/**
+ * The size of a field in a dynamic table (RFC 7541, 4.1) and in a header list (RFC 9113, 6.5.2).
+ */
 export function fieldBytes(name: string, value: string): number {
   return name.length + value.length + 32;
 }
 
-/** Kinds of literal fields: the other end adds the field to its dynamic table, or does not (RFC 7541, 6.2). */
+/**
+ * Kinds of literal fields: the other end adds the field to its dynamic table, or does not (RFC
+ * 7541, 6.2).
+ */
 export const INDEXED = 0x40;
 export const NOT_INDEXED = 0x00;
 
@@ -194,7 +223,10 @@ export class DynamicTable {
     return this.#fields[this.#fields.length - index];
   }
 
-  /** Evicts the oldest fields if necessary. A field larger than the table empties it (RFC 7541, 4.4). */
+  /**
+   * Evicts the oldest fields if necessary. A field larger than the table empties it (RFC 7541,
+   * 4.4).
+   */
   add(name: string, value: string): void {
     this.#sizeBytes += fieldBytes(name, value);
     this.#fields.push({ name, value });
@@ -216,47 +248,58 @@ export class DynamicTable {
 }
 
 /**
- * The Huffman code of RFC 7541, appendix B: the symbols by the length of their codes in bits. The codes of one length are consecutive, and
- * the first one follows from the last code of the length before. `numberCodes` computes them.
+ * The Huffman code of RFC 7541, appendix B: the symbols by the length of their codes in bits. The
+ * codes of one length are consecutive, and the first one follows from the last code of the length
+ * before. `numberCodes` computes them.
  */
-const SYMBOLS_BY_LENGTH: readonly (readonly [bits: number, symbols: string | readonly number[]])[] = [
-  [5, '012aceiost'],
-  [6, ' %-./3456789=A_bdfghlmnpru'],
-  [7, ':BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz'],
-  [8, '&*,;XZ'],
-  [10, '!"()?'],
-  [11, "'+|"],
-  [12, '#>'],
-  [13, '\0$@[]~'],
-  [14, '^}'],
-  [15, '<`{'],
-  [19, [92, 195, 208]],
-  [20, [128, 130, 131, 162, 184, 194, 224, 226]],
-  [21, [153, 161, 167, 172, 176, 177, 179, 209, 216, 217, 227, 229, 230]],
+const SYMBOLS_BY_LENGTH: readonly (readonly [bits: number, symbols: string | readonly number[]])[] =
   [
-    22,
+    [5, '012aceiost'],
+    [6, ' %-./3456789=A_bdfghlmnpru'],
+    [7, ':BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz'],
+    [8, '&*,;XZ'],
+    [10, '!"()?'],
+    [11, "'+|"],
+    [12, '#>'],
+    [13, '\0$@[]~'],
+    [14, '^}'],
+    [15, '<`{'],
+    [19, [92, 195, 208]],
+    [20, [128, 130, 131, 162, 184, 194, 224, 226]],
+    [21, [153, 161, 167, 172, 176, 177, 179, 209, 216, 217, 227, 229, 230]],
     [
-      129, 132, 133, 134, 136, 146, 154, 156, 160, 163, 164, 169, 170, 173, 178, 181, 185, 186, 187, 189, 190, 196, 198,
-      228, 232, 233,
+      22,
+      [
+        129, 132, 133, 134, 136, 146, 154, 156, 160, 163, 164, 169, 170, 173, 178, 181, 185, 186,
+        187, 189, 190, 196, 198, 228, 232, 233,
+      ],
     ],
-  ],
-  [
-    23,
     [
-      1, 135, 137, 138, 139, 140, 141, 143, 147, 149, 150, 151, 152, 155, 157, 158, 165, 166, 168, 174, 175, 180, 182,
-      183, 188, 191, 197, 231, 239,
+      23,
+      [
+        1, 135, 137, 138, 139, 140, 141, 143, 147, 149, 150, 151, 152, 155, 157, 158, 165, 166, 168,
+        174, 175, 180, 182, 183, 188, 191, 197, 231, 239,
+      ],
     ],
-  ],
-  [24, [9, 142, 144, 145, 148, 159, 171, 206, 215, 225, 236, 237]],
-  [25, [199, 207, 234, 235]],
-  [26, [192, 193, 200, 201, 202, 205, 210, 213, 218, 219, 238, 240, 242, 243, 255]],
-  [27, [203, 204, 211, 212, 214, 221, 222, 223, 241, 244, 245, 246, 247, 248, 250, 251, 252, 253, 254]],
-  [
-    28,
-    [2, 3, 4, 5, 6, 7, 8, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 27, 28, 29, 30, 31, 127, 220, 249],
-  ],
-  [30, [10, 13, 22, 256]],
-];
+    [24, [9, 142, 144, 145, 148, 159, 171, 206, 215, 225, 236, 237]],
+    [25, [199, 207, 234, 235]],
+    [26, [192, 193, 200, 201, 202, 205, 210, 213, 218, 219, 238, 240, 242, 243, 255]],
+    [
+      27,
+      [
+        203, 204, 211, 212, 214, 221, 222, 223, 241, 244, 245, 246, 247, 248, 250, 251, 252, 253,
+        254,
+      ],
+    ],
+    [
+      28,
+      [
+        2, 3, 4, 5, 6, 7, 8, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 27, 28, 29, 30,
+        31, 127, 220, 249,
+      ],
+    ],
+    [30, [10, 13, 22, 256]],
+  ];
 
 /** The end-of-string symbol. A string that contains it is invalid (RFC 7541, 5.2). */
 const EOS = 256;
@@ -270,7 +313,9 @@ interface CodesOfLength {
 const codes: readonly (CodesOfLength | undefined)[] = numberCodes();
 
 function numberCodes(): (CodesOfLength | undefined)[] {
-  const numbered: (CodesOfLength | undefined)[] = new Array<undefined>(LONGEST_BITS + 1).fill(undefined);
+  const numbered: (CodesOfLength | undefined)[] = new Array<undefined>(LONGEST_BITS + 1).fill(
+    undefined,
+  );
   let next = 0;
   let lengthBefore = 0;
   for (const [bits, given] of SYMBOLS_BY_LENGTH) {

@@ -14,10 +14,23 @@ import {
 } from './frames.js';
 import { type Head, HeaderBlocks } from './header-blocks.js';
 
-/** Receives the frames of the other end. All methods may throw ConnectionError, and those for one stream StreamError. */
+/**
+ * Receives the frames of the other end. All methods may throw ConnectionError, and those for one
+ * stream StreamError.
+ */
 export interface FrameListener<H extends Head> {
-  /** @param flowBytes the size of the frame for flow control, including padding. The data is `bytes` from `start` to `end` */
-  onData(streamId: number, flowBytes: number, bytes: Buffer, start: number, end: number, isLast: boolean): void;
+  /**
+   * @param flowBytes the size of the frame for flow control, including padding. The data is `bytes`
+   *   from `start` to `end`
+   */
+  onData(
+    streamId: number,
+    flowBytes: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    isLast: boolean,
+  ): void;
   /** @param head null: the headers were too large */
   onHeaders(streamId: number, head: H | null, isLast: boolean): void;
   onReset(streamId: number, code: number): void;
@@ -50,7 +63,11 @@ export class IncomingFrames<H extends Head> {
    * @param headOf makes the headers from names and values, alternating
    * @param preface what comes before the first frame: clients send one
    */
-  constructor(listener: FrameListener<H>, headOf: (fields: readonly string[]) => H, preface: Buffer = PREFACE) {
+  constructor(
+    listener: FrameListener<H>,
+    headOf: (fields: readonly string[]) => H,
+    preface: Buffer = PREFACE,
+  ) {
     this.#listener = listener;
     this.#blocks = new HeaderBlocks(headOf);
     this.#reader = new FrameReader((type, flags, streamId, bytes, start, end) => {
@@ -59,7 +76,9 @@ export class IncomingFrames<H extends Head> {
       } catch (thrown) {
         if (!(thrown instanceof StreamError)) throw thrown;
         // A client can also make the server reset its calls (CVE-2025-8671).
-        this.guard.onUselessFrame(thrown.errorCode === ErrorCode.REFUSED_STREAM ? 1 : STREAM_ERROR_COST);
+        this.guard.onUselessFrame(
+          thrown.errorCode === ErrorCode.REFUSED_STREAM ? 1 : STREAM_ERROR_COST,
+        );
         listener.onStreamError(thrown);
       }
     }, preface);
@@ -75,11 +94,21 @@ export class IncomingFrames<H extends Head> {
     return this.#reader.push(chunk, deadline);
   }
 
-  #take(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
+  #take(
+    type: number,
+    flags: number,
+    streamId: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+  ): void {
     const open = this.#blocks.openStreamId;
-    if (open !== 0 && (type !== FrameType.CONTINUATION || streamId !== open))
+    if (open !== 0 && (type !== FrameType.CONTINUATION || streamId !== open)) {
       throw protocolError('a header block is interrupted');
-    if (!this.#hasSettings && type !== FrameType.SETTINGS) throw protocolError('the first frame is not SETTINGS');
+    }
+    if (!this.#hasSettings && type !== FrameType.SETTINGS) {
+      throw protocolError('the first frame is not SETTINGS');
+    }
     const size = end - start;
     switch (type) {
       case FrameType.DATA:
@@ -109,7 +138,9 @@ export class IncomingFrames<H extends Head> {
         return this.guard.onUselessFrame();
       case FrameType.GOAWAY:
         assertOnConnection(streamId, 'GOAWAY');
-        if (size < GOAWAY_BYTES) throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'a GOAWAY that is too short');
+        if (size < GOAWAY_BYTES) {
+          throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'a GOAWAY that is too short');
+        }
         this.guard.onUselessFrame();
         return this.#listener.onGoAway?.(bytes.toString('latin1', start + GOAWAY_BYTES, end));
       case FrameType.PUSH_PROMISE:
@@ -146,11 +177,21 @@ export class IncomingFrames<H extends Head> {
       this.#blocks.begin(streamId, flags);
       this.#blocks.append(bytes, from, to);
     } else {
-      this.#listener.onHeaders(streamId, this.#blocks.read(bytes, from, to), (flags & Flag.END_STREAM) !== 0);
+      this.#listener.onHeaders(
+        streamId,
+        this.#blocks.read(bytes, from, to),
+        (flags & Flag.END_STREAM) !== 0,
+      );
     }
   }
 
-  #onContinuation(flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
+  #onContinuation(
+    flags: number,
+    streamId: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+  ): void {
     if (this.#blocks.openStreamId === 0) throw protocolError('a CONTINUATION of nothing');
     this.guard.onUselessFrame();
     this.#blocks.append(bytes, start, end);
@@ -190,14 +231,19 @@ function assertOnConnection(streamId: number, frame: string): void {
 }
 
 function assertSize(bytes: number, expected: number, frame: string): void {
-  if (bytes !== expected) throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `${frame} of ${bytes} bytes`);
+  if (bytes !== expected) {
+    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `${frame} of ${bytes} bytes`);
+  }
 }
 
 function protocolError(problem: string): ConnectionError {
   return new ConnectionError(ErrorCode.PROTOCOL_ERROR, problem);
 }
 
-/** Receives a complete frame. Its payload is `bytes` from `start` to `end`, and may be kept without copying. */
+/**
+ * Receives a complete frame. Its payload is `bytes` from `start` to `end`, and may be kept without
+ * copying.
+ */
 export type OnFrame = (
   type: number,
   flags: number,
@@ -233,7 +279,8 @@ export class FrameReader {
   /**
    * @param deadline the reading of `performance.now()` after which no further frame is read
    * @returns the number of bytes that were read. The caller passes the rest again
-   * @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not call it again
+   * @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not
+   *   call it again
    */
   push(chunk: Buffer, deadline = Infinity): number {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
@@ -255,13 +302,19 @@ export class FrameReader {
     const preface = this.#preface;
     const size = Math.min(preface.length - this.#prefaceBytes, chunk.length);
     if (preface.compare(chunk, 0, size, this.#prefaceBytes, this.#prefaceBytes + size) !== 0) {
-      throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, 'the connection does not begin as HTTP/2 does');
+      throw new ConnectionError(
+        ErrorCode.PROTOCOL_ERROR,
+        'the connection does not begin as HTTP/2 does',
+      );
     }
     this.#prefaceBytes += size;
     return size;
   }
 
-  /** Completes the incomplete frame, if there is one. Returns the position after its data in the chunk. */
+  /**
+   * Completes the incomplete frame, if there is one. Returns the position after its data in the
+   * chunk.
+   */
   #complete(chunk: Buffer, from: number): number {
     let at = from;
     while (this.#partial) {
@@ -301,6 +354,8 @@ export class FrameReader {
 /** The size of the frame at position `at`, including its header. */
 function sizeOf(bytes: Buffer, at: number): number {
   const length = bytes.readUIntBE(at, 3);
-  if (length > MAX_FRAME_BYTES) throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `a frame of ${length} bytes`);
+  if (length > MAX_FRAME_BYTES) {
+    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `a frame of ${length} bytes`);
+  }
   return FRAME_HEADER_BYTES + length;
 }

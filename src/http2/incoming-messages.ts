@@ -9,7 +9,9 @@ const EMPTY = Buffer.alloc(0);
 /** A view may keep this many bytes in memory in addition to twice its own size. */
 const SPARE_BYTES = 1024;
 
-/** Returns a part of `bytes`, as a copy if a view would keep much more memory than the part itself. */
+/**
+ * Returns a part of `bytes`, as a copy if a view would keep much more memory than the part itself.
+ */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
   if (bytes.buffer.byteLength <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
@@ -18,7 +20,10 @@ export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   return copy;
 }
 
-/** Joins the messages of one call from its DATA frames (Length-Prefixed-Message in the gRPC specification). */
+/**
+ * Joins the messages of one call from its DATA frames (Length-Prefixed-Message in the gRPC
+ * specification).
+ */
 export class MessageReader {
   /** The prefix of the next message, then the message. */
   readonly #received = new GrowingBuffer();
@@ -27,7 +32,8 @@ export class MessageReader {
   #length: number | null = null;
 
   /**
-   * @param onLength called with the length of each message before its content is read; false stops reading
+   * @param onLength called with the length of each message before its content is read; false stops
+   *   reading
    * @param onMessage called with the compressed flag, which is not validated, and the message
    */
   constructor(
@@ -66,12 +72,26 @@ export class MessageReader {
   }
 }
 
-/** Decompresses a message, or returns the status that grpc-go has for the failure. @param flag 0: the message is not compressed */
-export function decompressed(flag: number, encoding: string, message: Buffer, maxBytes: number): Buffer | CallStatus {
+/**
+ * Decompresses a message, or returns the status that grpc-go has for the failure.
+ *
+ * @param flag 0: the message is not compressed
+ */
+export function decompressed(
+  flag: number,
+  encoding: string,
+  message: Buffer,
+  maxBytes: number,
+): Buffer | CallStatus {
   if (flag === 0) return message;
-  const internal = (text: string): CallStatus => ({ code: Status.INTERNAL, message: `grpc: ${text}` });
+  const internal = (text: string): CallStatus => ({
+    code: Status.INTERNAL,
+    message: `grpc: ${text}`,
+  });
   if (flag !== 1) return internal(`received unexpected payload format ${flag}`);
-  if (encoding === 'identity') return internal('compressed flag set with identity or empty encoding');
+  if (encoding === 'identity') {
+    return internal('compressed flag set with identity or empty encoding');
+  }
   if (encoding !== 'gzip' && encoding !== 'deflate') {
     return {
       code: Status.UNIMPLEMENTED,
@@ -82,7 +102,9 @@ export function decompressed(flag: number, encoding: string, message: Buffer, ma
     return (encoding === 'gzip' ? gunzipSync : inflateSync)(message, { maxOutputLength: maxBytes });
   } catch (thrown) {
     const { code, message: reason } = thrown as NodeJS.ErrnoException;
-    if (code !== 'ERR_BUFFER_TOO_LARGE') return internal(`failed to decompress the received message: ${reason}`);
+    if (code !== 'ERR_BUFFER_TOO_LARGE') {
+      return internal(`failed to decompress the received message: ${reason}`);
+    }
     const text = `grpc: received message after decompression larger than max (${maxBytes})`;
     return { code: Status.RESOURCE_EXHAUSTED, message: text };
   }

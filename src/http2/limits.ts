@@ -1,6 +1,9 @@
 import { type CallStatus, Status } from './handlers.js';
 
-/** What a message may be larger than `--max-request-bytes`. That limit applies later, to what enters the log, and has a clearer error. */
+/**
+ * What a message may be larger than `--max-request-bytes`. That limit applies later, to what enters
+ * the log, and has a clearer error.
+ */
 const MESSAGE_OVERHEAD_BYTES = 512 * 1024;
 
 /** The size limit for one message from a client. */
@@ -12,7 +15,10 @@ export class ReceiveLimit {
     this.bytes = maxRequestBytes + MESSAGE_OVERHEAD_BYTES;
   }
 
-  /** The status for a message that is too large, with the text of Go's gRPC; null if it is small enough. */
+  /**
+   * The status for a message that is too large, with the text of Go's gRPC; null if it is small
+   * enough.
+   */
   refusalOf(message: Uint8Array): CallStatus | null {
     return this.refusalOfLength(message.length);
   }

@@ -1,6 +1,13 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { type ErrorCode, Flag, FRAME_HEADER_BYTES, FrameType, PING_BYTES, settingsPayload } from './frames.js';
+import {
+  type ErrorCode,
+  Flag,
+  FRAME_HEADER_BYTES,
+  FrameType,
+  PING_BYTES,
+  settingsPayload,
+} from './frames.js';
 
 const BLOCK_BYTES = 64 * 1024;
 /** A block with less free space is not used again. */
@@ -14,8 +21,8 @@ interface Block {
 }
 
 /**
- * Output memory that all connections share, so that an idle connection has none. At the end of each turn of the event loop, it flushes
- * all connections, with one write for each.
+ * Output memory that all connections share, so that an idle connection has none. At the end of each
+ * turn of the event loop, it flushes all connections, with one write for each.
  */
 export class OutputPool {
   readonly #spare: Block[] = [];
@@ -26,7 +33,9 @@ export class OutputPool {
   }
 
   giveBack(block: Block): void {
-    if (BLOCK_BYTES - block.free >= MIN_LEFT_BYTES && this.#spare.length < MAX_SPARE_BLOCKS) this.#spare.push(block);
+    if (BLOCK_BYTES - block.free >= MIN_LEFT_BYTES && this.#spare.length < MAX_SPARE_BLOCKS) {
+      this.#spare.push(block);
+    }
   }
 
   flushLater(output: Output): void {
@@ -93,7 +102,8 @@ export class Output {
       // A few bytes that a client does not read must not keep a whole block in memory.
       const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
       this.#stream.write(isCopied ? Buffer.from(frames) : frames);
-      // If the socket has buffered nothing, the operating system has copied the bytes, and the memory can be used again.
+      // If the socket has buffered nothing, the operating system has copied the bytes, and the
+      // memory can be used again.
       if (this.#stream instanceof Socket && this.#stream.writableLength === 0) block.free = from;
     }
     this.#pool.giveBack(block);
@@ -103,7 +113,9 @@ export class Output {
     if (this.#block && this.#block.free + bytes > BLOCK_BYTES) this.flush();
     if (!this.#block) {
       let block = this.#pool.take();
-      if (block.free + bytes > BLOCK_BYTES) block = { bytes: Buffer.allocUnsafe(BLOCK_BYTES), free: 0 };
+      if (block.free + bytes > BLOCK_BYTES) {
+        block = { bytes: Buffer.allocUnsafe(BLOCK_BYTES), free: 0 };
+      }
       this.#block = block;
       this.#from = block.free;
     }

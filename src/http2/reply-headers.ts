@@ -1,6 +1,5 @@
 import { type CallStatus, Status } from './handlers.js';
 import type { Head } from './header-blocks.js';
-import type { MessageHeaders } from './sender.js';
 import {
   DEFAULT_TABLE_BYTES,
   fieldBytes,
@@ -10,6 +9,7 @@ import {
   NOT_INDEXED,
   stringLiteral,
 } from './hpack.js';
+import type { MessageHeaders } from './sender.js';
 
 /** `:status: 200`, and a literal value of `:status`, by their index in the static table. */
 const STATUS_200 = 0x88;
@@ -25,8 +25,12 @@ const STATUS_FIELD = 'grpc-status';
 const MESSAGE_FIELD = 'grpc-message';
 
 /** The size of the three fields that the server adds to the client's dynamic table. */
-const TABLE_BYTES = fieldBytes(TYPE_NAME, TYPE) + fieldBytes(ACCEPT_NAME, ACCEPT) + fieldBytes(STATUS_FIELD, '0');
-/** Longer messages are truncated, so that a header block always fits into one frame. Percent-encoding can triple the length. */
+const TABLE_BYTES =
+  fieldBytes(TYPE_NAME, TYPE) + fieldBytes(ACCEPT_NAME, ACCEPT) + fieldBytes(STATUS_FIELD, '0');
+/**
+ * Longer messages are truncated, so that a header block always fits into one frame.
+ * Percent-encoding can triple the length.
+ */
 const MAX_MESSAGE_BYTES = 4_000;
 
 const HEADERS_LITERAL = Buffer.concat([
@@ -47,16 +51,20 @@ const OK_NOT_INDEXED = literal(NOT_INDEXED, STATUS_FIELD, '0');
 const OK_NEWEST = Buffer.from([NEWEST]);
 
 /**
- * Encodes the header blocks of the replies on one connection. It adds the three fields of every successful reply to the client's dynamic
- * table (RFC 7541, 2.3.2). From then on, the headers of such a reply take three bytes and its trailers one byte. The caller must send every
- * returned block, in the same order.
+ * Encodes the header blocks of the replies on one connection. It adds the three fields of every
+ * successful reply to the client's dynamic table (RFC 7541, 2.3.2). From then on, the headers of
+ * such a reply take three bytes and its trailers one byte. The caller must send every returned
+ * block, in the same order.
  */
 export class ReplyHeaders implements MessageHeaders {
   #tableBytes = DEFAULT_TABLE_BYTES;
   /** Whether the client's table contains the headers, and `grpc-status: 0`. */
   #hasHeaders = false;
   #hasOk = false;
-  /** Starts the next block: the change of the table size that the client has requested (RFC 7541, 4.2). */
+  /**
+   * Starts the next block: the change of the table size that the client has requested (RFC 7541,
+   * 4.2).
+   */
   #prefix: Buffer | null = null;
 
   /** Applies the client's SETTINGS_HEADER_TABLE_SIZE. Empties the table if the size changes. */
@@ -65,7 +73,10 @@ export class ReplyHeaders implements MessageHeaders {
     this.#tableBytes = bytes;
     this.#hasHeaders = false;
     this.#hasOk = false;
-    this.#prefix = Buffer.concat([integer(0x20, 5, 0), integer(0x20, 5, Math.min(bytes, DEFAULT_TABLE_BYTES))]);
+    this.#prefix = Buffer.concat([
+      integer(0x20, 5, 0),
+      integer(0x20, 5, Math.min(bytes, DEFAULT_TABLE_BYTES)),
+    ]);
   }
 
   /** The headers of a reply. They come before the first message. */
@@ -117,7 +128,10 @@ function percentEncoded(message: string): string {
   const { written } = new TextEncoder().encodeInto(message, bytes);
   return bytes
     .toString('latin1', 0, written)
-    .replace(/[^ -$&-~]/g, (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`);
+    .replace(
+      /[^ -$&-~]/g,
+      (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`,
+    );
 }
 
 /** The headers or the trailers of a reply, as a client reads them. */
@@ -142,7 +156,9 @@ export class ReplyHead implements Head {
     const code = values.get(STATUS_FIELD);
     const message = percentDecoded(values.get(MESSAGE_FIELD) ?? '');
     this.status =
-      code === undefined ? null : { code: (/^\d{1,2}$/.test(code) ? Number(code) : Status.UNKNOWN) as Status, message };
+      code === undefined
+        ? null
+        : { code: (/^\d{1,2}$/.test(code) ? Number(code) : Status.UNKNOWN) as Status, message };
   }
 }
 

@@ -15,7 +15,14 @@ const INVALID_VALUE = /[\0\r\n]/;
 const GRPC_TYPE = /^application\/grpc(?:$|[+;])/;
 const TIMEOUT = /^(\d{1,8})([HMSmun])$/;
 
-const MS_PER_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
+const MS_PER_UNIT: Readonly<Record<string, number>> = {
+  H: 3_600_000,
+  M: 60_000,
+  S: 1_000,
+  m: 1,
+  u: 1e-3,
+  n: 1e-6,
+};
 
 const PSEUDO_HEADER_MISSING = ':method, :scheme or :path is missing';
 
@@ -49,13 +56,19 @@ export class RequestHead implements Head {
       else if (name.startsWith(':')) this.#addPseudo(name, value);
       else this.#add(name, value);
     }
-    if (this.malformed === null && (this.method === '' || this.path === '' || this.#scheme === '')) {
+    if (
+      this.malformed === null &&
+      (this.method === '' || this.path === '' || this.#scheme === '')
+    ) {
       this.malformed = PSEUDO_HEADER_MISSING;
     }
     this.bytes = bytes;
   }
 
-  /** Why the fields are malformed as trailers, which have no pseudo-headers (RFC 9113, 8.1); null: they are not. */
+  /**
+   * Why the fields are malformed as trailers, which have no pseudo-headers (RFC 9113, 8.1); null:
+   * they are not.
+   */
   get trailerProblem(): string | null {
     if (this.#hasPseudoHeader) return 'a pseudo-header in trailers';
     return this.malformed === PSEUDO_HEADER_MISSING ? null : this.malformed;
@@ -65,13 +78,18 @@ export class RequestHead implements Head {
     return GRPC_TYPE.test(this.contentType);
   }
 
-  /** The first value of a metadata key, which must be in lower case. Decodes the base64 values of keys that end in `-bin`. */
+  /**
+   * The first value of a metadata key, which must be in lower case. Decodes the base64 values of
+   * keys that end in `-bin`.
+   */
   metadata(key: string): string | undefined {
     const fields = this.#metadata;
     for (let i = 0; i < fields.length; i += 2) {
       if (fields[i] !== key) continue;
       const value = fields[i + 1] as string;
-      return key.endsWith('-bin') ? Buffer.from(value.split(',', 1)[0] as string, 'base64').toString() : value;
+      return key.endsWith('-bin')
+        ? Buffer.from(value.split(',', 1)[0] as string, 'base64').toString()
+        : value;
     }
     return undefined;
   }
@@ -88,13 +106,21 @@ export class RequestHead implements Head {
 
   #add(name: string, value: string): void {
     this.#metadata.push(name, value);
-    if (!VALID_NAME.test(name)) this.malformed = 'invalid header name';
-    else if (CONNECTION_FIELDS.has(name)) this.malformed = `connection-specific header ${name}`;
-    else if (name === 'te' && value !== 'trailers') this.malformed = 'the value of te is not trailers';
-    else if (name === 'content-type') this.contentType = value;
-    else if (name === 'grpc-encoding') this.encoding = value;
-    else if (name === 'grpc-timeout') this.timeoutMs = timeoutMsOf(value);
-    else if (name === 'content-length') this.#addContentLength(value);
+    if (!VALID_NAME.test(name)) {
+      this.malformed = 'invalid header name';
+    } else if (CONNECTION_FIELDS.has(name)) {
+      this.malformed = `connection-specific header ${name}`;
+    } else if (name === 'te' && value !== 'trailers') {
+      this.malformed = 'the value of te is not trailers';
+    } else if (name === 'content-type') {
+      this.contentType = value;
+    } else if (name === 'grpc-encoding') {
+      this.encoding = value;
+    } else if (name === 'grpc-timeout') {
+      this.timeoutMs = timeoutMsOf(value);
+    } else if (name === 'content-length') {
+      this.#addContentLength(value);
+    }
   }
 
   #addContentLength(value: string): void {
@@ -116,7 +142,10 @@ export interface CallerHeaders {
   readonly isSecure: boolean;
 }
 
-/** `:method: POST`, both values of `:scheme`, and literal values of other names, by their index in the static table. */
+/**
+ * `:method: POST`, both values of `:scheme`, and literal values of other names, by their index in
+ * the static table.
+ */
 const METHOD_POST = 0x83;
 const SCHEME_HTTP = 0x86;
 const SCHEME_HTTPS = 0x87;
@@ -124,7 +153,8 @@ const AUTHORITY_NAME = 0x01;
 const PATH_NAME = 0x04;
 
 /**
- * Encodes the headers of a call. They change no dynamic table, because calls are rare: frequent messages share one call.
+ * Encodes the headers of a call. They change no dynamic table, because calls are rare: frequent
+ * messages share one call.
  *
  * @param timeoutMs Infinity: no deadline
  */
@@ -133,7 +163,9 @@ export function requestHeaders(path: string, caller: CallerHeaders, timeoutMs: n
     ['content-type', 'application/grpc'],
     ['te', 'trailers'],
   ];
-  if (timeoutMs !== Infinity) fields.push(['grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`]);
+  if (timeoutMs !== Infinity) {
+    fields.push(['grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`]);
+  }
   return Buffer.concat([
     Buffer.from([METHOD_POST, caller.isSecure ? SCHEME_HTTPS : SCHEME_HTTP, PATH_NAME]),
     stringLiteral(path),

@@ -1,4 +1,5 @@
-import type { CallStatus } from './handlers.js';
+import { Queue } from '../lib/queue.js';
+import type { Share } from '../net/account.js';
 import {
   ConnectionError,
   DEFAULT_WINDOW,
@@ -9,10 +10,9 @@ import {
   MAX_WINDOW,
   StreamError,
 } from './frames.js';
+import type { CallStatus } from './handlers.js';
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { Output } from './output.js';
-import { Queue } from '../lib/queue.js';
-import type { Share } from '../net/account.js';
 
 /** How much one call may send before the next call may send. */
 const MAX_BYTES_PER_ROUND = 4 * MAX_FRAME_BYTES;
@@ -27,17 +27,27 @@ export interface SendingCall {
   onFinished(): void;
 }
 
-/** Encodes the headers around the messages of a call. The blocks are sent at once, in the order of the calls. */
+/**
+ * Encodes the headers around the messages of a call. The blocks are sent at once, in the order of
+ * the calls.
+ */
 export interface MessageHeaders {
   /** Before the first message. */
   headers(streamId: number): Buffer;
-  /** After the last message; null: an empty DATA frame ends the call, as a request. @param status null means success */
+  /**
+   * After the last message; null: an empty DATA frame ends the call, as a request.
+   *
+   * @param status null means success
+   */
   trailers(status: CallStatus | null): Buffer | null;
   /** Instead of messages. */
   trailersOnly(status: CallStatus | null): Buffer | null;
 }
 
-/** Sends the messages of one connection, as far as HTTP/2 flow control and the socket permit. Queues the rest. */
+/**
+ * Sends the messages of one connection, as far as HTTP/2 flow control and the socket permit. Queues
+ * the rest.
+ */
 export class Sender {
   /** Number of DATA frames and trailers written. */
   sentFrames = 0;
@@ -51,11 +61,18 @@ export class Sender {
   /** The flow control window of the connection. */
   #window = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
-  /** Calls with queued bytes that only wait for the connection. Calls that wait for the window of their own stream are not visited. */
+  /**
+   * Calls with queued bytes that only wait for the connection. Calls that wait for the window of
+   * their own stream are not visited.
+   */
   readonly #ready = new Set<SendingCall>();
 
   /** @param owner the connection to which queued messages are charged */
-  constructor(output: Output, headers: MessageHeaders, owner: { readonly share: Share } | null = null) {
+  constructor(
+    output: Output,
+    headers: MessageHeaders,
+    owner: { readonly share: Share } | null = null,
+  ) {
     this.#output = output;
     this.#headers = headers;
     this.#owner = owner;
@@ -73,7 +90,11 @@ export class Sender {
   send(call: SendingCall, message: Uint8Array, hadRoom = false): void {
     const { outgoing } = call;
     const size = MESSAGE_PREFIX_BYTES + message.length;
-    const fitsNow = outgoing.bytes === 0 && size <= MAX_FRAME_BYTES && size <= this.#window && size <= outgoing.window;
+    const fitsNow =
+      outgoing.bytes === 0 &&
+      size <= MAX_FRAME_BYTES &&
+      size <= this.#window &&
+      size <= outgoing.window;
     if (fitsNow && !this.#output.isCongested) {
       this.#writeMessage(call, message, size);
       return;
@@ -111,7 +132,9 @@ export class Sender {
 
   onConnectionWindow(more: number): void {
     this.#window += more;
-    if (this.#window > MAX_WINDOW) throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, 'the window is too large');
+    if (this.#window > MAX_WINDOW) {
+      throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, 'the window is too large');
+    }
     this.pump();
   }
 
@@ -124,7 +147,10 @@ export class Sender {
     if (outgoing.bytes > 0) this.#pump(call, Infinity);
   }
 
-  /** A change of SETTINGS_INITIAL_WINDOW_SIZE also changes the windows of open streams (RFC 9113, 6.9.2). */
+  /**
+   * A change of SETTINGS_INITIAL_WINDOW_SIZE also changes the windows of open streams (RFC 9113,
+   * 6.9.2).
+   */
   onInitialWindow(size: number, calls: Iterable<SendingCall>): void {
     const more = size - this.#initialWindow;
     if (more === 0) return;
@@ -134,7 +160,10 @@ export class Sender {
       outgoing.window += more;
       if (outgoing.bytes > 0) this.#ready.add(call);
       if (outgoing.window > MAX_WINDOW) {
-        throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, 'the setting makes a window too large');
+        throw new ConnectionError(
+          ErrorCode.FLOW_CONTROL_ERROR,
+          'the setting makes a window too large',
+        );
       }
     }
     this.pump();
@@ -188,19 +217,32 @@ export class Sender {
     this.#consumeWindow(call.outgoing, size);
   }
 
-  /** Writes the headers, if that has not happened. A client has to open its streams in the order of their ids. */
+  /**
+   * Writes the headers, if that has not happened. A client has to open its streams in the order of
+   * their ids.
+   */
   begin(call: SendingCall): void {
     if (call.outgoing.hasSentHeaders) return;
     call.outgoing.hasSentHeaders = true;
-    this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS, call.id, this.#headers.headers(call.id));
+    this.#output.frame(
+      FrameType.HEADERS,
+      Flag.END_HEADERS,
+      call.id,
+      this.#headers.headers(call.id),
+    );
   }
 
   #writeTrailers(call: SendingCall, status: CallStatus | null): void {
     const headers = this.#headers;
-    const block = call.outgoing.hasSentHeaders ? headers.trailers(status) : headers.trailersOnly(status);
+    const block = call.outgoing.hasSentHeaders
+      ? headers.trailers(status)
+      : headers.trailersOnly(status);
     this.sentFrames++;
-    if (block) this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, call.id, block);
-    else this.#output.header(FrameType.DATA, Flag.END_STREAM, call.id, 0);
+    if (block) {
+      this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, call.id, block);
+    } else {
+      this.#output.header(FrameType.DATA, Flag.END_STREAM, call.id, 0);
+    }
     call.onFinished();
   }
 
@@ -229,12 +271,18 @@ interface Part {
 
 /** The queued messages of one call and the flow control window of its stream. */
 export class Outgoing {
-  /** The flow control window of the stream. Negative if the client has reduced SETTINGS_INITIAL_WINDOW_SIZE (RFC 9113, 6.9.2). */
+  /**
+   * The flow control window of the stream. Negative if the client has reduced
+   * SETTINGS_INITIAL_WINDOW_SIZE (RFC 9113, 6.9.2).
+   */
   window: number;
   /** Queued bytes. */
   bytes = 0;
   hasSentHeaders = false;
-  /** The status to send after the queued messages: null for success, undefined while the call is open. */
+  /**
+   * The status to send after the queued messages: null for success, undefined while the call is
+   * open.
+   */
   status: CallStatus | null | undefined = undefined;
   /** Null until a message is queued: for most calls, none is. */
   #parts: Queue<Part> | null = null;
@@ -274,7 +322,10 @@ export class Outgoing {
     return this.#joined;
   }
 
-  /** Moves the first `size` queued bytes to `into`, beginning at position `at`. There must be that many. */
+  /**
+   * Moves the first `size` queued bytes to `into`, beginning at position `at`. There must be that
+   * many.
+   */
   take(size: number, into: Buffer, at: number): void {
     const parts = this.#parts as Queue<Part>;
     this.bytes -= size;

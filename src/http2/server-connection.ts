@@ -28,7 +28,9 @@ import type { ServerContext } from './server.js';
 import { StreamCall } from './stream-call.js';
 import { UnaryCall } from './unary-call.js';
 
-/** The flow control window for all DATA that a client sends on a connection, in windows of one call. */
+/**
+ * The flow control window for all DATA that a client sends on a connection, in windows of one call.
+ */
 const CONNECTION_WINDOWS = 4;
 /** A client that has not read this part of the account gets no more replies or events for now. */
 const UNREAD_PART = 1 / 16;
@@ -44,7 +46,10 @@ const EMPTY = Buffer.alloc(0);
 /** For callers at the peer port that have not introduced themselves. */
 const STRANGER_LIMIT = new ReceiveLimit(0);
 
-/** The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no object per frame and uses no promises. */
+/**
+ * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no
+ * object per frame and uses no promises.
+ */
 export class ServerConnection implements FrameListener<RequestHead>, Holder {
   readonly sender: Sender;
   readonly peerAddress: string;
@@ -63,7 +68,10 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
   #lastId = 0;
   /** Received bytes that the client may not replace by others yet. */
   #unacknowledgedBytes = 0;
-  /** The client's SETTINGS_INITIAL_WINDOW_SIZE. Applied once per SETTINGS frame, which may contain it many times. */
+  /**
+   * The client's SETTINGS_INITIAL_WINDOW_SIZE. Applied once per SETTINGS frame, which may contain
+   * it many times.
+   */
   #initialWindow = DEFAULT_WINDOW;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
@@ -77,7 +85,9 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
   readonly #pingPolicy: PingPolicy | null;
   /** `sender.sentFrames` at the client's last ping. */
   #sentFramesAtPing = 0;
-  /** Monotonic times in ms: of an unanswered ping (0: none), and when the connection is destroyed. */
+  /**
+   * Monotonic times in ms: of an unanswered ping (0: none), and when the connection is destroyed.
+   */
   #pingedAt = 0;
   #endsAt = this.lastReceivedAt + HANDSHAKE_MS;
 
@@ -91,9 +101,12 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
   ) {
     this.#stream = stream;
     this.peerAddress = addressOf(stream);
-    this.share = server.memberAccount ? server.account.open(this, false) : server.account.open(this);
+    this.share = server.memberAccount
+      ? server.account.open(this, false)
+      : server.account.open(this);
     this.limit = server.memberAccount ? STRANGER_LIMIT : server.limit;
-    this.#pingPolicy = server.keepaliveMinTimeMs > 0 ? new PingPolicy(server.keepaliveMinTimeMs) : null;
+    this.#pingPolicy =
+      server.keepaliveMinTimeMs > 0 ? new PingPolicy(server.keepaliveMinTimeMs) : null;
     this.#output = new Output(stream, server.outputs);
     this.#control = new ControlFrames(this.#output);
     this.sender = new Sender(this.#output, this.#headers, this);
@@ -119,7 +132,10 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
     this.#control.windowUpdate(0, CONNECTION_WINDOWS * server.windowBytes - DEFAULT_WINDOW);
   }
 
-  /** Refuses new calls, ends calls that wait for an event with `status`, and closes the connection after the last call. */
+  /**
+   * Refuses new calls, ends calls that wait for an event with `status`, and closes the connection
+   * after the last call.
+   */
   drain(status: CallStatus): void {
     if (this.#isClosed) return;
     this.#isDraining = true;
@@ -185,7 +201,10 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
     return !this.#isSlow(this.sender.queuedReplyBytes) && this.share.hasRoom(bytes);
   }
 
-  /** Whether streams should send less. They do not slow down reads: a client may wait for a reply before it reads its events. */
+  /**
+   * Whether streams should send less. They do not slow down reads: a client may wait for a reply
+   * before it reads its events.
+   */
   get isSlow(): boolean {
     return this.#isSlow(this.sender.queuedBytes);
   }
@@ -263,11 +282,19 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
     return this.#input !== EMPTY;
   };
 
-  onData(streamId: number, flowBytes: number, bytes: Buffer, start: number, end: number, isLast: boolean): void {
+  onData(
+    streamId: number,
+    flowBytes: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    isLast: boolean,
+  ): void {
     if (this.#isClosed) return;
     const { windowBytes } = this.server;
     this.#unacknowledgedBytes += flowBytes;
-    // Acknowledged whatever the calls do with their data: one call must not have to wait for others.
+    // Acknowledged whatever the calls do with their data: one call must not have to wait for
+    // others.
     if (this.#unacknowledgedBytes >= WINDOW_UPDATE_BYTES) {
       this.#control.windowUpdate(0, this.#unacknowledgedBytes);
       this.#unacknowledgedBytes = 0;
@@ -278,7 +305,9 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
       this.#frames.guard.onUselessFrame();
       return this.#control.reset(streamId, ErrorCode.STREAM_CLOSED);
     }
-    if (call.hasEnded) throw new StreamError(streamId, ErrorCode.STREAM_CLOSED, 'DATA after the end');
+    if (call.hasEnded) {
+      throw new StreamError(streamId, ErrorCode.STREAM_CLOSED, 'DATA after the end');
+    }
     call.unacknowledgedBytes += flowBytes;
     if (call.unacknowledgedBytes > windowBytes / 2 && !isLast) {
       this.#control.windowUpdate(streamId, call.unacknowledgedBytes);
@@ -287,7 +316,12 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
     call.receive(bytes, start, end, isLast);
   }
 
-  /** For a frame on a stream that is not open: the client may have sent it before it knew that the call has ended. @throws ConnectionError */
+  /**
+   * For a frame on a stream that is not open: the client may have sent it before it knew that the
+   * call has ended.
+   *
+   * @throws ConnectionError
+   */
   #assertWasOpened(id: number): void {
     if (id <= this.#lastId && id % 2 === 1) return;
     throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `stream ${id} has not been opened`);
@@ -301,18 +335,28 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
       if (head?.method === '') return; // trailers of a call that has ended
       throw new ConnectionError(ErrorCode.STREAM_CLOSED, `stream ${streamId} is closed`);
     }
-    if (streamId % 2 === 0) throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, 'a client opens an even stream');
+    if (streamId % 2 === 0) {
+      throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, 'a client opens an even stream');
+    }
     this.#lastId = streamId;
-    if (this.#isDraining || this.#calls.size >= this.server.maxConcurrentStreams) throw refused(streamId);
+    if (this.#isDraining || this.#calls.size >= this.server.maxConcurrentStreams) {
+      throw refused(streamId);
+    }
     if (!head) throw new StreamError(streamId, ErrorCode.ENHANCE_YOUR_CALM, 'too many headers');
-    if (head.malformed !== null) throw new StreamError(streamId, ErrorCode.PROTOCOL_ERROR, head.malformed);
+    if (head.malformed !== null) {
+      throw new StreamError(streamId, ErrorCode.PROTOCOL_ERROR, head.malformed);
+    }
     this.#open(streamId, head, isLast);
   }
 
   #open(streamId: number, head: RequestHead, isLast: boolean): void {
     if (!head.isGrpc) return this.#refuse(streamId, isLast, this.#headers.httpStatus(415));
-    if (head.method !== 'POST') return this.#refuse(streamId, isLast, this.#headers.httpStatus(405));
-    if (Number.isNaN(head.timeoutMs)) return this.#refuse(streamId, isLast, this.#headers.trailersOnly(BAD_TIMEOUT));
+    if (head.method !== 'POST') {
+      return this.#refuse(streamId, isLast, this.#headers.httpStatus(405));
+    }
+    if (Number.isNaN(head.timeoutMs)) {
+      return this.#refuse(streamId, isLast, this.#headers.trailersOnly(BAD_TIMEOUT));
+    }
     const { unary, streams, unknownMethod } = this.server;
     const single = unary.get(head.path);
     const streaming = streams.get(head.path);
@@ -384,7 +428,9 @@ export class ServerConnection implements FrameListener<RequestHead>, Holder {
     }
     const call = this.#calls.get(streamId);
     if (!call) return this.#assertWasOpened(streamId);
-    if (more === 0) throw new StreamError(streamId, ErrorCode.PROTOCOL_ERROR, 'a WINDOW_UPDATE of 0');
+    if (more === 0) {
+      throw new StreamError(streamId, ErrorCode.PROTOCOL_ERROR, 'a WINDOW_UPDATE of 0');
+    }
     this.sender.onStreamWindow(call, more);
   }
 
@@ -433,8 +479,12 @@ function refused(streamId: number): StreamError {
 
 /** A client may end a call with trailers. Valid ones are ignored. */
 function onTrailers(call: Call, head: RequestHead | null, isLast: boolean): void {
-  if (call.hasEnded) throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after the end');
-  if (!isLast) throw new StreamError(call.id, ErrorCode.PROTOCOL_ERROR, 'HEADERS in the middle of a call');
+  if (call.hasEnded) {
+    throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after the end');
+  }
+  if (!isLast) {
+    throw new StreamError(call.id, ErrorCode.PROTOCOL_ERROR, 'HEADERS in the middle of a call');
+  }
   if (!head) throw new StreamError(call.id, ErrorCode.ENHANCE_YOUR_CALM, 'too many trailers');
   const problem = head.trailerProblem;
   if (problem !== null) throw new StreamError(call.id, ErrorCode.PROTOCOL_ERROR, problem);

@@ -3,7 +3,13 @@ import type { PeerCertificate } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
 import { Account } from '../net/account.js';
 import { type CallMeter, CallMeters } from './call-meters.js';
-import { type CallStatus, type ServiceTable, Status, type StreamHandler, type UnaryHandler } from './handlers.js';
+import {
+  type CallStatus,
+  type ServiceTable,
+  Status,
+  type StreamHandler,
+  type UnaryHandler,
+} from './handlers.js';
 import { ReceiveLimit } from './limits.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
@@ -17,7 +23,10 @@ const WINDOW_BYTES = 256 * 1024;
 /** The upper limit for `--max-concurrent-streams`. */
 const MAX_CONCURRENT_STREAMS = 32_768;
 
-/** How often deadlines and timeouts are checked. Clients measure the deadlines of their calls themselves. */
+/**
+ * How often deadlines and timeouts are checked. Clients measure the deadlines of their calls
+ * themselves.
+ */
 const CHECK_INTERVAL_MS = 100;
 
 export interface GrpcServerOptions {
@@ -54,7 +63,9 @@ interface MeteredHandler<Handler> {
 }
 
 /** What all connections of a server share. */
-export interface ServerContext extends Required<Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>> {
+export interface ServerContext extends Required<
+  Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>
+> {
   /** By path. */
   readonly unary: ReadonlyMap<string, MeteredHandler<UnaryHandler>>;
   readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
@@ -73,12 +84,21 @@ export class GrpcServer {
   #stopStatus: CallStatus | null = null;
   #onDrained: () => void = () => undefined;
 
-  constructor({ tables, maxRequestBytes, meters = new CallMeters(), ...options }: GrpcServerOptions) {
+  constructor({
+    tables,
+    maxRequestBytes,
+    meters = new CallMeters(),
+    ...options
+  }: GrpcServerOptions) {
     const unary = new Map<string, MeteredHandler<UnaryHandler>>();
     const streams = new Map<string, MeteredHandler<StreamHandler>>();
     for (const table of tables) {
-      for (const [path, handler] of table.unary) unary.set(path, { handler, meter: meters.of(path, false) });
-      for (const [path, handler] of table.streams) streams.set(path, { handler, meter: meters.of(path, true) });
+      for (const [path, handler] of table.unary) {
+        unary.set(path, { handler, meter: meters.of(path, false) });
+      }
+      for (const [path, handler] of table.streams) {
+        streams.set(path, { handler, meter: meters.of(path, true) });
+      }
     }
     this.#context = {
       windowBytes: WINDOW_BYTES,
@@ -88,7 +108,10 @@ export class GrpcServer {
       account: new Account(),
       memberAccount: null,
       ...options,
-      maxConcurrentStreams: Math.min(options.maxConcurrentStreams ?? Infinity, MAX_CONCURRENT_STREAMS),
+      maxConcurrentStreams: Math.min(
+        options.maxConcurrentStreams ?? Infinity,
+        MAX_CONCURRENT_STREAMS,
+      ),
       unary,
       streams,
       unknownMethod: unknownMethodStatuses([...unary.keys(), ...streams.keys()]),
@@ -98,7 +121,11 @@ export class GrpcServer {
   }
 
   /** Takes over a connection whose client speaks HTTP/2. */
-  accept(stream: Duplex, peerCommonName: string | null = null, peerCertificate: PeerCertificate | null = null): void {
+  accept(
+    stream: Duplex,
+    peerCommonName: string | null = null,
+    peerCertificate: PeerCertificate | null = null,
+  ): void {
     const onClosed = (): void => this.#onClosed(connection);
     const connection: ServerConnection = new ServerConnection(
       stream,
@@ -113,8 +140,9 @@ export class GrpcServer {
   }
 
   /**
-   * Ends streams, and calls that wait for an event, with `status`. Connections take no new calls. Resolves when the last call has
-   * been answered and every connection is closed. That may never happen if a client does not read.
+   * Ends streams, and calls that wait for an event, with `status`. Connections take no new calls.
+   * Resolves when the last call has been answered and every connection is closed. That may never
+   * happen if a client does not read.
    */
   drain(status: CallStatus): Promise<void> {
     return new Promise((resolve) => {
@@ -159,13 +187,20 @@ export class GrpcServer {
   }
 }
 
-/** Returns the status for calls of unknown methods, with the texts of grpc-go. @param paths the paths of all known methods */
+/**
+ * Returns the status for calls of unknown methods, with the texts of grpc-go.
+ *
+ * @param paths the paths of all known methods
+ */
 function unknownMethodStatuses(paths: readonly string[]): (path: string) => CallStatus {
   const services = new Set(paths.map((path) => partsOf(path)[0]));
   return (path) => {
     const [service, method] = partsOf(path);
     if (method === undefined) {
-      return { code: Status.UNIMPLEMENTED, message: `malformed method name: ${JSON.stringify(path)}` };
+      return {
+        code: Status.UNIMPLEMENTED,
+        message: `malformed method name: ${JSON.stringify(path)}`,
+      };
     }
     const message = services.has(service)
       ? `unknown method ${method} for service ${service}`

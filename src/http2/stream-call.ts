@@ -1,9 +1,18 @@
 import { asError } from '../lib/errors.js';
 import { SMALL_RESPONSE_BYTES } from '../net/account.js';
 import { Call } from './call.js';
-import { type CallStatus, type ServerStream, Status, type StreamHandler, type StreamListener } from './handlers.js';
+import {
+  type CallStatus,
+  type ServerStream,
+  Status,
+  type StreamHandler,
+  type StreamListener,
+} from './handlers.js';
 
-/** When more bytes wait to be sent, `send` returns false. `onDrain` follows when half of them are sent. */
+/**
+ * When more bytes wait to be sent, `send` returns false. `onDrain` follows when half of them are
+ * sent.
+ */
 const HIGH_WATER_BYTES = 1024 * 1024;
 
 /** A call that streams, in one direction or both. */

@@ -40,7 +40,8 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   /** Has a fast path for the usual case: the whole request is in one frame. */
   override receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start - MESSAGE_PREFIX_BYTES;
-    const isWhole = isLast && length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length;
+    const isWhole =
+      isLast && length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length;
     if (!isWhole || !this.isUntouched || this.connection.limit.refusalOfLength(length)) {
       super.receive(bytes, start, end, isLast);
       return;
@@ -136,5 +137,11 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
 }
 
 const NOTHING = Buffer.alloc(0);
-const NO_REQUEST: CallStatus = { code: Status.UNIMPLEMENTED, message: 'a call of this method needs one request' };
-const SECOND_REQUEST: CallStatus = { code: Status.UNIMPLEMENTED, message: 'a call of this method has one request' };
+const NO_REQUEST: CallStatus = {
+  code: Status.UNIMPLEMENTED,
+  message: 'a call of this method needs one request',
+};
+const SECOND_REQUEST: CallStatus = {
+  code: Status.UNIMPLEMENTED,
+  message: 'a call of this method has one request',
+};

@@ -15,7 +15,10 @@ export const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 export interface Alarm {
   readonly memberId: bigint;
   readonly type: AlarmType;
-  /** The member has raised the alarm because it lacks space, and clears it itself later. Other alarms are disarmed by an operator. */
+  /**
+   * The member has raised the alarm because it lacks space, and clears it itself later. Other
+   * alarms are disarmed by an operator.
+   */
   readonly isAutomatic: boolean;
 }
 
@@ -33,14 +36,19 @@ export function encodeAlarmCommand(request: AlarmRequest, isAutomatic: boolean):
 
 /** AlarmResponse without its header. */
 export function encodeAlarms(alarms: readonly Alarm[]): Buffer {
-  return AlarmResponse.encode({ alarms: alarms.map(({ memberId, type }) => ({ memberID: memberId, alarm: type })) });
+  return AlarmResponse.encode({
+    alarms: alarms.map(({ memberId, type }) => ({ memberID: memberId, alarm: type })),
+  });
 }
 
 export function isAlarmType(type: number): type is AlarmType {
   return type === AlarmType.noSpace || type === AlarmType.corrupt;
 }
 
-/* In the table `alarm`: under the type (1 byte) and the member id (8 bytes, big-endian) the flag `isAutomatic` (1 byte). */
+/*
+ * In the table `alarm`: under the type (1 byte) and the member id (8 bytes, big-endian) the flag
+ * `isAutomatic` (1 byte).
+ */
 const KEY_BYTES = 9;
 
 export function encodeAlarmKey({ type, memberId }: Pick<Alarm, 'type' | 'memberId'>): Buffer {
@@ -55,7 +63,11 @@ export function encodeAlarmRecord(alarm: Alarm): Buffer {
 }
 
 export function decodeAlarmRecord(key: Buffer, record: Buffer): Alarm {
-  return { type: key[0] as Alarm['type'], memberId: key.readBigUInt64BE(1), isAutomatic: record[0] === 1 };
+  return {
+    type: key[0] as Alarm['type'],
+    memberId: key.readBigUInt64BE(1),
+    isAutomatic: record[0] === 1,
+  };
 }
 
 export function noSpace(): KvError {
@@ -97,7 +109,9 @@ export class AlarmTable {
 
   /** Sorted by type, then by member. */
   list(type: number = AlarmType.none): readonly Alarm[] {
-    const all = [...this.#alarms.values()].sort((a, b) => encodeAlarmKey(a).compare(encodeAlarmKey(b)));
+    const all = [...this.#alarms.values()].sort((a, b) =>
+      encodeAlarmKey(a).compare(encodeAlarmKey(b)),
+    );
     return type === AlarmType.none ? all : all.filter((alarm) => alarm.type === type);
   }
 
@@ -110,7 +124,11 @@ export class AlarmTable {
     return false;
   }
 
-  /** Rejects commands that an active alarm forbids. For transactions see also `admitTxn`. @throws KvError KV_NO_SPACE, KV_CORRUPT */
+  /**
+   * Rejects commands that an active alarm forbids. For transactions see also `admitTxn`.
+   *
+   * @throws KvError KV_NO_SPACE, KV_CORRUPT
+   */
   admit(kind: CommandKind): void {
     if (this.#alarms.size === 0) return;
     if (this.has(AlarmType.corrupt) && !ALLOWED_DURING_CORRUPT_ALARM.has(kind)) throw corrupt();
@@ -135,7 +153,8 @@ export class AlarmTable {
       return encodeAlarms([alarm]);
     }
     // A member does not clear alarms that an operator must disarm.
-    const mayClear = action === AlarmAction.deactivate && known !== null && (known.isAutomatic || !isAutomatic);
+    const mayClear =
+      action === AlarmAction.deactivate && known !== null && (known.isAutomatic || !isAutomatic);
     if (mayClear) this.#set(known, null);
     return encodeAlarms(mayClear ? [known] : []);
   }

@@ -1,9 +1,9 @@
+import { tagOf, VARINT, WireReader } from '../rpc/wire.js';
 import { compacted } from './errors.js';
-import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Key } from './key.js';
+import { type KeyHistory, visitInSteps } from './key-index.js';
+import { FIRST_REVISION, type Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
-import { type Mvcc, FIRST_REVISION } from './mvcc.js';
-import { VARINT, WireReader, tagOf } from '../rpc/wire.js';
 
 /** One put or deletion of one key. */
 export interface Change {
@@ -25,8 +25,8 @@ export interface Span {
 const MOD_REVISION = tagOf(3, VARINT);
 
 /**
- * The history of all changes, for watches. Complete from the compact revision on. Reads below the compact revision are rejected, even if
- * the changes have not been removed yet.
+ * The history of all changes, for watches. Complete from the compact revision on. Reads below the
+ * compact revision are rejected, even if the changes have not been removed yet.
  */
 export class ChangeLog {
   readonly #mvcc: Mvcc;
@@ -50,8 +50,10 @@ export class ChangeLog {
     const { records } = this.#mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
-      // A backup that was restored with --bump-revision starts with a compact revision that has no changes.
-      const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.#mvcc.compactRevision;
+      // A backup that was restored with --bump-revision starts with a compact revision that has no
+      // changes.
+      const mustExist =
+        sub === 0 && revision > FIRST_REVISION && revision !== this.#mvcc.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;
       yield changeOf(kv, revision);
@@ -65,7 +67,9 @@ export class ChangeLog {
    */
   *spanOf(from: Key, end: Key | null, revision: number, budget: StepBudget): Steps<Span> {
     const { index, records } = this.#mvcc;
-    if (records.find(revision, index.countIndexed(from, end)) === null) return { first: 0, last: Infinity };
+    if (records.find(revision, index.countIndexed(from, end)) === null) {
+      return { first: 0, last: Infinity };
+    }
     let first = Infinity;
     let last = -1;
     const visit = (_key: Key, history: KeyHistory): boolean => {
@@ -81,10 +85,18 @@ export class ChangeLog {
   }
 
   /**
-   * The changes of one key from revision `from` on. Stops after the revision in which they reach `limit` changes or more than `maxBytes`
-   * bytes: a revision is never split. `isAll` is false if there are more. @throws KvError KV_COMPACTED
+   * The changes of one key from revision `from` on. Stops after the revision in which they reach
+   * `limit` changes or more than `maxBytes` bytes: a revision is never split. `isAll` is false if
+   * there are more.
+   *
+   * @throws KvError KV_COMPACTED
    */
-  of(key: Key, from: number, limit: number, maxBytes: number): { readonly changes: Change[]; readonly isAll: boolean } {
+  of(
+    key: Key,
+    from: number,
+    limit: number,
+    maxBytes: number,
+  ): { readonly changes: Change[]; readonly isAll: boolean } {
     this.#checkNotCompacted(from);
     const history = this.#mvcc.index.find(key);
     const changes: Change[] = [];
@@ -102,12 +114,18 @@ export class ChangeLog {
     return { changes, isAll: true };
   }
 
-  /** Whether before() can read the state before `revision`, which needs history that is not compacted. */
+  /**
+   * Whether before() can read the state before `revision`, which needs history that is not
+   * compacted.
+   */
   reachesBefore(revision: number): boolean {
     return revision - 1 >= this.#mvcc.compactRevision;
   }
 
-  /** The encoded KeyValue of `key` before `revision`. Null: the key did not exist, or the history is compacted. */
+  /**
+   * The encoded KeyValue of `key` before `revision`. Null: the key did not exist, or the history is
+   * compacted.
+   */
   before(key: Key, revision: number): Buffer | null {
     if (!this.reachesBefore(revision)) return null;
     const history = this.#mvcc.index.find(key);
@@ -129,7 +147,10 @@ export class ChangeLog {
   }
 }
 
-/** Reads the fields in the order in which kv/wire/key-value.ts writes them: key, then revisions, then the rest. */
+/**
+ * Reads the fields in the order in which kv/wire/key-value.ts writes them: key, then revisions,
+ * then the rest.
+ */
 function changeOf(kv: Buffer, revision: number): Change {
   const reader = new WireReader(kv);
   reader.tag('KeyValue');

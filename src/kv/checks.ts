@@ -16,16 +16,24 @@ import { KeySet } from './key-set.js';
 const { default: BTree } = sortedBtree;
 
 /*
- * Validates requests without reading the key space. The gRPC services call these functions before they propose a command. The order of
- * the checks is that of etcd, because the first failed check determines the error.
+ * Validates requests without reading the key space. The gRPC services call these functions before
+ * they propose a command. The order of the checks is that of etcd, because the first failed check
+ * determines the error.
  */
 
 /** @throws KvError KV_EMPTY_KEY, KV_INVALID_SORT_OPTION */
 export function checkRange({ key, sortOrder, sortTarget }: RangeRequest): void {
   checkKey(key);
-  const isKnown = sortOrder >= 0 && sortOrder <= SortOrder.DESCEND && sortTarget >= 0 && sortTarget <= SortTarget.VALUE;
+  const isKnown =
+    sortOrder >= 0 &&
+    sortOrder <= SortOrder.DESCEND &&
+    sortTarget >= 0 &&
+    sortTarget <= SortTarget.VALUE;
   if (!isKnown) {
-    throw new KvError('KV_INVALID_SORT_OPTION', `sort order ${sortOrder} or sort target ${sortTarget} does not exist`);
+    throw new KvError(
+      'KV_INVALID_SORT_OPTION',
+      `sort order ${sortOrder} or sort target ${sortTarget} does not exist`,
+    );
   }
 }
 
@@ -33,10 +41,16 @@ export function checkRange({ key, sortOrder, sortTarget }: RangeRequest): void {
 export function checkPut(request: PutRequest): void {
   checkKey(request.key);
   if (request.ignoreValue && request.value.length > 0) {
-    throw new KvError('KV_VALUE_PROVIDED', 'the request contains a value, but ignore_value keeps the existing one');
+    throw new KvError(
+      'KV_VALUE_PROVIDED',
+      'the request contains a value, but ignore_value keeps the existing one',
+    );
   }
   if (request.ignoreLease && request.lease !== 0n) {
-    throw new KvError('KV_LEASE_PROVIDED', 'the request contains a lease, but ignore_lease keeps the existing one');
+    throw new KvError(
+      'KV_LEASE_PROVIDED',
+      'the request contains a lease, but ignore_lease keeps the existing one',
+    );
   }
 }
 
@@ -46,9 +60,10 @@ export function checkDeleteRange(request: DeleteRangeRequest): void {
 }
 
 /**
- * @param maxOps the maximum number of conditions, and of operations in each branch. For a nested transaction it is reduced by
- *   the number that its parent has
- * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (an empty operation), KV_DUPLICATE_KEY, and what the checks above throw
+ * @param maxOps the maximum number of conditions, and of operations in each branch. For a nested
+ *   transaction it is reduced by the number that its parent has
+ * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (an empty operation), KV_DUPLICATE_KEY,
+ *   and what the checks above throw
  */
 export function checkTxn(request: TxnRequest, maxOps: number): void {
   checkOperations(request, maxOps);
@@ -56,7 +71,9 @@ export function checkTxn(request: TxnRequest, maxOps: number): void {
   if (mayRepeatKeys(request.failure)) checkBranch(request.failure);
 }
 
-/** With its nested ones, a transaction may have this many times `maxOps` conditions and operations. */
+/**
+ * With its nested ones, a transaction may have this many times `maxOps` conditions and operations.
+ */
 const NESTED_OPS_FACTOR = 128;
 /** The tag and the length of an empty message. */
 const MIN_OPERATION_BYTES = 2;
@@ -113,7 +130,10 @@ function checkKey(key: Key): void {
 function checkOperations(request: TxnRequest, maxOps: number): void {
   const count = Math.max(request.compare.length, request.success.length, request.failure.length);
   if (count > maxOps) {
-    throw new KvError('KV_TOO_MANY_OPERATIONS', `the transaction has ${count} operations, expected at most ${maxOps}`);
+    throw new KvError(
+      'KV_TOO_MANY_OPERATIONS',
+      `the transaction has ${count} operations, expected at most ${maxOps}`,
+    );
   }
   for (const compare of request.compare) checkKey(compare.key);
   for (const operation of request.success) checkOperation(operation, maxOps - count);
@@ -138,24 +158,29 @@ function checkOperation({ request }: RequestOp, maxOps: number): void {
 /** @throws KvError KV_DUPLICATE_KEY */
 function checkBranch(operations: readonly RequestOp[]): BranchChanges {
   const changes = new BranchChanges();
-  for (const { request } of operations) if (request?.case === 'requestDeleteRange') changes.delete(request.value);
+  for (const { request } of operations) {
+    if (request?.case === 'requestDeleteRange') changes.delete(request.value);
+  }
   for (const { request } of operations) {
     if (request?.case !== 'requestTxn') continue;
     const nested = checkBranch(request.value.success);
     nested.addUnchecked(checkBranch(request.value.failure));
     changes.addNested(nested);
   }
-  for (const { request } of operations) if (request?.case === 'requestPut') changes.put(request.value.key);
+  for (const { request } of operations) {
+    if (request?.case === 'requestPut') changes.put(request.value.key);
+  }
   return changes;
 }
 
 const STOP = { break: 1 };
 
 /**
- * The keys that one branch of a transaction puts and deletes, including nested transactions. As in etcd, a branch must not put a key
- * twice, or put and delete it.
+ * The keys that one branch of a transaction puts and deletes, including nested transactions. As in
+ * etcd, a branch must not put a key twice, or put and delete it.
  *
- * A request can contain many thousand nested transactions. So merging always copies the smaller set into the larger one.
+ * A request can contain many thousand nested transactions. So merging always copies the smaller set
+ * into the larger one.
  */
 class BranchChanges {
   #puts = new BTree<Key, true>(undefined, compareKeys);
@@ -173,7 +198,8 @@ class BranchChanges {
   }
 
   /**
-   * Adds the changes of a nested transaction. As in etcd, it may delete a key that an earlier nested transaction puts.
+   * Adds the changes of a nested transaction. As in etcd, it may delete a key that an earlier
+   * nested transaction puts.
    *
    * @param nested must not be used afterwards
    * @throws KvError KV_DUPLICATE_KEY
@@ -204,12 +230,16 @@ class BranchChanges {
 
   #deletesPutOf(nested: BranchChanges): boolean {
     const puts = nested.#puts;
-    if (puts.size <= this.#deletes.size)
+    if (puts.size <= this.#deletes.size) {
       return puts.keysArray().some((key) => this.#deletes.covers({ key, rangeEnd: '' }));
+    }
     return this.#deletes.some((from, end) => puts.forRange(from, end, false, () => STOP) > 0);
   }
 }
 
 function duplicateKey(): KvError {
-  return new KvError('KV_DUPLICATE_KEY', 'one branch of the transaction puts a key twice, or puts and deletes it');
+  return new KvError(
+    'KV_DUPLICATE_KEY',
+    'one branch of the transaction puts a key twice, or puts and deletes it',
+  );
 }

@@ -1,12 +1,12 @@
 import { asError } from '../lib/errors.js';
-import { MalformedMessageError } from '../rpc/wire.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
+import { MalformedMessageError } from '../rpc/wire.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
 import { asKvError, type KvError, notCapable } from './errors.js';
 
 /**
- * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A new kind takes any free number below
- * 64: the two highest bits of its byte are flags.
+ * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A
+ * new kind takes any free number below 64: the two highest bits of its byte are flags.
  */
 export const CommandKind = {
   put: 1,
@@ -30,15 +30,20 @@ export const CommandKind = {
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
 /**
- * The version of the commands that this build understands. Raise it with each new kind, operation or field of a command, and with each
- * change of what a command does. docs/decisions/0011 explains the rule.
+ * The version of the commands that this build understands. Raise it with each new kind, operation
+ * or field of a command, and with each change of what a command does. docs/decisions/0011 explains
+ * the rule.
  *
  * Version 1 has the behaviour of etcd 3.4, version 2 that of etcd 3.7. Version 3 limits the
  * cost of a transaction.
  */
 export const COMMAND_VERSION = 3;
 
-/** The cluster version in etcd's sense: the release whose behaviour all members have. @param commandVersion of the cluster, see MemberTable */
+/**
+ * The cluster version in etcd's sense: the release whose behaviour all members have.
+ *
+ * @param commandVersion of the cluster, see MemberTable
+ */
 export function etcdClusterVersion(commandVersion: number): string {
   return commandVersion < 2 ? '3.4.0' : '3.7.0';
 }
@@ -47,15 +52,18 @@ export function etcdClusterVersion(commandVersion: number): string {
 export const INTRODUCED_IN = new Map<CommandKind, number>();
 
 /**
- * The error if not all members understand a command; otherwise null. Checked before a proposal, and again when a command is applied: then
- * members that know the kind and members that do not know it have the same result.
+ * The error if not all members understand a command; otherwise null. Checked before a proposal, and
+ * again when a command is applied: then members that know the kind and members that do not know it
+ * have the same result.
  *
  * @param commandVersion the version of the cluster, see MemberTable
  */
 export function capabilityRefusal(kind: CommandKind, commandVersion: number): KvError | null {
   const needed = INTRODUCED_IN.get(kind) ?? 1;
   if (needed <= commandVersion) return null;
-  return notCapable(`command ${kind} needs command version ${needed}, the cluster has version ${commandVersion}`);
+  return notCapable(
+    `command ${kind} needs command version ${needed}, the cluster has version ${commandVersion}`,
+  );
 }
 
 const KINDS: ReadonlySet<number> = new Set(Object.values(CommandKind));
@@ -99,7 +107,10 @@ export function encodeCommand(
   const name = isNamed ? Buffer.from(caller.user) : null;
   const start = COMMAND_HEADER_BYTES + (name === null ? 0 : CREDENTIALS_BYTES + name.length);
   const bytes = Buffer.allocUnsafe(start + request.length);
-  bytes.writeUInt8(kind | (isNamed ? CREDENTIALS_BIT : 0) | (caller === TRUSTED ? TRUSTED_BIT : 0), 0);
+  bytes.writeUInt8(
+    kind | (isNamed ? CREDENTIALS_BIT : 0) | (caller === TRUSTED ? TRUSTED_BIT : 0),
+    0,
+  );
   bytes.writeUIntBE(bootId, 1, 6);
   // A Buffer writes at most 48 bits at once.
   bytes.writeUInt8(Math.floor(sequence / 2 ** 48), 7);
@@ -113,9 +124,15 @@ export function encodeCommand(
   return bytes;
 }
 
-/** `request` is a view into `payload`. @throws KvError KV_NOT_CAPABLE when the payload is no command that this build knows */
+/**
+ * `request` is a view into `payload`.
+ *
+ * @throws KvError KV_NOT_CAPABLE when the payload is no command that this build knows
+ */
 export function decodeCommand(payload: Buffer): Command {
-  if (payload.length < COMMAND_HEADER_BYTES) throw notCapable(`a command of ${payload.length} bytes is too short`);
+  if (payload.length < COMMAND_HEADER_BYTES) {
+    throw notCapable(`a command of ${payload.length} bytes is too short`);
+  }
   const first = payload.readUInt8(0);
   const kind = first & ~(TRUSTED_BIT | CREDENTIALS_BIT);
   if (!KINDS.has(kind)) throw notCapable(`command kind ${kind} is unknown`);
@@ -149,7 +166,10 @@ function kindOf(payload: Buffer): number {
   return (payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT);
 }
 
-function decodeCredentials(payload: Buffer): { readonly caller: Credentials; readonly end: number } {
+function decodeCredentials(payload: Buffer): {
+  readonly caller: Credentials;
+  readonly end: number;
+} {
   const start = COMMAND_HEADER_BYTES + CREDENTIALS_BYTES;
   const end = payload.length < start ? Infinity : start + payload.readUInt32BE(start - 4);
   if (end > payload.length) throw notCapable('the credentials of the command are cut short');
@@ -157,7 +177,10 @@ function decodeCredentials(payload: Buffer): { readonly caller: Credentials; rea
   return { caller: { user: payload.toString('utf8', start, end), revision }, end };
 }
 
-/** The operations of `CommandKind.auth`. The numbers are on disk and must never change their meaning. */
+/**
+ * The operations of `CommandKind.auth`. The numbers are on disk and must never change their
+ * meaning.
+ */
 export const AuthOperation = {
   enable: 1,
   disable: 2,
@@ -178,24 +201,33 @@ export type AuthOperation = (typeof AuthOperation)[keyof typeof AuthOperation];
 
 const OPERATIONS: ReadonlySet<number> = new Set(Object.values(AuthOperation));
 
-/** Encodes the request of `CommandKind.auth`: one byte with the operation, then the request of that operation. */
+/**
+ * Encodes the request of `CommandKind.auth`: one byte with the operation, then the request of that
+ * operation.
+ */
 export function encodeAuthCommand(operation: AuthOperation, request: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(operation), request]);
 }
 
 /** @throws KvError KV_NOT_CAPABLE when this build knows no such operation */
-export function decodeAuthCommand(bytes: Buffer): { readonly operation: AuthOperation; readonly request: Buffer } {
+export function decodeAuthCommand(bytes: Buffer): {
+  readonly operation: AuthOperation;
+  readonly request: Buffer;
+} {
   const operation = bytes[0] ?? 0;
-  if (!OPERATIONS.has(operation)) throw notCapable(`operation ${operation} on users and roles is unknown`);
+  if (!OPERATIONS.has(operation)) {
+    throw notCapable(`operation ${operation} on users and roles is unknown`);
+  }
   return { operation: operation as AuthOperation, request: bytes.subarray(1) };
 }
 
 /**
- * Checks a command that the member `origin` has forwarded, before it is appended to the log. Every member would
- * ignore a command that it cannot decode.
+ * Checks a command that the member `origin` has forwarded, before it is appended to the log. Every
+ * member would ignore a command that it cannot decode.
  *
- * A member speaks for its clients and for itself, but it does not administer users and roles. Such a command without a user loses the
- * mark TRUSTED, so that it fails when it is applied while authentication is enabled.
+ * A member speaks for its clients and for itself, but it does not administer users and roles. Such
+ * a command without a user loses the mark TRUSTED, so that it fails when it is applied while
+ * authentication is enabled.
  *
  * @returns the command to append
  * @throws MalformedMessageError
@@ -211,10 +243,14 @@ export function admitForwardedCommand(payload: Buffer, origin: bigint): Buffer {
     throw new MalformedMessageError(`forwarded proposal: ${asError(error).message}`);
   }
   if (command.kind === CommandKind.changeMember) {
-    throw new MalformedMessageError('forwarded proposal: only the leader itself proposes membership changes');
+    throw new MalformedMessageError(
+      'forwarded proposal: only the leader itself proposes membership changes',
+    );
   }
   if (published !== null && published !== origin) {
-    throw new MalformedMessageError('forwarded proposal: a member publishes only its own name and client URLs');
+    throw new MalformedMessageError(
+      'forwarded proposal: a member publishes only its own name and client URLs',
+    );
   }
   if (command.kind !== CommandKind.auth || command.caller !== TRUSTED) return payload;
   const withoutCaller = Buffer.from(payload);

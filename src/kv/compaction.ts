@@ -3,11 +3,11 @@ import type { KeyHistory } from './key-index.js';
 import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
 
 /**
- * Removes compacted revisions from memory and from the store. The command `compact` only sets the compact revision, which rejects reads
- * below it. This class then scans the index in steps.
+ * Removes compacted revisions from memory and from the store. The command `compact` only sets the
+ * compact revision, which rejects reads below it. This class then scans the index in steps.
  *
- * `finished` is the last compact revision for which the scan is complete. It is stored with every batch. After a crash, an incomplete
- * scan starts again.
+ * `finished` is the last compact revision for which the scan is complete. It is stored with every
+ * batch. After a crash, an incomplete scan starts again.
  */
 export class Compaction {
   readonly #mvcc: Mvcc;
@@ -43,7 +43,10 @@ export class Compaction {
     this.#flushed = Math.max(this.#flushed, finished);
   }
 
-  /** Scans up to `maxKeys` keys, and removes up to as many changes. Does nothing while an open read needs them. */
+  /**
+   * Scans up to `maxKeys` keys, and removes up to as many changes. Does nothing while an open read
+   * needs them.
+   */
   step(maxKeys: number): void {
     if (!this.hasWork) return;
     if (this.#next === null) {
@@ -66,7 +69,10 @@ export class Compaction {
     if (next === null) this.#finished = this.#target;
   }
 
-  /** Finds the next keys with changes to remove. Separate from the removal, because the index must not change during visit(). */
+  /**
+   * Finds the next keys with changes to remove. Separate from the removal, because the index must
+   * not change during visit().
+   */
   #scan(
     from: Key,
     maxKeys: number,

@@ -4,17 +4,22 @@ import {
   Compare_CompareTarget as CompareTarget,
 } from '../rpc/generated/etcdserverpb.js';
 import { EMPTY } from '../rpc/message.js';
-import { type KeyHistory, visitInSteps } from './key-index.js';
 import { endOf, type Key } from './key.js';
+import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue } from './wire/key-value.js';
 
 /**
- * Whether a condition is true for every key of its range that exists at revision `at`. If there is none, it is compared with 0, as in
- * etcd. Stops at the first key for which it is false.
+ * Whether a condition is true for every key of its range that exists at revision `at`. If there is
+ * none, it is compared with 0, as in etcd. Stops at the first key for which it is false.
  */
-export function* isConditionTrue(mvcc: Mvcc, compare: Compare, at: number, budget: StepBudget): Steps<boolean> {
+export function* isConditionTrue(
+  mvcc: Mvcc,
+  compare: Compare,
+  at: number,
+  budget: StepBudget,
+): Steps<boolean> {
   let isAnyLive = false;
   let isTrueForAll = true;
   const visit = (_key: Key, history: KeyHistory): boolean => {
@@ -29,7 +34,13 @@ export function* isConditionTrue(mvcc: Mvcc, compare: Compare, at: number, budge
     const history = mvcc.index.find(compare.key);
     if (history !== undefined) visit(compare.key, history);
   } else {
-    yield* visitInSteps(mvcc.index, compare.key, endOf(compare.key, compare.rangeEnd), visit, budget);
+    yield* visitInSteps(
+      mvcc.index,
+      compare.key,
+      endOf(compare.key, compare.rangeEnd),
+      visit,
+      budget,
+    );
   }
   if (budget.isOver) yield;
   if (isAnyLive) return isTrueForAll;
@@ -70,14 +81,22 @@ function compareStored(
 }
 
 function compareAbsent(compare: Compare): number {
-  return compare.target === CompareTarget.LEASE ? compareBigints(0n, leaseOf(compare)) : -numberOf(compare);
+  return compare.target === CompareTarget.LEASE
+    ? compareBigints(0n, leaseOf(compare))
+    : -numberOf(compare);
 }
 
 /** The given number if its field matches `target`; otherwise 0. */
 function numberOf({ target, targetUnion }: Compare): number {
-  if (targetUnion?.case === 'version') return target === CompareTarget.VERSION ? targetUnion.value : 0;
-  if (targetUnion?.case === 'createRevision') return target === CompareTarget.CREATE ? targetUnion.value : 0;
-  return targetUnion?.case === 'modRevision' && target === CompareTarget.MOD ? targetUnion.value : 0;
+  if (targetUnion?.case === 'version') {
+    return target === CompareTarget.VERSION ? targetUnion.value : 0;
+  }
+  if (targetUnion?.case === 'createRevision') {
+    return target === CompareTarget.CREATE ? targetUnion.value : 0;
+  }
+  return targetUnion?.case === 'modRevision' && target === CompareTarget.MOD
+    ? targetUnion.value
+    : 0;
 }
 
 function leaseOf({ targetUnion }: Compare): bigint {

@@ -2,7 +2,10 @@ import { RaftkvError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
-/** A request was rejected and has changed nothing. `api/errors.ts` converts each code to the gRPC status and text of etcd. */
+/**
+ * A request was rejected and has changed nothing. `api/errors.ts` converts each code to the gRPC
+ * status and text of etcd.
+ */
 export class KvError extends RaftkvError {
   constructor(
     readonly code: KvErrorCode,
@@ -58,7 +61,10 @@ export function compacted(revision: number, compactRevision: number): KvError {
 }
 
 export function futureRevision(revision: number, current: number): KvError {
-  return new KvError('KV_FUTURE_REVISION', `revision ${revision} is in the future, the current revision is ${current}`);
+  return new KvError(
+    'KV_FUTURE_REVISION',
+    `revision ${revision} is in the future, the current revision is ${current}`,
+  );
 }
 
 export function keyNotFound(): KvError {
@@ -90,12 +96,18 @@ export function replyTooLarge(limitBytes: number): KvError {
   return new KvError('KV_REPLY_TOO_LARGE', `the response would be larger than ${limitBytes} bytes`);
 }
 
-/** A command that this member, or another one, does not understand. It changes nothing on any member. */
+/**
+ * A command that this member, or another one, does not understand. It changes nothing on any
+ * member.
+ */
 export function notCapable(problem: string): KvError {
   return new KvError('KV_NOT_CAPABLE', `${problem}; upgrade all members to the same version`);
 }
 
-/** A record in the store is damaged or missing. The data must be replaced by a copy of another member's. */
+/**
+ * A record in the store is damaged or missing. The data must be replaced by a copy of another
+ * member's.
+ */
 export class DamagedStoreError extends RaftkvError {
   readonly code = 'KV_DAMAGED_STORE';
 
@@ -104,7 +116,10 @@ export class DamagedStoreError extends RaftkvError {
   }
 }
 
-/** The error for the client if `error` means that the request was rejected. Null: the member itself has failed. */
+/**
+ * The error for the client if `error` means that the request was rejected. Null: the member itself
+ * has failed.
+ */
 export function asKvError(error: unknown): KvError | null {
   if (error instanceof KvError) return error;
   if (!(error instanceof MalformedMessageError)) return null;
@@ -124,7 +139,8 @@ export function userEmpty(): KvError {
 export function oldAuthRevision(asked: number, current: number): KvError {
   return new KvError(
     'KV_AUTH_OLD_REVISION',
-    `users or roles have changed: the request has auth revision ${asked}, the current one is ${current}`,
+    `users or roles have changed: the request has auth revision ${asked}, ` +
+      `the current one is ${current}`,
   );
 }
 
@@ -145,7 +161,10 @@ export function authFailed(): KvError {
   return new KvError('KV_AUTH_FAILED', 'the user does not exist, or the password is wrong');
 }
 
-/** The change would remove the last way to administer the cluster, or the permission contains no keys. */
+/**
+ * The change would remove the last way to administer the cluster, or the permission contains no
+ * keys.
+ */
 export function invalidAuthManagement(problem: string): KvError {
   return new KvError('KV_INVALID_AUTH_MANAGEMENT', problem);
 }

@@ -10,10 +10,10 @@ import {
 import { LeaseExpire } from '../rpc/generated/raftkv.commands.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { AlarmTable } from './alarms.js';
-import { AuthOperation, type Command, capabilityRefusal, CommandKind } from './commands.js';
 import type { AuthStore } from './auth/auth-store.js';
-import { executeAuth } from './auth/execute-auth.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
+import { executeAuth } from './auth/execute-auth.js';
+import { AuthOperation, capabilityRefusal, type Command, CommandKind } from './commands.js';
 import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
 import { compareKeys } from './key.js';
 import type { Lease } from './lease-table.js';
@@ -25,10 +25,11 @@ import { TXN_COST_VERSION, TxnCost, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
 /**
- * Executes a command at the next revision. The caller commits the changes.
- * A command must throw before its first change: the caller rolls back only the changes of returned steps.
+ * Executes a command at the next revision. The caller commits the changes. A command must throw
+ * before its first change: the caller rolls back only the changes of returned steps.
  *
- * @returns the response without its header; or, for commands that can change or read many keys, the steps that return it
+ * @returns the response without its header; or, for commands that can change or read many keys, the
+ *   steps that return it
  * @throws KvError
  */
 export function execute(
@@ -73,7 +74,8 @@ export function execute(
       members.publish(Member.decode(request));
       return EMPTY_BODY;
     case CommandKind.changeMember:
-      // The permission was checked before the proposal. The change is already in force in consensus, so it must not be rejected here.
+      // The permission was checked before the proposal. The change is already in force in
+      // consensus, so it must not be rejected here.
       members.change(decodeMemberChange(request));
       return EMPTY_BODY;
     case CommandKind.auth:
@@ -125,7 +127,10 @@ function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): Buffer 
   return LeaseGrantResponse.encode({ ID: id, TTL: granted });
 }
 
-/** @throws KvError KV_LEASE_NOT_FOUND, or a permission error if the caller may not write all keys of the lease */
+/**
+ * @throws KvError KV_LEASE_NOT_FOUND, or a permission error if the caller may not write all keys of
+ *   the lease
+ */
 function executeRevoke(
   mvcc: Mvcc,
   permissions: CallerPermissions | null,
@@ -139,8 +144,16 @@ function executeRevoke(
   return removeLease(mvcc, lease, budget);
 }
 
-/** Has no effect if the term has changed since the leader found the lease expired, or if the id now belongs to a newer lease. */
-function executeExpire(mvcc: Mvcc, request: Buffer, { term }: Position, budget: StepBudget): Buffer | Steps<Buffer> {
+/**
+ * Has no effect if the term has changed since the leader found the lease expired, or if the id now
+ * belongs to a newer lease.
+ */
+function executeExpire(
+  mvcc: Mvcc,
+  request: Buffer,
+  { term }: Position,
+  budget: StepBudget,
+): Buffer | Steps<Buffer> {
   const expiry = LeaseExpire.decode(request);
   const lease = mvcc.leases.find(expiry.id);
   if (expiry.term !== term || lease?.grantIndex !== expiry.grantIndex) return EMPTY_BODY;

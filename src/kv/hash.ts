@@ -1,13 +1,16 @@
 import { crc32 } from '../lib/crc32.js';
 import { compacted, futureRevision } from './errors.js';
-import type { KeyHistory } from './key-index.js';
 import { type Key, keyAfter } from './key.js';
+import type { KeyHistory } from './key-index.js';
 import type { LeaseTable } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { encodeRevision } from './revision-chunks.js';
 import { StepBudget } from './steps.js';
 
-/** The result of HashKV. Members with the same revision and compact revision must have the same hash. */
+/**
+ * The result of HashKV. Members with the same revision and compact revision must have the same
+ * hash.
+ */
 export interface KeySpaceHash {
   /** Unsigned 32 bits. */
   readonly hash: number;
@@ -20,8 +23,9 @@ export interface KeySpaceHash {
 const EMPTY_HASH = 1_084_519_789;
 
 /**
- * Computes a hash of the history of all keys up to a revision, in steps. The hash includes exactly what the compaction keeps. So it does
- * not depend on how many compacted revisions have already been removed.
+ * Computes a hash of the history of all keys up to a revision, in steps. The hash includes exactly
+ * what the compaction keeps. So it does not depend on how many compacted revisions have already
+ * been removed.
  */
 export class HashRead {
   readonly #mvcc: Mvcc;
@@ -39,14 +43,19 @@ export class HashRead {
    */
   constructor(mvcc: Mvcc, revision: number) {
     if (revision > mvcc.revision) throw futureRevision(revision, mvcc.revision);
-    if (revision > 0 && revision < mvcc.compactRevision) throw compacted(revision, mvcc.compactRevision);
+    if (revision > 0 && revision < mvcc.compactRevision) {
+      throw compacted(revision, mvcc.compactRevision);
+    }
     this.#mvcc = mvcc;
     this.#revision = revision === 0 ? mvcc.revision : revision;
     this.#compactRevision = mvcc.compactRevision;
     mvcc.pin(this.#compactRevision);
   }
 
-  /** Reads at most `maxChanges` more changes. Null: call again. The result is returned once, and closes the read. */
+  /**
+   * Reads at most `maxChanges` more changes. Null: call again. The result is returned once, and
+   * closes the read.
+   */
   step(maxChanges: number): KeySpaceHash | null {
     if (!this.#isOpen) throw new Error('the hash is complete or closed');
     const budget = new StepBudget(maxChanges);
@@ -73,7 +82,8 @@ export class HashRead {
 
   /** @returns whether all changes of the key are in the hash */
   #visit(history: KeyHistory, budget: StepBudget): boolean {
-    // Compaction may have removed earlier changes since the last step, but never the first one that it keeps.
+    // Compaction may have removed earlier changes since the last step, but never the first one that
+    // it keeps.
     const first = history.firstKept(this.#compactRevision);
     for (let position = first + this.#hashedChanges; position <= history.newest; position++) {
       const main = history.main(position);
@@ -96,7 +106,11 @@ export class HashRead {
 export function hashIndex(mvcc: Mvcc): number {
   let hash = 0;
   mvcc.index.visit('', null, (key, history) => {
-    for (let position = history.firstKept(mvcc.compactRevision); position <= history.newest; position++) {
+    for (
+      let position = history.firstKept(mvcc.compactRevision);
+      position <= history.newest;
+      position++
+    ) {
       const numbers = [
         history.main(position),
         history.sub(position),

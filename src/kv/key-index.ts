@@ -12,8 +12,8 @@ const FAN_OUT = 64;
 /** Memory of a key besides its bytes. */
 const KEY_BYTES = 120;
 /**
- * A deleted key needs as much. It counts less, so that the alarm NOSPACE can end after all keys were deleted and compacted: a compaction
- * keeps the deletions at its own revision.
+ * A deleted key needs as much. It counts less, so that the alarm NOSPACE can end after all keys
+ * were deleted and compacted: a compaction keeps the deletions at its own revision.
  */
 const DELETED_KEY_BYTES = 80;
 
@@ -22,10 +22,15 @@ const STOP = { break: 0 };
 /** Called for each key. Returns true to stop. Must not add or remove keys of the index. */
 export type KeyVisitor = (key: Key, history: KeyHistory) => boolean;
 
-/** The index in memory: the history of each key, in byte order of the keys. Like etcd's treeIndex. */
+/**
+ * The index in memory: the history of each key, in byte order of the keys. Like etcd's treeIndex.
+ */
 export class KeyIndex {
   #tree = new BTree<Key, KeyHistory>(undefined, compareKeys, FAN_OUT);
-  /** The keys whose newest change is a deletion. Used to count the existing keys of a range without visiting them. */
+  /**
+   * The keys whose newest change is a deletion. Used to count the existing keys of a range without
+   * visiting them.
+   */
   readonly #deleted = new BTree<Key, undefined>(undefined, compareKeys, FAN_OUT);
   #keyBytes = 0;
 
@@ -54,7 +59,10 @@ export class KeyIndex {
     this.#keyBytes += key.length;
   }
 
-  /** The keys must be new ones. An empty tree is built from its leaves up, which is much faster than single insertions. */
+  /**
+   * The keys must be new ones. An empty tree is built from its leaves up, which is much faster than
+   * single insertions.
+   */
   insertAll(histories: ReadonlyMap<Key, KeyHistory>): void {
     const keys = [...histories.keys()].sort();
     const values = keys.map((key) => histories.get(key)!);
@@ -78,10 +86,15 @@ export class KeyIndex {
   visit(from: Key, end: Key | null, visitor: KeyVisitor): void {
     const last = end ?? this.#tree.maxKey();
     if (last === undefined) return;
-    this.#tree.forRange(from, last, end === null, (key, history) => (visitor(key, history) ? STOP : undefined));
+    this.#tree.forRange(from, last, end === null, (key, history) =>
+      visitor(key, history) ? STOP : undefined,
+    );
   }
 
-  /** The number of existing keys from `from` to `end`. Takes about the same time for any number of keys. */
+  /**
+   * The number of existing keys from `from` to `end`. Takes about the same time for any number of
+   * keys.
+   */
   count(from: Key, end: Key | null): number {
     return countRange(this.#tree, from, end) - countRange(this.#deleted, from, end);
   }
@@ -96,7 +109,10 @@ function countRange<V>(tree: SortedBTree<Key, V>, from: Key, end: Key | null): n
   return Math.max(0, (end === null ? tree.size : positionOf(tree, end)) - positionOf(tree, from));
 }
 
-/** What `positionOf` reads of the nodes of a BTree. They are not part of its types, so package.json names an exact version. */
+/**
+ * What `positionOf` reads of the nodes of a BTree. They are not part of its types, so package.json
+ * names an exact version.
+ */
 interface Node {
   /** For an inner node, the last key of each child. */
   readonly keys: readonly Key[];
@@ -104,7 +120,10 @@ interface Node {
   size(): number;
 }
 
-/** The number of keys before `key`. The tree stores the size of each node, but offers no method for this. */
+/**
+ * The number of keys before `key`. The tree stores the size of each node, but offers no method for
+ * this.
+ */
 function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
   let position = 0;
   for (let node: Node | undefined = (tree as unknown as { readonly _root: Node })._root; node;) {
@@ -122,7 +141,10 @@ function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
   return position;
 }
 
-/** Visits the keys from `from` to `end`, until `visitor` returns true. `visitor` must count each key in `budget`. */
+/**
+ * Visits the keys from `from` to `end`, until `visitor` returns true. `visitor` must count each key
+ * in `budget`.
+ */
 export function* visitInSteps(
   index: KeyIndex,
   from: Key,
@@ -145,15 +167,19 @@ export function* visitInSteps(
 /** Numbers per change in `#older`: main, sub, create revision, version, size in bytes. */
 const STRIDE = 5;
 
-/** Below this length, arrays are copied to their exact size: most keys have few versions, and push() reserves memory for many more. */
+/**
+ * Below this length, arrays are copied to their exact size: most keys have few versions, and push()
+ * reserves memory for many more.
+ */
 const EXACT_GROWTH = 4 * STRIDE;
 
 /**
- * The puts and deletions of one key since the last compaction, in order. Like etcd's keyIndex. Contains no values. There is one
- * object per key in memory, so its size matters.
+ * The puts and deletions of one key since the last compaction, in order. Like etcd's keyIndex.
+ * Contains no values. There is one object per key in memory, so its size matters.
  *
- * `position` is the number of a change, from 0 (oldest) to `newest`. The version of a change counts the puts since the key was
- * created, and is 0 for a deletion. Revisions increase with the position. Changes of one transaction have the same `main`.
+ * `position` is the number of a change, from 0 (oldest) to `newest`. The version of a change counts
+ * the puts since the key was created, and is 0 for a deletion. Revisions increase with the
+ * position. Changes of one transaction have the same `main`.
  */
 export class KeyHistory {
   #main: number;
@@ -204,7 +230,10 @@ export class KeyHistory {
     return position === this.newest ? this.#bytes : this.#at(position, 4);
   }
 
-  /** The position of the last change at or before `revision`, or -1. It can be a deletion: see version(). */
+  /**
+   * The position of the last change at or before `revision`, or -1. It can be a deletion: see
+   * version().
+   */
   positionAt(revision: number): number {
     const newest = this.newest;
     if (this.#main <= revision) return newest;
@@ -244,7 +273,9 @@ export class KeyHistory {
   /** Removes the newest change. There must be an older one. */
   undo(): void {
     const older = this.#older;
-    if (older === null) throw new Error('a key history cannot become empty, remove the key instead');
+    if (older === null) {
+      throw new Error('a key history cannot become empty, remove the key instead');
+    }
     this.#bytes = older.pop() as number;
     this.#version = older.pop() as number;
     this.#create = older.pop() as number;
@@ -254,8 +285,9 @@ export class KeyHistory {
   }
 
   /**
-   * The first position that a compaction at `revision` keeps; `newest + 1` if it keeps none. This is the newest change at or before
-   * `revision`, unless it is a deletion. But all changes at `revision` itself are kept, because watches can start there.
+   * The first position that a compaction at `revision` keeps; `newest + 1` if it keeps none. This
+   * is the newest change at or before `revision`, unless it is a deletion. But all changes at
+   * `revision` itself are kept, because watches can start there.
    */
   firstKept(revision: number): number {
     let kept = this.positionAt(revision);
@@ -267,12 +299,17 @@ export class KeyHistory {
 
   /** Removes the `count` oldest changes, but never the newest one. */
   removeOldest(count: number): void {
-    if (count > this.newest) throw new Error('a key history cannot become empty, remove the key instead');
+    if (count > this.newest) {
+      throw new Error('a key history cannot become empty, remove the key instead');
+    }
     const older = this.#older;
-    if (older === null || count === this.newest) this.#older = null;
-    else if (Array.isArray(older) || older.length - count * STRIDE < CHUNK / 2)
+    if (older === null || count === this.newest) {
+      this.#older = null;
+    } else if (Array.isArray(older) || older.length - count * STRIDE < CHUNK / 2) {
       this.#older = older.slice(count * STRIDE);
-    else older.removeOldest(count * STRIDE);
+    } else {
+      older.removeOldest(count * STRIDE);
+    }
   }
 
   #at(position: number, field: number): number {
@@ -287,8 +324,8 @@ const CHUNK_BITS = 13;
 export const CHUNK = 2 ** CHUNK_BITS;
 
 /**
- * A list for millions of numbers, with additions at its end and removals at its start. An array copies all its content when it grows,
- * and ends the process when there is no memory for the copy.
+ * A list for millions of numbers, with additions at its end and removals at its start. An array
+ * copies all its content when it grows, and ends the process when there is no memory for the copy.
  */
 export class ChunkedNumbers {
   readonly #chunks: Float64Array[] = [];

@@ -20,7 +20,10 @@ export class KeySet {
     return this.#ends.size;
   }
 
-  /** Whether the set contains every key of the range. Of a range whose end is not after its start, only the first key counts. */
+  /**
+   * Whether the set contains every key of the range. Of a range whose end is not after its start,
+   * only the first key counts.
+   */
   covers({ key, rangeEnd }: KeyRange): boolean {
     const end = this.#ends.getPairOrNextLower(key)?.[1];
     if (end === undefined || key >= end) return false;
@@ -48,7 +51,8 @@ export class KeySet {
 
   /** Adds all keys of `other`, which must not be used afterwards. */
   addAll(other: KeySet): void {
-    const [larger, smaller] = this.size < other.size ? [other.#ends, this.#ends] : [this.#ends, other.#ends];
+    const [larger, smaller] =
+      this.size < other.size ? [other.#ends, this.#ends] : [this.#ends, other.#ends];
     this.#ends = larger;
     for (const [key, rangeEnd] of smaller.toArray()) this.add({ key, rangeEnd });
   }

@@ -1,6 +1,6 @@
 /**
- * A key, or the end of a range, with one character per byte (latin1). So the order of the strings is the order of the bytes. Must be
- * decoded before it is shown.
+ * A key, or the end of a range, with one character per byte (latin1). So the order of the strings
+ * is the order of the bytes. Must be decoded before it is shown.
  */
 export type Key = string;
 
@@ -21,7 +21,9 @@ export function bytesOf(key: Key): Buffer {
 /** The `range_end` that means all keys from `key` on. */
 export const FROM_KEY: Key = '\0';
 
-/** The exclusive end of the range that `key` and `range_end` of a request describe; null: no end. */
+/**
+ * The exclusive end of the range that `key` and `range_end` of a request describe; null: no end.
+ */
 export function endOf(key: Key, rangeEnd: Key): Key | null {
   if (rangeEnd === '') return keyAfter(key);
   return rangeEnd === FROM_KEY ? null : rangeEnd;

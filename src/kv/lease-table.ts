@@ -4,20 +4,27 @@ import type { Key } from './key.js';
 import type { KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
 
-/** Identifies a lease. The index of the entry that granted it is needed because the same id can be granted again later. */
+/**
+ * Identifies a lease. The index of the entry that granted it is needed because the same id can be
+ * granted again later.
+ */
 export interface LeaseIdentity {
   readonly id: bigint;
   readonly grantIndex: number;
 }
 
-/** The replicated data of a lease. Its keys are not included: each key record contains the id of its lease. */
+/**
+ * The replicated data of a lease. Its keys are not included: each key record contains the id of its
+ * lease.
+ */
 export interface LeaseRecord extends LeaseIdentity {
   readonly ttlSeconds: number;
 }
 
 /*
- * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes each, big-endian). They
- * are the TTL in seconds, and the index of the entry that granted the lease.
+ * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes
+ * each, big-endian). They are the TTL in seconds, and the index of the entry that granted the
+ * lease.
  */
 const LEASE_KEY_BYTES = 8;
 const CONTENT_BYTES = 2 * 8;
@@ -37,7 +44,11 @@ export function encodeLeaseRecord(lease: LeaseRecord): Buffer {
 
 export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
   const id = key.readBigInt64BE();
-  return { id, ttlSeconds: Number(content.readBigUInt64BE(0)), grantIndex: Number(content.readBigUInt64BE(8)) };
+  return {
+    id,
+    ttlSeconds: Number(content.readBigUInt64BE(0)),
+    grantIndex: Number(content.readBigUInt64BE(8)),
+  };
 }
 
 export function damagedLease(key: Buffer, problem: string): DamagedStoreError {
@@ -50,7 +61,10 @@ export const NO_LEASE = 0n;
 /** A lease with its keys. */
 export interface Lease extends LeaseRecord {
   readonly keys: ReadonlySet<Key>;
-  /** When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's Lessor sets and reads it. */
+  /**
+   * When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's
+   * Lessor sets and reads it.
+   */
   expiresAt: number;
   /** Created by the first permission check that needs it. Not replicated. */
   checked?: CheckedKeys | undefined;
@@ -76,10 +90,12 @@ const KEYS_AT_ONCE = 1000;
 const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
 
 /**
- * All leases and their keys. The table does not measure time: a lease exists until a command removes it.
+ * All leases and their keys. The table does not measure time: a lease exists until a command
+ * removes it.
  *
- * The attached keys change in commit(), so that reads do not see the changes of a command that is still being applied. rollback()
- * discards them. It does not undo the grant or the removal of a lease: these commands change nothing when they fail.
+ * The attached keys change in commit(), so that reads do not see the changes of a command that is
+ * still being applied. rollback() discards them. It does not undo the grant or the removal of a
+ * lease: these commands change nothing when they fail.
  */
 export class LeaseTable {
   readonly #leases = new Map<bigint, MutableLease>();
@@ -105,8 +121,9 @@ export class LeaseTable {
     for (const terms of loaded) this.#leases.set(terms.id, newLease(terms));
     for (const [key, id] of attachments) {
       const lease = this.#leases.get(id);
-      if (lease === undefined)
+      if (lease === undefined) {
         throw damagedLease(encodeLeaseKey(id), 'the lease is missing, but a key is attached to it');
+      }
       this.#attach(key, lease);
     }
   }
@@ -144,7 +161,11 @@ export class LeaseTable {
     this.onGranted(lease);
   }
 
-  /** Removes a lease, as the last change of a command. Its keys must have been deleted. @throws KvError KV_LEASE_NOT_FOUND */
+  /**
+   * Removes a lease, as the last change of a command. Its keys must have been deleted.
+   *
+   * @throws KvError KV_LEASE_NOT_FOUND
+   */
   remove(id: bigint): void {
     this.commit();
     const lease = this.#leases.get(id);
@@ -162,7 +183,9 @@ export class LeaseTable {
       return;
     }
     const lease = this.#leases.get(id);
-    if (lease === undefined) throw new Error(`lease ${id} does not exist, which should have been checked`);
+    if (lease === undefined) {
+      throw new Error(`lease ${id} does not exist, which should have been checked`);
+    }
     this.#reattach(key, lease);
   }
 

@@ -1,6 +1,6 @@
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
-import { KeyHistory, KeyIndex } from './key-index.js';
 import type { Key } from './key.js';
+import { KeyHistory, KeyIndex } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
 import type { KvStore, KvWrite, Table } from './ports.js';
@@ -29,7 +29,9 @@ export function stateWrite(state: StateRecord): KvWrite {
 
 /** Uses a scan, because only that detects a missing or outdated record. */
 export async function loadState(store: Pick<KvStore, 'scan'>): Promise<StateRecord> {
-  const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) => StateRecord.decode(record));
+  const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) =>
+    StateRecord.decode(record),
+  );
   return state;
 }
 
@@ -54,7 +56,11 @@ interface LoadedIndex {
   readonly attachments: ReadonlyMap<Key, bigint>;
 }
 
-/** Reads all revisions and builds the index. @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes meanwhile */
+/**
+ * Reads all revisions and builds the index.
+ *
+ * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes meanwhile
+ */
 export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<LoadedIndex> {
   const index = new KeyIndex();
   const chunks = new RevisionChunks(store);

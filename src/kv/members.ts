@@ -1,10 +1,16 @@
-import { MemberChange as MemberChangeCommand, MemberChange_Kind as Kind } from '../rpc/generated/raftkv.commands.js';
+import {
+  MemberChange as MemberChangeCommand,
+  MemberChange_Kind as Kind,
+} from '../rpc/generated/raftkv.commands.js';
 import { Member, type Start } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
 
-/** The replicated data of a member. `name` and `clientURLs` are empty until the member publishes them. */
+/**
+ * The replicated data of a member. `name` and `clientURLs` are empty until the member publishes
+ * them.
+ */
 export interface MemberRecord {
   readonly id: bigint;
   readonly name: string;
@@ -12,25 +18,34 @@ export interface MemberRecord {
   readonly clientURLs: readonly string[];
   /** A learner receives all entries, but does not vote until it is promoted. */
   readonly isLearner: boolean;
-  /** The version of the commands that the member understands. Missing or 0 until the member publishes it. */
+  /**
+   * The version of the commands that the member understands. Missing or 0 until the member
+   * publishes it.
+   */
   readonly commandVersion?: number;
   /** The latest start that the member has published. */
   readonly start?: Start | undefined;
 }
 
 /**
- * Whether a member has started again since `start`, according to the latest of its starts that is known. If the process with `start` still
- * runs, or starts later, its data directory was emptied, copied, or put back from an older copy. Numbers of two copies can be equal.
+ * Whether a member has started again since `start`, according to the latest of its starts that is
+ * known. If the process with `start` still runs, or starts later, its data directory was emptied,
+ * copied, or put back from an older copy. Numbers of two copies can be equal.
  */
 export function isSuperseded(start: Start, latest: Start | undefined): boolean {
   return latest !== undefined && latest.number >= start.number && latest.id !== start.id;
 }
 
-/** Ids, roles and peer URLs as text, to compare two lists of members. Independent of their order. */
+/**
+ * Ids, roles and peer URLs as text, to compare two lists of members. Independent of their order.
+ */
 export function membersText(
-  members: readonly (Pick<MemberRecord, 'id' | 'peerURLs'> & Partial<Pick<MemberRecord, 'isLearner'>>)[],
+  members: readonly (Pick<MemberRecord, 'id' | 'peerURLs'> &
+    Partial<Pick<MemberRecord, 'isLearner'>>)[],
 ): string {
-  const lines = members.map(({ id, isLearner = false, peerURLs }) => `${id} ${isLearner} ${peerURLs.join()}`);
+  const lines = members.map(
+    ({ id, isLearner = false, peerURLs }) => `${id} ${isLearner} ${peerURLs.join()}`,
+  );
   return lines.sort().join('\n');
 }
 
@@ -52,7 +67,10 @@ export function encodeTombstone(id: bigint): Buffer {
   return Member.encode({ id, isRemoved: true });
 }
 
-/** A membership change. It is the command for the state machine; the same log entry contains the new voters. */
+/**
+ * A membership change. It is the command for the state machine; the same log entry contains the new
+ * voters.
+ */
 export type MemberChange =
   | {
       readonly kind: 'add';
@@ -65,7 +83,8 @@ export type MemberChange =
   | { readonly kind: 'update'; readonly id: bigint; readonly peerURLs: readonly string[] };
 
 /** Why a membership change is not possible. */
-export type ChangeProblem = 'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
+export type ChangeProblem =
+  'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
 /** The current members and the ids of removed ones. */
 export interface MemberList {
@@ -99,7 +118,10 @@ function hasAnyOf(members: readonly MemberRecord[], urls: readonly string[]): bo
 }
 
 /** The members after the change, in no particular order. */
-export function changedMembers(members: readonly MemberRecord[], change: MemberChange): MemberRecord[] {
+export function changedMembers(
+  members: readonly MemberRecord[],
+  change: MemberChange,
+): MemberRecord[] {
   const { id } = change;
   switch (change.kind) {
     case 'add': {
@@ -111,7 +133,9 @@ export function changedMembers(members: readonly MemberRecord[], change: MemberC
     case 'remove':
       return members.filter((member) => member.id !== id);
     case 'update':
-      return members.map((member) => (member.id === id ? { ...member, peerURLs: change.peerURLs } : member));
+      return members.map((member) =>
+        member.id === id ? { ...member, peerURLs: change.peerURLs } : member,
+      );
   }
 }
 
@@ -142,7 +166,9 @@ export function decodeMemberChange(request: Uint8Array): MemberChange {
 
 /** @throws KvError KV_NOT_CAPABLE for an unknown kind */
 export function memberChangeOf({ kind, member }: MemberChangeCommand): MemberChange {
-  if (member === undefined) throw new MalformedMessageError('the membership change contains no member');
+  if (member === undefined) {
+    throw new MalformedMessageError('the membership change contains no member');
+  }
   const { id, peerURLs, isLearner } = member;
   switch (kind) {
     case Kind.ADD:
@@ -184,8 +210,8 @@ export class MemberTable {
   }
 
   /**
-   * The version of the commands that may be used: the lowest that a member has published, learners included. It never decreases, because
-   * the log may contain such commands already.
+   * The version of the commands that may be used: the lowest that a member has published, learners
+   * included. It never decreases, because the log may contain such commands already.
    */
   get commandVersion(): number {
     return this.#commandVersion;
@@ -206,8 +232,9 @@ export class MemberTable {
   }
 
   /**
-   * Does nothing if the member is not in the table, for example because it was removed, or if it has published a later start. This decides
-   * between two copies of a data directory, even if they never reach the same member: the one that publishes first stays.
+   * Does nothing if the member is not in the table, for example because it was removed, or if it
+   * has published a later start. This decides between two copies of a data directory, even if they
+   * never reach the same member: the one that publishes first stays.
    */
   publish({
     id,
@@ -225,12 +252,15 @@ export class MemberTable {
   /**
    * Applies a change that is already in force in consensus, so it cannot be rejected.
    *
-   * @throws Error when the change is not possible: then consensus and this table have different members
+   * @throws Error when the change is not possible: then consensus and this table have different
+   *   members
    */
   change(change: MemberChange): void {
     const problem = problemOf(change, this.#membership(), Infinity);
     if (problem !== null && problem !== 'urlExists') {
-      throw new Error(`member ${change.id.toString(16)} cannot be changed (${change.kind}): ${problem}`);
+      throw new Error(
+        `member ${change.id.toString(16)} cannot be changed (${change.kind}): ${problem}`,
+      );
     }
     this.#changed.add(change.id);
     if (change.kind === 'remove') this.#removed.add(change.id);
@@ -242,7 +272,9 @@ export class MemberTable {
 
   #raiseCommandVersion(): void {
     const published = [...this.#members.values()].map(({ commandVersion = 0 }) => commandVersion);
-    if (published.length > 0) this.#commandVersion = Math.max(this.#commandVersion, Math.min(...published));
+    if (published.length > 0) {
+      this.#commandVersion = Math.max(this.#commandVersion, Math.min(...published));
+    }
   }
 
   /** Returns the changes since the last call, to be written to the store. */

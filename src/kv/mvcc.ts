@@ -1,10 +1,10 @@
 import { asKvError } from './errors.js';
-import { KeyHistory, type KeyIndex } from './key-index.js';
 import type { Key } from './key.js';
+import { KeyHistory, type KeyIndex } from './key-index.js';
 import type { LeaseTable } from './lease-table.js';
 import type { ApplyOutcome } from './results.js';
-import type { StepBudget, Steps } from './steps.js';
 import { encodeDeletion, type RevisionStore, storedBytes } from './revision-store.js';
+import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
 
 /** The revision of an empty store. */
@@ -17,8 +17,9 @@ const OLDER_CHANGE_BYTES = 60;
 export const NEVER_COMPACTED = -1;
 
 /**
- * The key space with its history. Each command changes the index at the next revision. Then commit() makes this revision the current one,
- * or rollback() undoes the changes. A large command does this in several turns of the event loop. Reads in between must use `revision`.
+ * The key space with its history. Each command changes the index at the next revision. Then
+ * commit() makes this revision the current one, or rollback() undoes the changes. A large command
+ * does this in several turns of the event loop. Reads in between must use `revision`.
  */
 export class Mvcc {
   readonly index: KeyIndex;
@@ -32,10 +33,18 @@ export class Mvcc {
   readonly counts = { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0, compacted: 0 };
   /** The number of changes at the next revision that are not committed yet. */
   #changes = 0;
-  /** The number of open reads at each revision. Compaction does not remove revisions that they need. */
+  /**
+   * The number of open reads at each revision. Compaction does not remove revisions that they need.
+   */
   readonly #pins = new Map<number, number>();
 
-  constructor(index: KeyIndex, records: RevisionStore, leases: LeaseTable, revision: number, compactRevision: number) {
+  constructor(
+    index: KeyIndex,
+    records: RevisionStore,
+    leases: LeaseTable,
+    revision: number,
+    compactRevision: number,
+  ) {
     this.index = index;
     this.records = records;
     this.leases = leases;
@@ -48,12 +57,17 @@ export class Mvcc {
     return this.#revision;
   }
 
-  /** The revision that the command sees which is being applied: the next one as soon as it has changed a key. */
+  /**
+   * The revision that the command sees which is being applied: the next one as soon as it has
+   * changed a key.
+   */
   get visibleRevision(): number {
     return this.#changes > 0 ? this.#revision + 1 : this.#revision;
   }
 
-  /** Estimated memory of the keys with their history, and of the leases. Values are not in memory. */
+  /**
+   * Estimated memory of the keys with their history, and of the leases. Values are not in memory.
+   */
   get memoryBytes(): number {
     const olderChanges = this.records.count - this.index.size;
     return this.index.memoryBytes + OLDER_CHANGE_BYTES * olderChanges + this.leases.memoryBytes;
@@ -144,7 +158,10 @@ export class Mvcc {
     }
   }
 
-  /** Removes the changes before position `kept` from memory and from the store, but at most `limit` of them. */
+  /**
+   * Removes the changes before position `kept` from memory and from the store, but at most `limit`
+   * of them.
+   */
   removeCompacted(key: Key, history: KeyHistory, kept: number, limit: number): void {
     const count = Math.min(kept, limit);
     this.counts.compacted += count;

@@ -1,4 +1,7 @@
-/** A position in the history of the key space: `main` is etcd's revision, `sub` orders the changes within it. */
+/**
+ * A position in the history of the key space: `main` is etcd's revision, `sub` orders the changes
+ * within it.
+ */
 export interface Revision {
   readonly main: number;
   readonly sub: number;
@@ -7,14 +10,14 @@ export interface Revision {
 /**
  * The tables that the state machine keeps in its store.
  *
- * | table      | key                                         | value                                     |
- * |------------|---------------------------------------------|-------------------------------------------|
- * | `revision` | see kv/revision-chunks.ts                   | the same                                  |
- * | `member`   | member id (8 bytes BE)                      | see kv/members.ts                         |
- * | `lease`    | lease id (8 bytes BE, signed)               | see kv/lease-table.ts                     |
- * | `auth`     | see kv/auth/auth-store.ts                   | the same                                  |
- * | `alarm`    | see kv/alarms.ts                            | the same                                  |
- * | `meta`     | a short name                                | see kv/load.ts                            |
+ * | table      | key                           | value                 |
+ * |------------|-------------------------------|-----------------------|
+ * | `revision` | see kv/revision-chunks.ts     | the same              |
+ * | `member`   | member id (8 bytes BE)        | see kv/members.ts     |
+ * | `lease`    | lease id (8 bytes BE, signed) | see kv/lease-table.ts |
+ * | `auth`     | see kv/auth/auth-store.ts     | the same              |
+ * | `alarm`    | see kv/alarms.ts              | the same              |
+ * | `meta`     | a short name                  | see kv/load.ts        |
  */
 export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta';
 
@@ -25,16 +28,23 @@ export interface KvWrite {
   readonly value: Buffer | null;
 }
 
-/** The store of the state machine. `storage` implements it with LevelDB. Reads throw if a record is damaged. */
+/**
+ * The store of the state machine. `storage` implements it with LevelDB. Reads throw if a record is
+ * damaged.
+ */
 export interface KvStore {
   /** Takes a few microseconds. The value is a copy that the caller may keep. */
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
-   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves. `writes` may be millions, and is read once,
-   * when the earlier calls are complete. A key of `revision` may be put only if it does not exist, and removed only if it does.
-   * Other keys may occur once per call.
+   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves.
+   * `writes` may be millions, and is read once, when the earlier calls are complete. A key of
+   * `revision` may be put only if it does not exist, and removed only if it does. Other keys may
+   * occur once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
-  /** Reads a table in key order, in pages, as it was when the scan began. Throws at the end if records are missing or outdated. */
+  /**
+   * Reads a table in key order, in pages, as it was when the scan began. Throws at the end if
+   * records are missing or outdated.
+   */
   scan(table: Table): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
 }

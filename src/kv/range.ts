@@ -5,8 +5,8 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { EMPTY } from '../rpc/message.js';
 import { compacted, futureRevision } from './errors.js';
+import { endOf, type Key } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
-import { type Key, endOf } from './key.js';
 import type { Mvcc } from './mvcc.js';
 import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
 import { sortInSteps, StepBudget, type Steps } from './steps.js';
@@ -22,15 +22,26 @@ const READS_PER_KEY = 2;
 /** A large range encodes the keys that it has collected when they reach this size. */
 const ENCODE_AFTER_BYTES = 1024 * 1024;
 
-/** A range or read-only transaction that is read in steps. The caller must call step() until it returns a result, or close(). */
+/**
+ * A range or read-only transaction that is read in steps. The caller must call step() until it
+ * returns a result, or close().
+ */
 export interface SteppedRange {
-  /** Reads at most `maxKeys` more keys. Null: call again. The result is returned once, and closes the range. @throws KvError */
+  /**
+   * Reads at most `maxKeys` more keys. Null: call again. The result is returned once, and closes
+   * the range.
+   *
+   * @throws KvError
+   */
   step(maxKeys: number): KvResult | null;
   /** Cancels the range. Does nothing if it has ended. */
   close(): void;
 }
 
-/** Runs the steps of a read. Compactions that are requested meanwhile remove nothing until it is closed. */
+/**
+ * Runs the steps of a read. Compactions that are requested meanwhile remove nothing until it is
+ * closed.
+ */
 export class PinnedRead implements SteppedRange {
   readonly #revision: number;
   #pinned: number | null;
@@ -60,7 +71,11 @@ export class PinnedRead implements SteppedRange {
   }
 }
 
-/** Starts to read a range. A single key, which is the hot path, is read immediately. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
+/**
+ * Starts to read a range. A single key, which is the hot path, is read immediately.
+ *
+ * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
+ */
 export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
   const at = readRevision(mvcc, request.revision);
   if (request.rangeEnd === '') {
@@ -69,7 +84,11 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
     return { step: () => result, close() {} };
   }
   const budget = new StepBudget(0);
-  return new PinnedRead(mvcc, budget, readRange(mvcc, request, at, new ReplyLimit(MAX_REPLY_BYTES), budget));
+  return new PinnedRead(
+    mvcc,
+    budget,
+    readRange(mvcc, request, at, new ReplyLimit(MAX_REPLY_BYTES), budget),
+  );
 }
 
 /** The revision at which a range is read. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
@@ -96,7 +115,13 @@ export function readRange(
   budget: StepBudget,
 ): Steps<Buffer> {
   mvcc.counts.ranges++;
-  return new RangeRead(mvcc, request, request.revision > 0 ? request.revision : current, limit, budget).run();
+  return new RangeRead(
+    mvcc,
+    request,
+    request.revision > 0 ? request.revision : current,
+    limit,
+    budget,
+  ).run();
 }
 
 function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
@@ -107,7 +132,10 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
   return encodeRangeBody([keyValueOf(mvcc, request, request.key, history, position)], false, 1);
 }
 
-/** A key that waits to be sorted. It has no position, because a compaction shifts the positions of a history. */
+/**
+ * A key that waits to be sorted. It has no position, because a compaction shifts the positions of a
+ * history.
+ */
 interface SelectedKey {
   readonly key: Key;
   readonly history: KeyHistory;
@@ -116,11 +144,17 @@ interface SelectedKey {
 
 /** Scans the index and reads the values: in key order during the scan, otherwise after the sort. */
 class RangeRead {
-  /** The number of keys in the range. The index knows it only for the newest revision; null: the scan must visit them all. */
+  /**
+   * The number of keys in the range. The index knows it only for the newest revision; null: the
+   * scan must visit them all.
+   */
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
-  /** The response so far: encoded parts, and the keys after them. Many single keys would keep the garbage collector busy. */
+  /**
+   * The response so far: encoded parts, and the keys after them. Many single keys would keep the
+   * garbage collector busy.
+   */
   readonly #parts: Buffer[] = [];
   readonly #kvs: Buffer[] = [];
   #kvsBytes = 0;
@@ -135,7 +169,9 @@ class RangeRead {
     private readonly budget: StepBudget,
   ) {
     const { key, rangeEnd } = request;
-    if (rangeEnd !== '' && at === mvcc.visibleRevision) this.#indexCount = mvcc.index.count(key, endOf(key, rangeEnd));
+    if (rangeEnd !== '' && at === mvcc.visibleRevision) {
+      this.#indexCount = mvcc.index.count(key, endOf(key, rangeEnd));
+    }
   }
 
   *run(): Steps<Buffer> {
@@ -150,11 +186,17 @@ class RangeRead {
     if (this.#selected.length > 1) yield* this.#sort();
     for (const { key, history, sortBy } of this.#selected) {
       if (budget.isOver) yield;
-      if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0); // the record is read again, also for keys_only
+      // The record is read again, also for keys_only.
+      if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0);
       this.#add(key, history, history.positionAt(at));
     }
-    this.#selected = []; // a transaction keeps its finished ranges, and their values would fill the memory
-    const last = encodeRangeBody(this.#kvs.splice(0), this.#more, this.#indexCount ?? this.#scanCount);
+    // A transaction keeps its finished ranges, and their values would fill the memory.
+    this.#selected = [];
+    const last = encodeRangeBody(
+      this.#kvs.splice(0),
+      this.#more,
+      this.#indexCount ?? this.#scanCount,
+    );
     return this.#parts.length === 0 ? last : yield* joinInSteps([...this.#parts.splice(0), last]);
   }
 
@@ -169,12 +211,21 @@ class RangeRead {
       this.#scanCount++;
       if (missing > 0 && passesFilters(request, history, position)) {
         missing--;
-        if (isSorted) this.#selected.push({ key, history, sortBy: this.#sortField(history, position) });
-        else this.#add(key, history, position);
+        if (isSorted) {
+          this.#selected.push({ key, history, sortBy: this.#sortField(history, position) });
+        } else {
+          this.#add(key, history, position);
+        }
       }
       return this.#indexCount !== null && missing === 0;
     };
-    const scan = visitInSteps(mvcc.index, request.key, endOf(request.key, request.rangeEnd), visit, budget);
+    const scan = visitInSteps(
+      mvcc.index,
+      request.key,
+      endOf(request.key, request.rangeEnd),
+      visit,
+      budget,
+    );
     while (scan.next().done !== true) {
       // Keys beyond the limit are removed early, so that their values do not fill the memory.
       if (request.limit > 0 && this.#selected.length > 2 * request.limit + 1) yield* this.#sort();
@@ -198,7 +249,10 @@ class RangeRead {
     }
   }
 
-  /** Keeps one key more than the limit. Equal keys stay in key order, also if the order is descending. */
+  /**
+   * Keeps one key more than the limit. Equal keys stay in key order, also if the order is
+   * descending.
+   */
   *#sort(): Steps<void> {
     const { sortOrder, limit } = this.request;
     const sign = sortOrder === SortOrder.DESCEND ? -1 : 1;
@@ -231,12 +285,14 @@ function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
 }
 
 /**
- * The number of keys to collect. With a limit, one more, to find out whether there are more keys. Sorting needs all keys of the range.
- * But as in etcd, a sort target without an order and without filters sorts only the first keys.
+ * The number of keys to collect. With a limit, one more, to find out whether there are more keys.
+ * Sorting needs all keys of the range. But as in etcd, a sort target without an order and without
+ * filters sorts only the first keys.
  */
 function keysToCollect(request: RangeRequest): number {
   if (request.countOnly) return 0;
-  const needsAll = needsSort(request) && (request.sortOrder !== SortOrder.NONE || hasFilters(request));
+  const needsAll =
+    needsSort(request) && (request.sortOrder !== SortOrder.NONE || hasFilters(request));
   return request.limit <= 0 || needsAll ? Infinity : request.limit + 1;
 }
 
@@ -261,8 +317,17 @@ export function hasFilters(request: RangeRequest): boolean {
   );
 }
 
-/** The encoded KeyValue for the response. As in etcd, `keys_only` also omits the lease, unless the keys are sorted by value. */
-function keyValueOf(mvcc: Mvcc, request: RangeRequest, key: Key, history: KeyHistory, position: number): Buffer {
+/**
+ * The encoded KeyValue for the response. As in etcd, `keys_only` also omits the lease, unless the
+ * keys are sorted by value.
+ */
+function keyValueOf(
+  mvcc: Mvcc,
+  request: RangeRequest,
+  key: Key,
+  history: KeyHistory,
+  position: number,
+): Buffer {
   if (!request.keysOnly) return mvcc.read(history, position);
   if (request.sortTarget !== SortTarget.VALUE) return keyFromIndex(key, history, position);
   return keyFromIndex(key, history, position, decodeKeyValue(mvcc.read(history, position)).lease);
@@ -270,10 +335,20 @@ function keyValueOf(mvcc: Mvcc, request: RangeRequest, key: Key, history: KeyHis
 
 function keyFromIndex(key: Key, history: KeyHistory, position: number, lease = 0n): Buffer {
   const version = history.version(position);
-  return encodeKeyValue(key, history.create(position), history.main(position), version, EMPTY, lease);
+  return encodeKeyValue(
+    key,
+    history.create(position),
+    history.main(position),
+    version,
+    EMPTY,
+    lease,
+  );
 }
 
-/* The limits of one part of a range, for KV.RangeStream. A part is read in one turn of the event loop. */
+/*
+ * The limits of one part of a range, for KV.RangeStream. A part is read in one turn of the event
+ * loop.
+ */
 
 /** Returned keys. */
 const PART_KEYS = 1_000;
@@ -282,7 +357,10 @@ const PART_VISITED_KEYS = 10_000;
 /** Bytes of the returned keys and values. The last key may exceed it. */
 const PART_BYTES = 1024 * 1024;
 
-/** A part of a large range. It does not know the total count, which would need a visit of the whole range for each part. */
+/**
+ * A part of a large range. It does not know the total count, which would need a visit of the whole
+ * range for each part.
+ */
 export interface RangePart {
   /** The current revision. */
   readonly revision: number;
@@ -294,7 +372,8 @@ export interface RangePart {
 }
 
 /**
- * Reads the first keys of a range, in key order. Ignores the sort order and the filters of the request.
+ * Reads the first keys of a range, in key order. Ignores the sort order and the filters of the
+ * request.
  * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
  */
 export function readRangePart(mvcc: Mvcc, request: RangeRequest): RangePart {
@@ -312,10 +391,17 @@ export function readRangePart(mvcc: Mvcc, request: RangeRequest): RangePart {
     visited++;
     const position = history.livePositionAt(at);
     if (position < 0) return false;
-    const kv = request.keysOnly ? keyFromIndex(key, history, position) : mvcc.read(history, position);
+    const kv = request.keysOnly
+      ? keyFromIndex(key, history, position)
+      : mvcc.read(history, position);
     kvs.push(kv);
     bytes += kv.length;
     return false;
   });
-  return { revision: mvcc.revision, kvs: encodeRangeBody(kvs, false, 0), count: kvs.length, nextKey };
+  return {
+    revision: mvcc.revision,
+    kvs: encodeRangeBody(kvs, false, 0),
+    count: kvs.length,
+    nextKey,
+  };
 }

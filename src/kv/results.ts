@@ -1,8 +1,9 @@
 import { type KvError, replyTooLarge } from './errors.js';
 
 /**
- * The result of a command or a read: a response message without its header. The header is field 1 of etcd's responses, so the gRPC
- * services write it in front of `body` and need not decode anything.
+ * The result of a command or a read: a response message without its header. The header is field 1
+ * of etcd's responses, so the gRPC services write it in front of `body` and need not decode
+ * anything.
  */
 export interface KvResult {
   /** The store's revision after the command, for the header. */
@@ -17,8 +18,9 @@ export type ApplyOutcome = KvResult | KvError;
 /** The largest response in bytes, as in etcd. */
 export const MAX_REPLY_BYTES = 2 ** 31 - 1 - 1024;
 /**
- * The limit on the results of one transaction: 128 operations could otherwise read the whole key space 128 times, on every member.
- * It is part of the state machine, so all members reject the same transactions. It also limits deletions that return previous values.
+ * The limit on the results of one transaction: 128 operations could otherwise read the whole key
+ * space 128 times, on every member. It is part of the state machine, so all members reject the same
+ * transactions. It also limits deletions that return previous values.
  */
 export const MAX_TXN_REPLY_BYTES = 128 * 1024 * 1024;
 

@@ -1,24 +1,37 @@
-/** The cache discards one of so many segments at a time. A record that is larger than a segment is not cached. */
+/**
+ * The cache discards one of so many segments at a time. A record that is larger than a segment is
+ * not cached.
+ */
 const SEGMENTS = 32;
 const BYTES_PER_SLOT = 128;
 
 /** Before each record in a segment: main (8 bytes), sub (4), length (4). */
 const HEAD_BYTES = 16;
 
-/** Multiples of the golden ratio are spread evenly, which leaves the most room for the sub-revisions between them. */
+/**
+ * Multiples of the golden ratio are spread evenly, which leaves the most room for the sub-revisions
+ * between them.
+ */
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 
 /**
- * The latest records that have cost a read of the store: see RevisionStore.read. They are copied into a few large buffers: with an object
- * for each, the garbage collector would need more time than the cache saves.
+ * The latest records that have cost a read of the store: see RevisionStore.read. They are copied
+ * into a few large buffers: with an object for each, the garbage collector would need more time
+ * than the cache saves.
  */
 export class RevisionCache {
   readonly #segmentBytes: number;
   /** A ring. A segment is replaced and never overwritten, so views stay valid. */
   readonly #segments: Buffer[] = [];
-  /** A hash table with the address of the last record of each hash. Addresses count the bytes of all segments there have been. */
+  /**
+   * A hash table with the address of the last record of each hash. Addresses count the bytes of all
+   * segments there have been.
+   */
   #slots: Float64Array | null = null;
-  /** The number of the segment that is being filled. It starts so high that the 0 of an empty slot is a discarded address. */
+  /**
+   * The number of the segment that is being filled. It starts so high that the 0 of an empty slot
+   * is a discarded address.
+   */
   #newest = SEGMENTS;
   #freeBytes = 0;
 

@@ -2,18 +2,23 @@ import { DamagedStoreError } from './errors.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 
 /*
- * The table `revision` contains chunks of consecutive changes, because LevelDB costs much more per value than per byte
- * (docs/decisions/0020). Numbers are big-endian.
+ * The table `revision` contains chunks of consecutive changes, because LevelDB costs much more per
+ * value than per byte (docs/decisions/0020). Numbers are big-endian.
  *
- *   key     main (8 bytes) and sub (4) of the first change that the chunk had when it was new, number of its changes (1)
+ *   key     main (8 bytes) and sub (4) of the first change that the chunk had when it was new,
+ *           number of its changes (1)
  *   value   for each change: main (8), sub (4), length (4), mvccpb.KeyValue
  *
- * A chunk only loses changes, and gets another key then. So the value of a key never changes, as KvStore requires.
+ * A chunk only loses changes, and gets another key then. So the value of a key never changes, as
+ * KvStore requires.
  */
 export const REVISION_BYTES = 12;
 const HEAD_BYTES = REVISION_BYTES + 4;
 
-/** Reading or removing one change costs as much as its whole chunk. Only a chunk of one change can be larger. */
+/**
+ * Reading or removing one change costs as much as its whole chunk. Only a chunk of one change can
+ * be larger.
+ */
 const MAX_CHUNK_BYTES = 2048;
 const MAX_CHUNK_CHANGES = 16;
 
@@ -33,9 +38,11 @@ function writeRevision(target: Buffer, at: number, main: number, sub: number): B
   return target;
 }
 
-const mainAt = (bytes: Buffer, at: number) => bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
+const mainAt = (bytes: Buffer, at: number) =>
+  bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
 const subAt = (bytes: Buffer, at: number) => bytes.readUInt32BE(at + 8);
-const endAt = (chunk: Buffer, at: number) => at + HEAD_BYTES + chunk.readUInt32BE(at + REVISION_BYTES);
+const endAt = (chunk: Buffer, at: number) =>
+  at + HEAD_BYTES + chunk.readUInt32BE(at + REVISION_BYTES);
 
 function chunkKey(main: number, sub: number, count: number): Buffer {
   const key = Buffer.allocUnsafe(REVISION_BYTES + 1);
@@ -44,7 +51,9 @@ function chunkKey(main: number, sub: number, count: number): Buffer {
 }
 
 export function encodeChunk(changes: readonly StoredChange[]): Buffer {
-  const chunk = Buffer.allocUnsafe(changes.reduce((sum, { kv }) => sum + HEAD_BYTES + kv.length, 0));
+  const chunk = Buffer.allocUnsafe(
+    changes.reduce((sum, { kv }) => sum + HEAD_BYTES + kv.length, 0),
+  );
   let at = 0;
   for (const { main, sub, kv } of changes) {
     writeRevision(chunk, at, main, sub).writeUInt32BE(kv.length, at + REVISION_BYTES);
@@ -59,7 +68,11 @@ export function decodeChunk(chunk: Buffer): StoredChange[] {
   const changes: StoredChange[] = [];
   for (let at = 0, end; at < chunk.length; at = end) {
     end = endAt(chunk, at);
-    changes.push({ main: mainAt(chunk, at), sub: subAt(chunk, at), kv: chunk.subarray(at + HEAD_BYTES, end) });
+    changes.push({
+      main: mainAt(chunk, at),
+      sub: subAt(chunk, at),
+      kv: chunk.subarray(at + HEAD_BYTES, end),
+    });
   }
   return changes;
 }
@@ -94,9 +107,15 @@ const STRIDE = 4;
 /** What the store needs for a chunk besides its value: key, checksum, and the fields of LevelDB. */
 const CHUNK_OVERHEAD_BYTES = 32;
 
-/** Finds and removes the changes in the store. Has the keys of all chunks in memory, because LevelDB cannot search synchronously. */
+/**
+ * Finds and removes the changes in the store. Has the keys of all chunks in memory, because LevelDB
+ * cannot search synchronously.
+ */
 export class RevisionChunks {
-  /** In ascending order. The position of a chunk is that of its first number. A deleted chunk stays for a while, with the count 0. */
+  /**
+   * In ascending order. The position of a chunk is that of its first number. A deleted chunk stays
+   * for a while, with the count 0.
+   */
   #keys = new Float64Array(STRIDE);
   #end = 0;
   #deletedChunks = 0;
@@ -121,17 +140,29 @@ export class RevisionChunks {
     this.#end += STRIDE;
   }
 
-  /** Bytes that the store needs for the chunks that start from `from` up to but not including `to`. */
+  /**
+   * Bytes that the store needs for the chunks that start from `from` up to but not including `to`.
+   */
   storedBytes(from: Revision, to: Revision): number {
     const last = this.#positionOf(to.main, to.sub - 1);
     let bytes = 0;
-    for (let position = this.#positionOf(from.main, from.sub - 1) + STRIDE; position <= last; position += STRIDE) {
-      if (this.#keys[position + COUNT] !== 0) bytes += this.#keys[position + BYTES]! + CHUNK_OVERHEAD_BYTES;
+    for (
+      let position = this.#positionOf(from.main, from.sub - 1) + STRIDE;
+      position <= last;
+      position += STRIDE
+    ) {
+      if (this.#keys[position + COUNT] !== 0) {
+        bytes += this.#keys[position + BYTES]! + CHUNK_OVERHEAD_BYTES;
+      }
     }
     return bytes;
   }
 
-  /** A view of the KeyValue of a change, or null. A removed change may still be found. @throws when the store is damaged */
+  /**
+   * A view of the KeyValue of a change, or null. A removed change may still be found.
+   *
+   * @throws when the store is damaged
+   */
   find(main: number, sub: number): Buffer | null {
     const position = this.#positionOf(main, sub);
     if (position < 0 || this.#keys[position + COUNT] === 0) return null;
@@ -144,13 +175,18 @@ export class RevisionChunks {
     if (this.#last === null) return null;
     const { chunk } = this.#last;
     for (let at = 0; at < chunk.length; at = endAt(chunk, at)) {
-      if (subAt(chunk, at) === sub && mainAt(chunk, at) === main)
+      if (subAt(chunk, at) === sub && mainAt(chunk, at) === main) {
         return chunk.subarray(at + HEAD_BYTES, endAt(chunk, at));
+      }
     }
     return null;
   }
 
-  /** The argument for KvStore.write, which reads it when all earlier writes are in the store. @param removed changes of these writes */
+  /**
+   * The argument for KvStore.write, which reads it when all earlier writes are in the store.
+   *
+   * @param removed changes of these writes
+   */
   *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
     this.#replaced.clear();
     if (this.#deletedChunks * STRIDE > this.#end / 2) this.#forgetDeleted();
@@ -160,8 +196,9 @@ export class RevisionChunks {
       byChunk.set(position, [...(byChunk.get(position) ?? []), revision]);
     }
     // LevelDB is faster in the order of the keys.
-    for (const position of Uint32Array.from(byChunk.keys()).sort())
+    for (const position of Uint32Array.from(byChunk.keys()).sort()) {
       yield* this.#remove(position, byChunk.get(position)!);
+    }
     for (const write of chunkWrites(added)) {
       this.add(write.key, write.value!.length);
       yield write;
@@ -170,7 +207,8 @@ export class RevisionChunks {
 
   #remove(position: number, removed: readonly Revision[]): KvWrite[] {
     const deletion: KvWrite = { table: 'revision', key: this.#keyAt(position), value: null };
-    const isKept = (change: Revision) => !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
+    const isKept = (change: Revision) =>
+      !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
     // So a large value, which is alone in its chunk, is removed without a read.
     const isAll = removed.length === this.#keys[position + COUNT];
     const kept = isAll ? [] : decodeChunk(this.#read(position)).filter(isKept);
@@ -202,12 +240,18 @@ export class RevisionChunks {
     const former = this.#replaced.get(position);
     // The former key first: another thread can complete the write between the two reads.
     const chunk = (former && this.store.get('revision', former)) ?? this.store.get('revision', key);
-    if (!chunk) throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');
+    if (!chunk) {
+      throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');
+    }
     return chunk;
   }
 
   #keyAt(position: number): Buffer {
-    return chunkKey(this.#keys[position + MAIN]!, this.#keys[position + SUB]!, this.#keys[position + COUNT]!);
+    return chunkKey(
+      this.#keys[position + MAIN]!,
+      this.#keys[position + SUB]!,
+      this.#keys[position + COUNT]!,
+    );
   }
 
   /** The last chunk that starts at or before a revision; negative if there is none. */

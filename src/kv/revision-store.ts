@@ -6,7 +6,10 @@ import { RevisionCache } from './revision-cache.js';
 import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revision-chunks.js';
 import { encodeKeyValue } from './wire/key-value.js';
 
-/** What a removal counts in pendingBytes. Less makes batches larger; more rewrites the same chunk in more batches. */
+/**
+ * What a removal counts in pendingBytes. Less makes batches larger; more rewrites the same chunk in
+ * more batches.
+ */
 const REMOVAL_BYTES = 256;
 
 const NO_VALUE = Buffer.alloc(0);
@@ -27,8 +30,8 @@ export interface RecordTotals {
 }
 
 /**
- * A record that is not in the store yet. For a deletion only its key, which the index has in memory anyway: a command can delete
- * millions of keys.
+ * A record that is not in the store yet. For a deletion only its key, which the index has in memory
+ * anyway: a command can delete millions of keys.
  */
 type Unflushed = Buffer | Key;
 
@@ -44,25 +47,32 @@ export interface RevisionBatch {
   readonly bytes: number;
 }
 
-/** Encodes each change when it is needed: all of them together would need several times the memory of the records. */
+/**
+ * Encodes each change when it is needed: all of them together would need several times the memory
+ * of the records.
+ */
 function* changesOf(
   revisions: readonly (readonly Unflushed[])[],
   from: number,
   removals: readonly Revision[],
 ): Iterable<StoredChange> {
   // A record can be compacted before it is written.
-  const removed = new Set(removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`));
+  const removed = new Set(
+    removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`),
+  );
   for (const [place, records] of revisions.entries()) {
     const main = from + place;
     for (let sub = 0; sub < records.length; sub++) {
-      if (removed.size === 0 || !removed.has(`${main}.${sub}`)) yield { main, sub, kv: recordOf(records[sub]!, main) };
+      if (removed.size === 0 || !removed.has(`${main}.${sub}`)) {
+        yield { main, sub, kv: recordOf(records[sub]!, main) };
+      }
     }
   }
 }
 
 /**
- * The records of all revisions. The index refers to them. New records stay in memory until they are flushed. Older ones are read from
- * the store, through a cache.
+ * The records of all revisions. The index refers to them. New records stay in memory until they are
+ * flushed. Older ones are read from the store, through a cache.
  */
 export class RevisionStore {
   readonly #chunks: RevisionChunks;
@@ -81,7 +91,8 @@ export class RevisionStore {
 
   /**
    * @param revision the last revision in the store
-   * @param onDamage called when a read of the store has failed. Returns the error to be thrown instead
+   * @param onDamage called when a read of the store has failed. Returns the error to be thrown
+   *   instead
    */
   constructor(
     chunks: RevisionChunks,
@@ -113,7 +124,10 @@ export class RevisionStore {
     return this.#chunks.storedBytes(from, to);
   }
 
-  /** The size of all changes that are not in the store yet, including the batch that is being written. */
+  /**
+   * The size of all changes that are not in the store yet, including the batch that is being
+   * written.
+   */
   get pendingBytes(): number {
     return this.#untakenBytes + this.#batchBytes;
   }
@@ -158,15 +172,24 @@ export class RevisionStore {
     return record;
   }
 
-  /** The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep it. @throws DamagedStoreError */
+  /**
+   * The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep
+   * it.
+   *
+   * @throws DamagedStoreError
+   */
   read(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // Only what has cost a read of the store is cached. Its neighbours in the chunk follow one by one, if they are read again.
+    // Only what has cost a read of the store is cached. Its neighbours in the chunk follow one by
+    // one, if they are read again.
     const known = this.#cache.get(main, sub) ?? this.#chunks.findInLast(main, sub);
     return known ?? this.#cache.add(main, sub, this.#load(main, sub));
   }
 
-  /** Like read(), but does not change the cache, which a hash or the history of a watch would replace completely. The caller may keep the result. */
+  /**
+   * Like read(), but does not change the cache, which a hash or the history of a watch would
+   * replace completely. The caller may keep the result.
+   */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
     const cached = this.#cache.get(main, sub);
@@ -185,7 +208,11 @@ export class RevisionStore {
   takeBatch(): RevisionBatch {
     const end = this.#unflushedFrom + this.#unflushed.length;
     const from = this.#untakenFrom;
-    const added = changesOf(this.#unflushed.slice(from - this.#unflushedFrom), from, this.#removals);
+    const added = changesOf(
+      this.#unflushed.slice(from - this.#unflushedFrom),
+      from,
+      this.#removals,
+    );
     const removed = this.#removals.filter(({ main }) => main < from);
     const writes = this.#chunks.writes(added, removed);
     const bytes = this.#untakenBytes;
@@ -210,13 +237,19 @@ export class RevisionStore {
 
   #readUnflushed(main: number, sub: number): Buffer {
     const record = this.#unflushed[main - this.#unflushedFrom]?.[sub];
-    if (record === undefined) throw new Error(`revision ${main}.${sub} is in the index but has no record`);
+    if (record === undefined) {
+      throw new Error(`revision ${main}.${sub} is in the index but has no record`);
+    }
     return recordOf(record, main);
   }
 
   #load(main: number, sub: number): Buffer {
     const kv = this.#find(main, sub);
-    if (kv === null) throw this.onDamage(new DamagedStoreError('revision', `${main}.${sub}`, 'the record is missing'));
+    if (kv === null) {
+      throw this.onDamage(
+        new DamagedStoreError('revision', `${main}.${sub}`, 'the record is missing'),
+      );
+    }
     return kv;
   }
 

@@ -1,19 +1,25 @@
 import { crc32 } from '../lib/crc32.js';
 import { asError } from '../lib/errors.js';
+import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import { Member } from '../rpc/generated/raftkv.store.js';
 import { AlarmTable, decodeAlarmRecord, encodeAlarmKey, encodeAlarmRecord } from './alarms.js';
-import { type AuthListener, AuthStore, type AuthView, decodeAuthRecord } from './auth/auth-store.js';
-import type { Credentials } from './auth/permissions.js';
+import {
+  type AuthListener,
+  AuthStore,
+  type AuthView,
+  decodeAuthRecord,
+} from './auth/auth-store.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
+import type { Credentials } from './auth/permissions.js';
 import { ChangeLog } from './change-log.js';
 import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
 import { asKvError } from './errors.js';
 import { execute } from './execute.js';
-import { HashRead, type KeySpaceHash, hashIndex, hashLeases } from './hash.js';
+import { hashIndex, hashLeases, HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
 import { type MemberRecord, MemberTable } from './members.js';
-import { Member } from '../rpc/generated/raftkv.store.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
@@ -22,7 +28,6 @@ import { RevisionStore } from './revision-store.js';
 import { StepBudget, type Steps } from './steps.js';
 import { openReadOnlyTxn } from './txn.js';
 import { copiedBytesOf, TxnCost } from './txn-cost.js';
-import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
@@ -36,10 +41,12 @@ export interface KvStateMachineOptions {
 const CACHE_BYTES = 64 * 1024 * 1024;
 
 /**
- * The replicated state machine: keys with their history, leases, users and roles, alarms and members.
+ * The replicated state machine: keys with their history, leases, users and roles, alarms and
+ * members.
  *
- * It is deterministic: the same commands at the same indexes give the same state and the same results on every member. All methods
- * but open() and flush() are synchronous. Changes stay in memory until flush(). After a crash they are applied again from the log.
+ * It is deterministic: the same commands at the same indexes give the same state and the same
+ * results on every member. All methods but open() and flush() are synchronous. Changes stay in
+ * memory until flush(). After a crash they are applied again from the log.
  */
 export class KvStateMachine {
   readonly #store: KvStore;
@@ -58,7 +65,9 @@ export class KvStateMachine {
   readonly #budget = new StepBudget(0);
   /** The command that is applied in several steps; null: none. */
   #applying: Steps<ApplyOutcome> | null = null;
-  /** Set when the state machine has failed or is closed. Then nothing may be written to the store. */
+  /**
+   * Set when the state machine has failed or is closed. Then nothing may be written to the store.
+   */
   #failure: Error | null = null;
 
   /**
@@ -85,7 +94,11 @@ export class KvStateMachine {
     store: KvStore,
     state: StateRecord,
     mvcc: Mvcc,
-    tables: { readonly members: MemberTable; readonly auth: AuthStore; readonly alarms: AlarmTable },
+    tables: {
+      readonly members: MemberTable;
+      readonly auth: AuthStore;
+      readonly alarms: AlarmTable;
+    },
     onDamage: (error: Error) => Error,
   ) {
     this.#onDamage = onDamage;
@@ -139,14 +152,21 @@ export class KvStateMachine {
     return this.#mvcc.counts;
   }
 
-  /** Whether the store lacks an applied entry, whatever it has changed, or a step of a compaction. */
+  /**
+   * Whether the store lacks an applied entry, whatever it has changed, or a step of a compaction.
+   */
   get hasChanges(): boolean {
     return this.#appliedIndex > this.#flushedIndex || this.pendingBytes > 0;
   }
 
-  /** Bytes of unflushed changes in the tables that can be large. The caller limits them with flush(). */
+  /**
+   * Bytes of unflushed changes in the tables that can be large. The caller limits them with
+   * flush().
+   */
   get pendingBytes(): number {
-    return this.#mvcc.records.pendingBytes + this.#mvcc.leases.pendingBytes + this.#auth.pendingBytes;
+    return (
+      this.#mvcc.records.pendingBytes + this.#mvcc.leases.pendingBytes + this.#auth.pendingBytes
+    );
   }
 
   /** The size of all keys with their history. The rest of the store is small in comparison. */
@@ -182,13 +202,15 @@ export class KvStateMachine {
   }
 
   /**
-   * Sets the members of a new cluster. Must be called before the first command, with the same members everywhere.
+   * Sets the members of a new cluster. Must be called before the first command, with the same
+   * members everywhere.
    *
    * @throws Error when the store is not a new one
    */
   bootstrapMembers(records: readonly MemberRecord[]): void {
-    if (this.#appliedIndex > 0 || this.#members.size > 0)
+    if (this.#appliedIndex > 0 || this.#members.size > 0) {
       throw new Error('members are set once, before the first command');
+    }
     for (const record of records) this.#members.set(record);
   }
 
@@ -220,9 +242,10 @@ export class KvStateMachine {
   /**
    * Applies the committed entry at `index`, which must be the one after appliedIndex.
    *
-   * For a command that visits or changes more than `maxKeys` keys, this is only the first step. It returns null then, and the caller must
-   * call continueApply(), once in each turn of the event loop, until it returns the outcome. Meanwhile reads see the state before the
-   * command, and the caller must not call flush().
+   * For a command that visits or changes more than `maxKeys` keys, this is only the first step. It
+   * returns null then, and the caller must call continueApply(), once in each turn of the event
+   * loop, until it returns the outcome. Meanwhile reads see the state before the command, and the
+   * caller must not call flush().
    *
    * @throws Error when the state of this member is damaged. The member must stop
    */
@@ -232,7 +255,15 @@ export class KvStateMachine {
     budget.renew(maxKeys);
     let body: Buffer | Steps<Buffer>;
     try {
-      body = execute(command, { index, term }, this.#mvcc, this.#members, this.#auth, this.#alarms, budget);
+      body = execute(
+        command,
+        { index, term },
+        this.#mvcc,
+        this.#members,
+        this.#auth,
+        this.#alarms,
+        budget,
+      );
     } catch (error) {
       // Nothing has changed: only the steps of a command can fail after a change.
       const refusal = asKvError(error);
@@ -264,7 +295,9 @@ export class KvStateMachine {
     return this.#applying !== null;
   }
 
-  /** Whether such a command is changing the keys of leases. Reads of these must wait for its end. */
+  /**
+   * Whether such a command is changing the keys of leases. Reads of these must wait for its end.
+   */
   get isAttaching(): boolean {
     return this.isApplying && this.#mvcc.leases.isCommitting;
   }
@@ -276,7 +309,11 @@ export class KvStateMachine {
     return { copiedBytes: write.ignoreValue ? copiedBytesOf(index, write.key) : 0, refusal: null };
   }
 
-  /** Reads a range in steps, one in each turn of the event loop. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
+  /**
+   * Reads a range in steps, one in each turn of the event loop.
+   *
+   * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
+   */
   openRange(request: RangeRequest): SteppedRange {
     this.#expectSound();
     return openRange(this.#mvcc, request);
@@ -311,20 +348,29 @@ export class KvStateMachine {
 
   /** A hash of the whole replicated state. Reads everything, so it is for tests only. */
   contentHash(): number {
-    const numbers = [this.#appliedIndex, this.#appliedTerm, this.revision, this.compactRevision, this.commandVersion];
+    const numbers = [
+      this.#appliedIndex,
+      this.#appliedTerm,
+      this.revision,
+      this.compactRevision,
+      this.commandVersion,
+    ];
     let hash = crc32(Buffer.from(numbers.join(' ')), this.hashKV(0).hash);
     hash = crc32(Buffer.from(String(hashIndex(this.#mvcc))), hash);
     hash = crc32(Buffer.from(String(hashLeases(this.#mvcc.leases))), hash);
     hash = crc32(this.#auth.content(), hash);
-    for (const alarm of this.#alarms.list()) hash = crc32(encodeAlarmRecord(alarm), crc32(encodeAlarmKey(alarm), hash));
+    for (const alarm of this.#alarms.list()) {
+      hash = crc32(encodeAlarmRecord(alarm), crc32(encodeAlarmKey(alarm), hash));
+    }
     for (const member of this.members()) hash = crc32(Member.encode(member), hash);
     hash = crc32(Buffer.from([...this.removedMembers].sort().join(' ')), hash);
     return hash;
   }
 
   /**
-   * Runs one step of the compaction: reads up to `maxKeys` keys and removes up to as many revisions. The next flush writes the
-   * removals. Waits while an open range or hash needs the revisions, and while a command is being applied.
+   * Runs one step of the compaction: reads up to `maxKeys` keys and removes up to as many
+   * revisions. The next flush writes the removals. Waits while an open range or hash needs the
+   * revisions, and while a command is being applied.
    *
    * @returns whether work remains
    */
@@ -339,14 +385,17 @@ export class KvStateMachine {
   }
 
   /**
-   * Writes all pending changes and the applied index in one synced batch. Changes that are applied meanwhile go into the next batch. Must not be
-   * called between the steps of beginApply() and continueApply().
+   * Writes all pending changes and the applied index in one synced batch. Changes that are applied
+   * meanwhile go into the next batch. Must not be called between the steps of beginApply() and
+   * continueApply().
    *
    * @throws the error of the store. The member must stop, and every later flush fails too
    */
   async flush(): Promise<void> {
     this.#expectSound();
-    if (this.isApplying) throw new Error('a command is being applied, its changes must not be written yet');
+    if (this.isApplying) {
+      throw new Error('a command is being applied, its changes must not be written yet');
+    }
     const state = this.#currentState();
     const batch = this.#mvcc.records.takeBatch();
     const others = [

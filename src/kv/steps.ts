@@ -1,6 +1,7 @@
 /**
- * Work that is done in steps, so that it does not block the event loop. It yields at the end of each step. Reads must not depend on the
- * number of steps, and neither must the result of a command.
+ * Work that is done in steps, so that it does not block the event loop. It yields at the end of
+ * each step. Reads must not depend on the number of steps, and neither must the result of a
+ * command.
  */
 export type Steps<T> = Generator<undefined, T, undefined>;
 
@@ -41,8 +42,15 @@ const MAX_SORTED_AT_ONCE = 4096;
 /** Moving a sorted key is this much faster than reading it. */
 const MOVES_PER_KEY = 16;
 
-/** A stable merge sort, which may reorder `items`. Sorting a million keys in one piece takes as long as an election timeout. */
-export function* sortInSteps<T>(items: T[], compare: (a: T, b: T) => number, budget: StepBudget): Steps<T[]> {
+/**
+ * A stable merge sort, which may reorder `items`. Sorting a million keys in one piece takes as long
+ * as an election timeout.
+ */
+export function* sortInSteps<T>(
+  items: T[],
+  compare: (a: T, b: T) => number,
+  budget: StepBudget,
+): Steps<T[]> {
   if (items.length <= MAX_SORTED_AT_ONCE) {
     if (budget.isOver) yield;
     budget.spend(0, items.length >> 1);
@@ -51,7 +59,8 @@ export function* sortInSteps<T>(items: T[], compare: (a: T, b: T) => number, bud
   const left = yield* sortInSteps(items.slice(0, items.length >> 1), compare, budget);
   const right = yield* sortInSteps(items.slice(left.length), compare, budget);
   for (let place = 0, l = 0, r = 0; place < items.length; place++) {
-    const takesLeft = r === right.length || (l < left.length && compare(left[l] as T, right[r] as T) <= 0);
+    const takesLeft =
+      r === right.length || (l < left.length && compare(left[l] as T, right[r] as T) <= 0);
     items[place] = (takesLeft ? left[l++] : right[r++]) as T;
     if (place % MOVES_PER_KEY === 0) budget.spend(0);
     if (budget.isOver) yield;

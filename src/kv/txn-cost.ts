@@ -6,8 +6,8 @@ import {
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
-import type { KeyIndex } from './key-index.js';
 import { endOf, type Key, type KeyRange } from './key.js';
+import type { KeyIndex } from './key-index.js';
 import { hasFilters } from './range.js';
 import type { StepBudget, Steps } from './steps.js';
 
@@ -48,7 +48,10 @@ export class TxnCost {
     txn: TxnRequest,
     private readonly countsDeleted: boolean,
   ) {
-    this.#maxVisitedKeys = Math.max(MAX_VISITED_KEYS, 2 * (countsDeleted ? index.size : index.liveKeys));
+    this.#maxVisitedKeys = Math.max(
+      MAX_VISITED_KEYS,
+      2 * (countsDeleted ? index.size : index.liveKeys),
+    );
     this.copiedBytes = this.#copiedBy(txn);
     this.#visitedKeys = this.#visitedBy(txn);
   }
@@ -76,7 +79,9 @@ export class TxnCost {
     const operations = dearerBranch(txn, (request) => {
       if (request?.case === 'requestTxn') return this.#visitedBy(request.value);
       if (request?.case === 'requestDeleteRange') return this.#keysIn(request.value);
-      return request?.case === 'requestRange' ? this.#keysIn(request.value, lastVisitOf(request.value)) : 0;
+      return request?.case === 'requestRange'
+        ? this.#keysIn(request.value, lastVisitOf(request.value))
+        : 0;
     });
     return keys + operations;
   }
@@ -99,7 +104,9 @@ function dearerBranch(txn: TxnRequest, costOf: (request: RequestOp['request']) =
   return Math.max(success, failure);
 }
 
-/** After how many existing keys a range ends. The index counts only those of the current revision. */
+/**
+ * After how many existing keys a range ends. The index counts only those of the current revision.
+ */
 function lastVisitOf(range: RangeRequest): number {
   if (range.revision > 0) return Infinity;
   if (range.countOnly) return 0;
@@ -115,7 +122,9 @@ function lastVisitOf(range: RangeRequest): number {
 export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
   budget.spentBytes = 0;
   const check = (): void => {
-    if (budget.spentBytes > MAX_TXN_BYTES) throw tooCostly('read and write too many bytes', MAX_TXN_BYTES);
+    if (budget.spentBytes > MAX_TXN_BYTES) {
+      throw tooCostly('read and write too many bytes', MAX_TXN_BYTES);
+    }
   };
   for (;;) {
     let step: IteratorResult<undefined, T>;
@@ -132,6 +141,7 @@ export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<
 }
 
 function tooCostly(cost: string, limit: number): KvError {
-  const text = `the transaction would ${cost}, at most ${limit} are allowed: split it into smaller ones`;
+  const text =
+    `the transaction would ${cost}, at most ${limit} are allowed: ` + 'split it into smaller ones';
   return new KvError('KV_TXN_TOO_COSTLY', text);
 }

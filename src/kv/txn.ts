@@ -7,8 +7,8 @@ import type {
 } from '../rpc/generated/etcdserverpb.js';
 import { isConditionTrue } from './conditions.js';
 import { compacted, futureRevision, keyNotFound, KvError, leaseNotFound } from './errors.js';
-import { type KeyHistory, visitInSteps } from './key-index.js';
 import { endOf, type Key } from './key.js';
+import { type KeyHistory, visitInSteps } from './key-index.js';
 import { type LeaseTable, NO_LEASE } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { PinnedRead, readRange, type SteppedRange } from './range.js';
@@ -36,21 +36,33 @@ type Operation =
  * Executes a transaction at the next revision. If it throws, the caller must roll back the changes.
  *
  * @returns TxnResponse without its header
- * @throws KvError KV_KEY_NOT_FOUND, KV_LEASE_NOT_FOUND, KV_FUTURE_REVISION, KV_COMPACTED, KV_REPLY_TOO_LARGE
+ * @throws KvError KV_KEY_NOT_FOUND, KV_LEASE_NOT_FOUND, KV_FUTURE_REVISION, KV_COMPACTED,
+ *   KV_REPLY_TOO_LARGE
  */
 export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): Steps<Buffer> {
   mvcc.counts.txns++;
   const branch = yield* selectBranch(mvcc, request, mvcc.revision, budget);
   checkOperations(mvcc, branch, mvcc);
-  return yield* (yield* execute(mvcc, branch, new ReplyLimit(MAX_TXN_REPLY_BYTES), budget)).finish();
+  return yield* (yield* execute(
+    mvcc,
+    branch,
+    new ReplyLimit(MAX_TXN_REPLY_BYTES),
+    budget,
+  )).finish();
 }
 
-/** Whether both branches contain only ranges, and no nested transactions. Such a transaction needs no log entry. */
+/**
+ * Whether both branches contain only ranges, and no nested transactions. Such a transaction needs
+ * no log entry.
+ */
 export function isReadOnlyTxn(request: TxnRequest): boolean {
   return request.success.every(isRange) && request.failure.every(isRange);
 }
 
-/** Whether all operations of a read-only transaction are serializable. Then any member can answer from its own data. */
+/**
+ * Whether all operations of a read-only transaction are serializable. Then any member can answer
+ * from its own data.
+ */
 export function isSerializableTxn(request: TxnRequest): boolean {
   return request.success.every(isSerializable) && request.failure.every(isSerializable);
 }
@@ -58,7 +70,8 @@ export function isSerializableTxn(request: TxnRequest): boolean {
 /** Whether either branch or a nested transaction contains a put. */
 export function hasPut(request: TxnRequest): boolean {
   return [...request.success, ...request.failure].some(
-    ({ request: one }) => one?.case === 'requestPut' || (one?.case === 'requestTxn' && hasPut(one.value)),
+    ({ request: one }) =>
+      one?.case === 'requestPut' || (one?.case === 'requestTxn' && hasPut(one.value)),
   );
 }
 
@@ -70,8 +83,16 @@ function isSerializable({ request }: RequestOp): boolean {
   return request?.case === 'requestRange' && request.value.serializable;
 }
 
-/** Evaluates all conditions, including nested ones, with the state at revision `at`, which is the one before the transaction. */
-function* selectBranch(mvcc: Mvcc, request: TxnRequest, at: number, budget: StepBudget): Steps<Branch> {
+/**
+ * Evaluates all conditions, including nested ones, with the state at revision `at`, which is the
+ * one before the transaction.
+ */
+function* selectBranch(
+  mvcc: Mvcc,
+  request: TxnRequest,
+  at: number,
+  budget: StepBudget,
+): Steps<Branch> {
   let succeeded = true;
   for (const compare of request.compare) {
     succeeded = yield* isConditionTrue(mvcc, compare, at, budget);
@@ -90,7 +111,10 @@ function* selectBranch(mvcc: Mvcc, request: TxnRequest, at: number, budget: Step
         operations.push({ kind: 'deleteRange', request: operation.value });
         break;
       case 'requestTxn':
-        operations.push({ kind: 'txn', branch: yield* selectBranch(mvcc, operation.value, at, budget) });
+        operations.push({
+          kind: 'txn',
+          branch: yield* selectBranch(mvcc, operation.value, at, budget),
+        });
         break;
       case undefined:
         throw new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
@@ -100,8 +124,9 @@ function* selectBranch(mvcc: Mvcc, request: TxnRequest, at: number, budget: Step
 }
 
 /**
- * Checks the operations before any of them is executed, in etcd's order: the first failed check determines the error. As in etcd, a
- * negative revision is not the current one here, but is compared with the compact revision.
+ * Checks the operations before any of them is executed, in etcd's order: the first failed check
+ * determines the error. As in etcd, a negative revision is not the current one here, but is
+ * compared with the compact revision.
  */
 function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   for (const operation of branch.operations) {
@@ -119,7 +144,12 @@ function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   }
 }
 
-function* execute(mvcc: Mvcc, branch: Branch, limit: ReplyLimit, budget: StepBudget): Steps<TxnBody> {
+function* execute(
+  mvcc: Mvcc,
+  branch: Branch,
+  limit: ReplyLimit,
+  budget: StepBudget,
+): Steps<TxnBody> {
   const body = new TxnBody(branch.succeeded);
   for (const operation of branch.operations) {
     if (operation.kind === 'txn') {
@@ -140,32 +170,50 @@ function* executeOperation(
   limit: ReplyLimit,
   budget: StepBudget,
 ): Steps<Buffer> {
-  if (operation.kind === 'range') return yield* readRange(mvcc, operation.request, mvcc.visibleRevision, limit, budget);
-  if (operation.kind === 'deleteRange') return yield* deleteRange(mvcc, operation.request, budget, limit);
+  if (operation.kind === 'range') {
+    return yield* readRange(mvcc, operation.request, mvcc.visibleRevision, limit, budget);
+  }
+  if (operation.kind === 'deleteRange') {
+    return yield* deleteRange(mvcc, operation.request, budget, limit);
+  }
   const body = put(mvcc, operation.request, budget);
   limit.spend(body.length);
   return body;
 }
 
 /**
- * Starts a read-only transaction that is read in steps, like a large range. All conditions and ranges read the same revision. The steps
- * throw KvError KV_COMPACTED, KV_FUTURE_REVISION, KV_REPLY_TOO_LARGE.
+ * Starts a read-only transaction that is read in steps, like a large range. All conditions and
+ * ranges read the same revision. The steps throw KvError KV_COMPACTED, KV_FUTURE_REVISION,
+ * KV_REPLY_TOO_LARGE.
  */
 export function openReadOnlyTxn(mvcc: Mvcc, request: TxnRequest): SteppedRange {
-  if (!isReadOnlyTxn(request)) throw new Error('a transaction that can write must be proposed as a command');
+  if (!isReadOnlyTxn(request)) {
+    throw new Error('a transaction that can write must be proposed as a command');
+  }
   mvcc.counts.txns++;
   const { revision, compactRevision } = mvcc;
   const budget = new StepBudget(0);
-  return new PinnedRead(mvcc, budget, readOnlyTxn(mvcc, request, { revision, compactRevision }, budget));
+  return new PinnedRead(
+    mvcc,
+    budget,
+    readOnlyTxn(mvcc, request, { revision, compactRevision }, budget),
+  );
 }
 
-function* readOnlyTxn(mvcc: Mvcc, request: TxnRequest, start: Revisions, budget: StepBudget): Steps<Buffer> {
+function* readOnlyTxn(
+  mvcc: Mvcc,
+  request: TxnRequest,
+  start: Revisions,
+  budget: StepBudget,
+): Steps<Buffer> {
   const branch = yield* selectBranch(mvcc, request, start.revision, budget);
   checkOperations(mvcc, branch, start);
   const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES);
   // All ranges begin now, because the index can count their keys only until the next write.
   const ranges = branch.operations.filter((operation) => operation.kind === 'range');
-  const reads = ranges.map((range) => readRange(mvcc, range.request, start.revision, limit, budget));
+  const reads = ranges.map((range) =>
+    readRange(mvcc, range.request, start.revision, limit, budget),
+  );
   const body = new TxnBody(branch.succeeded);
   for (const read of reads) {
     if (budget.isOver) yield;
@@ -183,7 +231,8 @@ export function checkLease(leases: LeaseTable, lease: bigint): void {
  * Puts one key at the next revision.
  *
  * @returns PutResponse without its header
- * @throws KvError KV_KEY_NOT_FOUND for ignore_value or ignore_lease when the key does not exist. Nothing has changed then
+ * @throws KvError KV_KEY_NOT_FOUND for ignore_value or ignore_lease when the key does not exist.
+ *   Nothing has changed then
  */
 export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer {
   const keepsAny = request.ignoreValue || request.ignoreLease;
@@ -211,7 +260,8 @@ export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer
  *
  * @param limit is reduced by the size of the response
  * @returns DeleteRangeResponse without its header
- * @throws KvError KV_REPLY_TOO_LARGE. Some keys may have been deleted then: the caller must roll back
+ * @throws KvError KV_REPLY_TOO_LARGE. Some keys may have been deleted then: the caller must roll
+ *   back
  */
 export function* deleteRange(
   mvcc: Mvcc,
@@ -239,7 +289,13 @@ export function* deleteRange(
     const history = mvcc.findLive(request.key);
     if (history !== undefined) remove(request.key, history);
   } else {
-    yield* visitInSteps(mvcc.index, request.key, endOf(request.key, request.rangeEnd), remove, budget);
+    yield* visitInSteps(
+      mvcc.index,
+      request.key,
+      endOf(request.key, request.rangeEnd),
+      remove,
+      budget,
+    );
   }
   return yield* body.finish(deleted);
 }

@@ -6,7 +6,10 @@ import { onAbort } from './on-abort.js';
 export interface Clock {
   /** Milliseconds since a fixed moment, with fractions. Never decreases. */
   now(): number;
-  /** Resolves after at least `ms` milliseconds. After `signal` is aborted, it may resolve at once or never. */
+  /**
+   * Resolves after at least `ms` milliseconds. After `signal` is aborted, it may resolve at once or
+   * never.
+   */
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
   /** Runs `task` once, after everything that is already due in this turn of the event loop. */
   defer(task: () => void): void;
@@ -48,9 +51,10 @@ export class SystemClock implements Clock {
 export const TICK_MS = 100;
 
 /**
- * The monotonic clock of the machine for the polling loops of a member. Their sleeps end together, at multiples of
- * TICK_MS: an idle process wakes up ten times a second, not once per loop. A sleep may be up to half a tick shorter
- * or longer than requested. Sleeps shorter than a tick, and those that can be aborted, are exact.
+ * The monotonic clock of the machine for the polling loops of a member. Their sleeps end together,
+ * at multiples of TICK_MS: an idle process wakes up ten times a second, not once per loop. A sleep
+ * may be up to half a tick shorter or longer than requested. Sleeps shorter than a tick, and those
+ * that can be aborted, are exact.
  */
 export class TickClock extends SystemClock {
   readonly #sleepers = new Map<number, (() => void)[]>();
@@ -77,13 +81,16 @@ export class TickClock extends SystemClock {
 
 /** On other systems the monotonic clock includes the time of a suspension. */
 const STANDS_STILL = process.platform === 'linux';
-/** Difference between wall clock and monotonic clock above which now() reads the uptime. That takes microseconds. */
+/**
+ * Difference between wall clock and monotonic clock above which now() reads the uptime. That takes
+ * microseconds.
+ */
 const DRIFT_MS = 50;
 
 /**
- * The monotonic clock of the machine, including the time during which the machine was suspended, like Linux's
- * CLOCK_BOOTTIME. For code that relies on timeouts of other machines, such as the TTL of a lease. Sleeps do not include
- * the suspension: they last longer by that time.
+ * The monotonic clock of the machine, including the time during which the machine was suspended,
+ * like Linux's CLOCK_BOOTTIME. For code that relies on timeouts of other machines, such as the TTL
+ * of a lease. Sleeps do not include the suspension: they last longer by that time.
  */
 export class BootClock extends SystemClock {
   #wallAheadMs = Date.now() - super.now();
@@ -93,10 +100,14 @@ export class BootClock extends SystemClock {
   override now(): number {
     const awakeMs = super.now();
     const wallAheadMs = Date.now() - awakeMs;
-    // Both a suspension and a change of the time setting move the wall clock. The uptime shows which it was.
+    // Both a suspension and a change of the time setting move the wall clock. The uptime shows
+    // which it was.
     if (STANDS_STILL && Math.abs(wallAheadMs - this.#wallAheadMs) > DRIFT_MS) {
       this.#wallAheadMs = wallAheadMs;
-      this.#suspendedMs = Math.max(this.#suspendedMs, os.uptime() * 1_000 - awakeMs - this.#uptimeAheadMs);
+      this.#suspendedMs = Math.max(
+        this.#suspendedMs,
+        os.uptime() * 1_000 - awakeMs - this.#uptimeAheadMs,
+      );
     }
     return awakeMs + this.#suspendedMs;
   }
@@ -109,7 +120,12 @@ export function every(clock: Clock, intervalMs: number, task: () => void): () =>
   return () => over.abort();
 }
 
-async function repeat(clock: Clock, intervalMs: number, task: () => void, over: AbortSignal): Promise<void> {
+async function repeat(
+  clock: Clock,
+  intervalMs: number,
+  task: () => void,
+  over: AbortSignal,
+): Promise<void> {
   for (;;) {
     await clock.sleep(intervalMs, over);
     if (over.aborted) return;

@@ -1,6 +1,9 @@
 import type { Clock } from './clock.js';
 
-/** Longest sleep. Sleeps do not count the time of a suspension, so deadlines are checked at least this often. */
+/**
+ * Longest sleep. Sleeps do not count the time of a suspension, so deadlines are checked at least
+ * this often.
+ */
 const LONGEST_SLEEP_MS = 1_000;
 
 /** An operation that ends at its deadline unless it completes earlier. */
@@ -45,8 +48,8 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   /**
-   * A pending timer would keep a program alive that has no more calls. Stops it in the next turn, so that consecutive
-   * calls share one timer.
+   * A pending timer would keep a program alive that has no more calls. Stops it in the next turn,
+   * so that consecutive calls share one timer.
    */
   #restWhenIdle(): void {
     this.#isIdleCheckDue = false;
@@ -60,7 +63,10 @@ export class Deadlines<T extends Bounded = Bounded> {
     const sleeping = new AbortController();
     this.#sleeping = sleeping;
     this.#wakeAt = wakeAt;
-    await this.#clock.sleep(Math.min(wakeAt - this.#clock.now(), LONGEST_SLEEP_MS), sleeping.signal);
+    await this.#clock.sleep(
+      Math.min(wakeAt - this.#clock.now(), LONGEST_SLEEP_MS),
+      sleeping.signal,
+    );
     if (this.#sleeping === sleeping) this.#wake();
   }
 

@@ -1,4 +1,7 @@
-/** Base class of all errors of raftkv. `code` is stable and for programs; `message` is for people and may change. */
+/**
+ * Base class of all errors of raftkv. `code` is stable and for programs; `message` is for people
+ * and may change.
+ */
 export abstract class RaftkvError extends Error {
   abstract readonly code: string;
 
@@ -13,15 +16,17 @@ export function asError(thrown: unknown): Error {
 }
 
 /**
- * Adds the async callers of the current function to the stack of an error that arose elsewhere, such as in a
- * connection.
+ * Adds the async callers of the current function to the stack of an error that arose elsewhere,
+ * such as in a connection.
  */
 export function withCaller(thrown: unknown): unknown {
   if (!(thrown instanceof RaftkvError)) return thrown;
   const here = { stack: '' };
   Error.captureStackTrace(here, withCaller);
   const { stack = '' } = thrown;
-  const callers = here.stack.split('\n').filter((line) => line.startsWith('    at async ') && !stack.includes(line));
+  const callers = here.stack
+    .split('\n')
+    .filter((line) => line.startsWith('    at async ') && !stack.includes(line));
   if (callers.length > 0) thrown.stack = [stack, ...callers].join('\n');
   return thrown;
 }

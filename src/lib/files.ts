@@ -17,8 +17,8 @@ export async function syncFile(path: string): Promise<void> {
 export const PARTIAL = '.part';
 
 /**
- * Replaces the file at `path` atomically and durably. `write` fills a temporary file beside it, which only the owner can read.
- * If it fails, the temporary file is removed.
+ * Replaces the file at `path` atomically and durably. `write` fills a temporary file beside it,
+ * which only the owner can read. If it fails, the temporary file is removed.
  */
 export async function replaceFile(
   path: string,
@@ -35,15 +35,17 @@ export async function replaceFile(
     }
     await rename(partialPath, path);
   } catch (thrown) {
-    await rm(partialPath, { force: true }).catch(() => undefined); // the first error says what is wrong
+    // The first error says what is wrong.
+    await rm(partialPath, { force: true }).catch(() => undefined);
     throw thrown;
   }
   await syncFile(dirname(path));
 }
 
 /**
- * Creates `path` and the directories above it, for the owner only, and makes their names durable: a power cut would otherwise take
- * the directory away with all that was synced in it. Leaves what exists as it is.
+ * Creates `path` and the directories above it, for the owner only, and makes their names durable: a
+ * power cut would otherwise take the directory away with all that was synced in it. Leaves what
+ * exists as it is.
  */
 export function makeDirectory(path: string): void {
   const first = mkdirSync(path, { recursive: true, mode: 0o700 });
@@ -75,8 +77,8 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
 }
 
 /**
- * Reads a file of the package, such as one of the console. This module is two directories below the root of the package in
- * all builds: in src/lib, in dist/lib, and inside dist/program.
+ * Reads a file of the package, such as one of the console. This module is two directories below the
+ * root of the package in all builds: in src/lib, in dist/lib, and inside dist/program.
  */
 export function readPackageFile(path: string): Buffer {
   // Not with `new URL`: webpack would try to bundle every file that the path can name.

@@ -8,7 +8,9 @@ export interface FlagWord {
 }
 
 export interface CommandLine {
-  /** The last value wins when a flag is given several times. A boolean without a value is `true`. */
+  /**
+   * The last value wins when a flag is given several times. A boolean without a value is `true`.
+   */
   readonly flags: ReadonlyMap<string, string>;
   /** Arguments that are not flags, including those after `--`. */
   readonly args: readonly string[];
@@ -62,8 +64,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 };
 
 /**
- * Converts a duration in Go's notation (`100ms`, `1h30m`, `1.5s`) to milliseconds. Returns null if it is invalid. `0`
- * needs no unit.
+ * Converts a duration in Go's notation (`100ms`, `1h30m`, `1.5s`) to milliseconds. Returns null if
+ * it is invalid. `0` needs no unit.
  */
 export function parseGoDuration(text: string): number | null {
   if (/^[+-]?0$/.test(text)) return 0;
@@ -88,7 +90,9 @@ export function formatGoDuration(ms: number): string {
   const seconds = `${decimal(nanoseconds % 6e10, 9)}s`;
   if (minutes === 0) return sign + seconds;
   const hours = Math.floor(minutes / 60);
-  return hours === 0 ? `${sign}${minutes}m${seconds}` : `${sign}${hours}h${minutes % 60}m${seconds}`;
+  return hours === 0
+    ? `${sign}${minutes}m${seconds}`
+    : `${sign}${hours}h${minutes % 60}m${seconds}`;
 }
 
 /** `count` divided by 10^places, exactly, without trailing zeros. */
@@ -107,8 +111,9 @@ const FORMS: readonly (readonly [form: RegExp, prefix: string])[] = [
 ];
 
 /**
- * Parses an integer as Go's flag package does: `16`, `0x10`, `0b1`, `0o17`, `017`, `1_000`, optionally with a sign.
- * `08` is invalid. Returns null if the text is invalid, or the number exceeds 2^53.
+ * Parses an integer as Go's flag package does: `16`, `0x10`, `0b1`, `0o17`, `017`, `1_000`,
+ * optionally with a sign. `08` is invalid. Returns null if the text is invalid, or the number
+ * exceeds 2^53.
  */
 export function parseGoInteger(text: string): number | null {
   const [, sign = '', digits = ''] = /^([+-]?)(.*)$/s.exec(text) ?? [];

@@ -1,8 +1,9 @@
 const FIRST_BYTES = 1024;
 
 /**
- * Collects bytes that arrive in pieces, in one buffer. A list of pieces could need a hundred times the memory of its content: each Buffer
- * object takes about 100 bytes, and a client may send a single byte at a time.
+ * Collects bytes that arrive in pieces, in one buffer. A list of pieces could need a hundred times
+ * the memory of its content: each Buffer object takes about 100 bytes, and a client may send a
+ * single byte at a time.
  */
 export class GrowingBuffer {
   #bytes: Buffer | null = null;

@@ -1,6 +1,9 @@
 /** A histogram with plain numbers: cheap to update, and independent of the metrics library. */
 export class Histogram {
-  /** Observations per bucket. Bucket i ends at bounds[i], inclusive; the last one has no upper bound. */
+  /**
+   * Observations per bucket. Bucket i ends at bounds[i], inclusive; the last one has no upper
+   * bound.
+   */
   readonly counts: number[];
   count = 0;
   sum = 0;
@@ -20,7 +23,10 @@ export class Histogram {
   }
 }
 
-/** One histogram for each name, for successes and for failures. It exists from the first observation on. */
+/**
+ * One histogram for each name, for successes and for failures. It exists from the first observation
+ * on.
+ */
 export class OutcomeHistograms {
   readonly #succeeded = new Map<string, Histogram>();
   readonly #failed = new Map<string, Histogram>();
@@ -35,7 +41,11 @@ export class OutcomeHistograms {
     histogram.observe(figure);
   }
 
-  *all(): Iterable<{ readonly name: string; readonly hasSucceeded: boolean; readonly histogram: Histogram }> {
+  *all(): Iterable<{
+    readonly name: string;
+    readonly hasSucceeded: boolean;
+    readonly histogram: Histogram;
+  }> {
     for (const [name, histogram] of this.#succeeded) yield { name, hasSucceeded: true, histogram };
     for (const [name, histogram] of this.#failed) yield { name, hasSucceeded: false, histogram };
   }

@@ -1,7 +1,14 @@
 import { lookup } from 'node:dns/promises';
-import { stat, unlink } from 'node:fs/promises';
-import { connect, createServer, type AddressInfo, type ListenOptions, type Server, type Socket } from 'node:net';
 import { readFileSync } from 'node:fs';
+import { stat, unlink } from 'node:fs/promises';
+import {
+  type AddressInfo,
+  connect,
+  createServer,
+  type ListenOptions,
+  type Server,
+  type Socket,
+} from 'node:net';
 import { RaftkvError } from './errors.js';
 
 /** Listening on an address failed. The message is one line for the operator, with a solution. */
@@ -23,9 +30,11 @@ export interface Listener {
 const KEEPALIVE_MS = 300_000;
 
 /**
- * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a name, or `[::1]`.
- * `unix://path` and `unixs://path` create a Unix socket, and replace one that no process uses.
- * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this machine.
+ * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
+ * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket, and replace one that no
+ * process uses.
+ * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
+ *   machine.
  */
 export async function listen(
   url: string,
@@ -52,7 +61,10 @@ export async function listen(
   await bound(server, at, url);
   const closed = new Promise<void>((resolve) => server.once('close', resolve));
   return {
-    url: 'path' in place ? url : `${place.scheme}://${place.shown}:${(server.address() as AddressInfo).port}`,
+    url:
+      'path' in place
+        ? url
+        : `${place.scheme}://${place.shown}:${(server.address() as AddressInfo).port}`,
     stop: () => server.close(),
     destroy() {
       for (const socket of sockets) socket.destroy();
@@ -62,8 +74,9 @@ export async function listen(
 }
 
 /**
- * Whether the client has disconnected before its address was known. Its requests must not be executed, because they
- * could not be attributed to it. Call this before reading: the socket then remembers the address.
+ * Whether the client has disconnected before its address was known. Its requests must not be
+ * executed, because they could not be attributed to it. Call this before reading: the socket then
+ * remembers the address.
  */
 export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean {
   // Unix sockets have neither address.
@@ -93,7 +106,9 @@ function parseListenUrl(url: string): HostPlace | { readonly path: string } {
   const [, scheme = '', shown = '', digits = ''] = match ?? [];
   const port = Number(digits);
   if (!match || port > 65_535) {
-    throw new ListenError(`cannot listen on ${url}: expected http://host:port, such as http://127.0.0.1:2379`);
+    throw new ListenError(
+      `cannot listen on ${url}: expected http://host:port, such as http://127.0.0.1:2379`,
+    );
   }
   return { scheme: scheme.toLowerCase(), host: shown.replace(/^\[|\]$/g, ''), port, shown };
 }
@@ -101,11 +116,16 @@ function parseListenUrl(url: string): HostPlace | { readonly path: string } {
 const refused = (url: string, error: NodeJS.ErrnoException) =>
   new ListenError(`cannot listen on ${url}: ${reasonOf(error)}`, { cause: error });
 
-/** If a name has addresses of both kinds, as localhost often has, IPv4 is used, because clients try 127.0.0.1. */
+/**
+ * If a name has addresses of both kinds, as localhost often has, IPv4 is used, because clients try
+ * 127.0.0.1.
+ */
 async function addressOf(host: string, url: string): Promise<string> {
-  const { address } = await lookup(host, { verbatim: false }).catch((error: NodeJS.ErrnoException) => {
-    throw refused(url, error);
-  });
+  const { address } = await lookup(host, { verbatim: false }).catch(
+    (error: NodeJS.ErrnoException) => {
+      throw refused(url, error);
+    },
+  );
   return address;
 }
 
@@ -113,7 +133,9 @@ async function addressOf(host: string, url: string): Promise<string> {
 async function removeLeftOver(path: string, url: string): Promise<void> {
   const found = await stat(path).catch(() => null);
   if (found === null) return;
-  if (!found.isSocket()) throw new ListenError(`cannot listen on ${url}: something else is there; choose another path`);
+  if (!found.isSocket()) {
+    throw new ListenError(`cannot listen on ${url}: something else is there; choose another path`);
+  }
   if (await isListenedOn(path)) return;
   await unlink(path).catch(() => undefined);
 }
@@ -131,8 +153,8 @@ function bound(server: Server, at: ListenOptions, url: string): Promise<void> {
     server.once('error', (error: NodeJS.ErrnoException) => reject(refused(url, error)));
     server.listen(at, () => {
       server.removeAllListeners('error');
-      // Accepting can fail later, for example without free file descriptors. That connection is lost, but the listener
-      // continues.
+      // Accepting can fail later, for example without free file descriptors. That connection is
+      // lost, but the listener continues.
       server.on('error', () => undefined);
       resolve();
     });
@@ -142,20 +164,32 @@ function bound(server: Server, at: ListenOptions, url: string): Promise<void> {
 function reasonOf(error: NodeJS.ErrnoException): string {
   switch (error.code) {
     case 'EADDRINUSE':
-      return 'the port is in use (EADDRINUSE); stop the process that holds it or choose another port';
+      return (
+        'the port is in use (EADDRINUSE); ' +
+        'stop the process that holds it or choose another port'
+      );
     case 'EACCES':
       return 'not permitted (EACCES); choose a port above 1023';
     case 'EADDRNOTAVAIL':
-      return 'this machine has no such address (EADDRNOTAVAIL); choose one of its own, or 0.0.0.0 for all';
+      return (
+        'this machine has no such address (EADDRNOTAVAIL); choose one of its own, ' +
+        'or 0.0.0.0 for all'
+      );
     case 'ENOTFOUND':
     case 'EAI_AGAIN':
-      return `the host name cannot be resolved (${error.code}); choose an IP address of this machine`;
+      return (
+        `the host name cannot be resolved (${error.code}); ` +
+        'choose an IP address of this machine'
+      );
     default:
       return error.message;
   }
 }
 
-/** A client that has not shown its protocol after this time is disconnected. TLS and HTTP have their own limits for what follows. */
+/**
+ * A client that has not shown its protocol after this time is disconnected. TLS and HTTP have their
+ * own limits for what follows.
+ */
 const FIRST_BYTES_MS = 30_000;
 
 /** Reads the first bytes of a connection, and puts them back. */
@@ -181,16 +215,22 @@ export function peek(socket: Socket, length: number, onBytes: (bytes: Buffer) =>
 const GRACE_MS = 2_000;
 
 /**
- * Limits the number of connections to several ports. At the limit a new connection replaces an unused one, so that silent clients
- * cannot keep others out. It is refused only if all are in use.
+ * Limits the number of connections to several ports. At the limit a new connection replaces an
+ * unused one, so that silent clients cannot keep others out. It is refused only if all are in use.
  */
 export class ConnectionBudget {
   open = 0;
   /** Number of rejected connections. */
   refused = 0;
-  /** The servers behind the ports. `closeIdle` closes one connection without a request, or returns false. */
+  /**
+   * The servers behind the ports. `closeIdle` closes one connection without a request, or returns
+   * false.
+   */
   readonly servers: { closeIdle(): boolean }[] = [];
-  /** Connections that no server has yet, with the time at which they were accepted. The oldest first. */
+  /**
+   * Connections that no server has yet, with the time at which they were accepted. The oldest
+   * first.
+   */
   readonly #new = new Map<Socket, number>();
 
   constructor(readonly limit: number) {}
@@ -206,7 +246,10 @@ export class ConnectionBudget {
     return true;
   }
 
-  /** Called when one of `servers` gets the connection. From now on only that server knows whether it is in use. */
+  /**
+   * Called when one of `servers` gets the connection. From now on only that server knows whether it
+   * is in use.
+   */
   handOver(socket: Socket): void {
     // Node.js has no public way from a TLS socket to the socket that it wraps.
     this.#new.delete((socket as Socket & { _parent: Socket | null })._parent ?? socket);
@@ -217,9 +260,16 @@ export class ConnectionBudget {
     this.#new.delete(socket);
   }
 
-  /** Connections that have just arrived are the last choice. Otherwise clients that connect together would replace each other. */
+  /**
+   * Connections that have just arrived are the last choice. Otherwise clients that connect together
+   * would replace each other.
+   */
   #closeUnused(): boolean {
-    return this.#closeNew(GRACE_MS) || this.servers.some((server) => server.closeIdle()) || this.#closeNew(0);
+    return (
+      this.#closeNew(GRACE_MS) ||
+      this.servers.some((server) => server.closeIdle()) ||
+      this.#closeNew(0)
+    );
   }
 
   #closeNew(minAgeMs: number): boolean {
@@ -248,8 +298,9 @@ export interface ConnectionLimits {
 }
 
 /**
- * Divides the file descriptors of the process. At least a quarter remains for databases, logs and outgoing connections, up to 312. A
- * database that cannot open a file stops the member, and nobody who can connect to a port must be able to cause that.
+ * Divides the file descriptors of the process. At least a quarter remains for databases, logs and
+ * outgoing connections, up to 312. A database that cannot open a file stops the member, and nobody
+ * who can connect to a port must be able to cause that.
  */
 export function connectionLimitsOfProcess(descriptors = descriptorLimit()): ConnectionLimits {
   const part = Math.floor(descriptors * SMALL_PART);
@@ -263,7 +314,8 @@ export function connectionLimitsOfProcess(descriptors = descriptorLimit()): Conn
 /** File descriptor limit of this process. Infinity if the system does not report it. */
 export function descriptorLimit(): number {
   try {
-    const [, soft] = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
+    const [, soft] =
+      /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
     return soft === undefined ? Infinity : Number(soft);
   } catch {
     return Infinity;

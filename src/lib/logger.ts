@@ -1,5 +1,8 @@
+import { performance } from 'node:perf_hooks';
+
 /**
- * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases; values belong into the fields.
+ * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases; values
+ * belong into the fields.
  */
 export interface Logger {
   debug(fields: object, message: string): void;
@@ -20,11 +23,14 @@ export const silentLogger: Logger = {
   child: () => silentLogger,
 };
 
-import { performance } from 'node:perf_hooks';
-
-/** Default: at most one line per kind in this time. A rejected peer may retry many times a second. */
+/**
+ * Default: at most one line per kind in this time. A rejected peer may retry many times a second.
+ */
 const QUIET_MS = 10_000;
-/** Maximum number of remembered kinds. Clients can cause any number of kinds; further ones share one limit. */
+/**
+ * Maximum number of remembered kinds. Clients can cause any number of kinds; further ones share one
+ * limit.
+ */
 const MAX_KINDS = 100;
 
 interface LoggedKind {
@@ -33,8 +39,8 @@ interface LoggedKind {
 }
 
 /**
- * Limits repeated warnings and errors: writes the first line of a kind at once, then one every `quietMs` with the
- * number of suppressed lines.
+ * Limits repeated warnings and errors: writes the first line of a kind at once, then one every
+ * `quietMs` with the number of suppressed lines.
  */
 export class LimitedLog {
   /** Least recently written first. */
@@ -47,7 +53,11 @@ export class LimitedLog {
     private readonly quietMs = QUIET_MS,
   ) {}
 
-  /** Each `kind` has its own limit. @param fields a function if they cost much: it is called only when a line is written */
+  /**
+   * Each `kind` has its own limit.
+   *
+   * @param fields a function if they cost much: it is called only when a line is written
+   */
   warn(kind: string, fields: object | (() => object), message: string): void {
     this.#write('warn', kind, fields, message);
   }
@@ -56,9 +66,15 @@ export class LimitedLog {
     this.#write('error', kind, fields, message);
   }
 
-  #write(level: 'warn' | 'error', kind: string, fields: object | (() => object), message: string): void {
+  #write(
+    level: 'warn' | 'error',
+    kind: string,
+    fields: object | (() => object),
+    message: string,
+  ): void {
     const now = this.now();
-    const isQuiet = (logged: LoggedKind | null | undefined): boolean => !!logged && now - logged.since < this.quietMs;
+    const isQuiet = (logged: LoggedKind | null | undefined): boolean =>
+      !!logged && now - logged.since < this.quietMs;
     const [oldest] = this.#kinds;
     const isOther = !this.#kinds.has(kind) && this.#kinds.size >= MAX_KINDS && isQuiet(oldest?.[1]);
     const before = isOther ? this.#furtherKinds : this.#kinds.get(kind);
@@ -75,7 +91,10 @@ export class LimitedLog {
       this.#kinds.set(kind, logged);
     }
     const written = typeof fields === 'function' ? (fields as () => object)() : fields;
-    this.logger[level](before?.suppressed ? { ...written, suppressed: before.suppressed } : written, message);
+    this.logger[level](
+      before?.suppressed ? { ...written, suppressed: before.suppressed } : written,
+      message,
+    );
   }
 }
 
@@ -84,7 +103,9 @@ const MAX_CHARACTERS = 256;
 
 /** Shortens a text for the log: its start and its length. */
 export function shortText(text: string): string {
-  return text.length <= MAX_CHARACTERS ? text : `${text.slice(0, MAX_CHARACTERS)}... (${text.length} characters)`;
+  return text.length <= MAX_CHARACTERS
+    ? text
+    : `${text.slice(0, MAX_CHARACTERS)}... (${text.length} characters)`;
 }
 
 /** Reports a problem that no caller waits for: Node prints it to stderr and emits 'warning'. */

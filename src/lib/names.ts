@@ -1,6 +1,7 @@
 /** The known name most similar to `given`, or undefined if none is similar. */
 export function nearest(given: string, known: Iterable<string>): string | undefined {
-  // Up to a third of the letters may differ. A lower limit misses typos, a higher one gives wrong suggestions.
+  // Up to a third of the letters may differ. A lower limit misses typos, a higher one gives wrong
+  // suggestions.
   let best = Math.max(2, Math.floor(given.length / 3)) + 1;
   let found: string | undefined;
   for (const name of known) {

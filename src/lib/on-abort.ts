@@ -1,11 +1,12 @@
 /**
- * One event listener per signal for any number of callbacks: Node warns about more than ten, and an application may use
- * one signal for everything.
+ * One event listener per signal for any number of callbacks: Node warns about more than ten, and an
+ * application may use one signal for everything.
  */
 const waiting = new WeakMap<AbortSignal, Waiting>();
 
 /**
- * Calls `listener` when `signal` is aborted, at once if it already is. Returns a function that removes the listener.
+ * Calls `listener` when `signal` is aborted, at once if it already is. Returns a function that
+ * removes the listener.
  */
 export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   if (signal.aborted) {
@@ -32,7 +33,9 @@ class Waiting {
   }
 
   add(listener: () => void): () => void {
-    if (this.#listeners.size === 0) this.#signal.addEventListener('abort', this.#tellAll, { once: true });
+    if (this.#listeners.size === 0) {
+      this.#signal.addEventListener('abort', this.#tellAll, { once: true });
+    }
     const own = () => listener();
     this.#listeners.add(own);
     return () => {

@@ -1,8 +1,9 @@
 /**
  * A Map for values that come and go quickly, such as requests in progress.
  *
- * A Map of V8 replaces its table after some deletions, and the old table refers to its entries and to the next table. Once one table is in
- * the old generation, this chain keeps finished requests alive until a full collection. So the entries here are cells that delete() empties.
+ * A Map of V8 replaces its table after some deletions, and the old table refers to its entries and
+ * to the next table. Once one table is in the old generation, this chain keeps finished requests
+ * alive until a full collection. So the entries here are cells that delete() empties.
  */
 export class RequestMap<K, V extends object> {
   readonly #cells = new Map<K, { value: V | undefined }>();

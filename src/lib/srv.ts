@@ -30,7 +30,10 @@ export const systemResolver: Resolver = {
   },
 };
 
-/** `_etcd-server._tcp.example.com`, and with the name `blue` `_etcd-server-blue._tcp.example.com`, as in etcd. */
+/**
+ * `_etcd-server._tcp.example.com`, and with the name `blue` `_etcd-server-blue._tcp.example.com`,
+ * as in etcd.
+ */
 export function srvName(service: string, name: string, domain: string): string {
   return `_${service}${name === '' ? '' : `-${name}`}._tcp.${domain}`;
 }

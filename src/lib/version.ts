@@ -14,7 +14,8 @@ export function withoutPatch(version: string): string {
 }
 
 /**
- * The etcd release whose behaviour and messages raftkv implements and is tested against. Clients enable features based
- * on it, so it must look like a release of etcd and must not promise missing features.
+ * The etcd release whose behaviour and messages raftkv implements and is tested against. Clients
+ * enable features based on it, so it must look like a release of etcd and must not promise missing
+ * features.
  */
 export const ETCD_VERSION = '3.7.1';

@@ -1,6 +1,6 @@
 import type { AuthView } from '../kv/auth/auth-store.js';
-import { type Credentials, TRUSTED } from '../kv/auth/permissions.js';
 import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
+import { type Credentials, TRUSTED } from '../kv/auth/permissions.js';
 import type { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
 import type { Key } from '../kv/key.js';
@@ -16,16 +16,19 @@ import type { Membership } from './membership/membership.js';
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
 
 /**
- * One member of a cluster, as the gRPC services, the HTTP pages, the metrics and an embedding application use it.
+ * One member of a cluster, as the gRPC services, the HTTP pages, the metrics and an embedding
+ * application use it.
  *
- * A call fails with a KvError when the state machine refuses it; then it was not executed. It fails with a MemberError when the
- * member or the cluster cannot execute it; errors.ts says for which codes the outcome is unknown.
+ * A call fails with a KvError when the state machine refuses it; then it was not executed. It fails
+ * with a MemberError when the member or the cluster cannot execute it; errors.ts says for which
+ * codes the outcome is unknown.
  *
- * While authentication is enabled, a call whose caller lacks the permission fails with KV_PERMISSION_DENIED, KV_USER_EMPTY or
- * KV_AUTH_OLD_REVISION.
+ * While authentication is enabled, a call whose caller lacks the permission fails with
+ * KV_PERMISSION_DENIED, KV_USER_EMPTY or KV_AUTH_OLD_REVISION.
  *
- * `propose`, `range` and `txn` take a callback, since they are hot: a promise costs 3 to 4 % of the CPU time of a linearizable get
- * (embedded member, 64 gets under way). Everywhere else `promised` turns them into promises.
+ * `propose`, `range` and `txn` take a callback, since they are hot: a promise costs 3 to 4 % of the
+ * CPU time of a linearizable get (embedded member, 64 gets under way). Everywhere else `promised`
+ * turns them into promises.
  */
 export interface MemberApi {
   readonly memberId: bigint;
@@ -34,12 +37,15 @@ export interface MemberApi {
   readonly electionTimeoutMs: number;
   /** The current Raft term, for response headers. */
   readonly term: number;
-  /** The current revision of this member's store, for the headers of responses that read nothing. */
+  /**
+   * The current revision of this member's store, for the headers of responses that read nothing.
+   */
   readonly revision: number;
   status(): MemberStatus;
   /**
-   * Whether this member is the leader, and has applied everything that was committed until an election timeout ago. If a lease exists
-   * here, it has not expired: a new leader extends all leases by an election timeout.
+   * Whether this member is the leader, and has applied everything that was committed until an
+   * election timeout ago. If a lease exists here, it has not expired: a new leader extends all
+   * leases by an election timeout.
    */
   readonly isUpToDate: boolean;
   /** Describes all members. Those that do not respond within an election timeout have no status. */
@@ -51,28 +57,42 @@ export interface MemberApi {
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
    * @param copying the decoded request, if it is a put with `ignore_value`
    */
-  propose(kind: CommandKind, request: Uint8Array, call: CallContext, done: Done<KvResult>, copying?: PutRequest): void;
+  propose(
+    kind: CommandKind,
+    request: Uint8Array,
+    call: CallContext,
+    done: Done<KvResult>,
+    copying?: PutRequest,
+  ): void;
   /** Executes a range. Linearizable unless the request is serializable. */
   range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void;
   /**
-   * Reads the first part of a range in key order, about 1 MiB. Linearizable unless the request is serializable. The caller reads the
-   * next part from `nextKey` on, at the same revision.
+   * Reads the first part of a range in key order, about 1 MiB. Linearizable unless the request is
+   * serializable. The caller reads the next part from `nextKey` on, at the same revision.
    */
   rangePart(request: RangeRequest, call: CallContext): Promise<RangePart>;
-  /** Executes a transaction: as a read if it has no writes, else through the log. @param encoded the same request, for the log */
+  /**
+   * Executes a transaction: as a read if it has no writes, else through the log.
+   *
+   * @param encoded the same request, for the log
+   */
   txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void;
   /**
-   * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the history is also removed from this
-   * member's store.
+   * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the
+   * history is also removed from this member's store.
    */
   compact(request: Uint8Array, call?: CallContext): Promise<KvResult>;
   /** Resolves when this member has applied everything that was committed before the call. */
   linearizableRead(): Promise<void>;
-  /** Hashes the keys and their history through `revision` (0: the current one). The result is the same on all members. */
+  /**
+   * Hashes the keys and their history through `revision` (0: the current one). The result is the
+   * same on all members.
+   */
   hashKV(revision: number): Promise<KeySpaceHash>;
 
   /**
-   * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`, `onCompacted` or `onFailed`.
+   * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`,
+   * `onCompacted` or `onFailed`.
    *
    * @throws MemberError MEMBER_TOO_MANY_WATCHES, MEMBER_STOPPED
    */
@@ -86,7 +106,9 @@ export interface MemberApi {
   leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted>;
   /** Removes the lease and its keys in one revision. Fails with KV_LEASE_NOT_FOUND. */
   leaseRevoke(id: LeaseId, call?: CallContext): Promise<KvResult>;
-  /** Renews the lease at the leader. The caller needs write permission for the keys of the lease. */
+  /**
+   * Renews the lease at the leader. The caller needs write permission for the keys of the lease.
+   */
   leaseKeepAlive(id: LeaseId, call?: CallContext): Promise<LeaseRenewed>;
   /** `withKeys` needs read permission for the keys of the lease. */
   leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: CallContext): Promise<LeaseTimeToLive>;
@@ -96,24 +118,36 @@ export interface MemberApi {
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
   readonly membership: Pick<Membership, 'isLearner' | 'isTaken' | 'change'>;
-  /** Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is no longer the leader. */
+  /**
+   * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
+   * no longer the leader.
+   */
   transferLeadership(target?: bigint): Promise<void>;
 
   readonly auth: AuthApi;
-  readonly maintenance: Pick<Maintenance, 'quotaBytes' | 'memory' | 'alarms' | 'setAlarm' | 'defragment'> & {
+  readonly maintenance: Pick<
+    Maintenance,
+    'quotaBytes' | 'memory' | 'alarms' | 'setAlarm' | 'defragment'
+  > & {
     readonly disk: DiskSpaceStatus;
   };
-  /** Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED, or when the disk fails. */
+  /**
+   * Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED,
+   * or when the disk fails.
+   */
   openBackup(): Promise<Backup>;
 }
 
-/** Who makes a call, and how long the caller waits. The contexts of the gRPC server satisfy this interface. */
+/**
+ * Who makes a call, and how long the caller waits. The contexts of the gRPC server satisfy this
+ * interface.
+ */
 export interface CallContext {
   /** The authenticated user; null or absent: not authenticated. */
   readonly caller?: Credentials | null;
   /**
-   * Milliseconds until the caller's deadline; without one the member's own timeout applies. A write that still waits for a leader
-   * at the deadline is dropped.
+   * Milliseconds until the caller's deadline; without one the member's own timeout applies. A write
+   * that still waits for a leader at the deadline is dropped.
    */
   readonly remainingMs?: number;
   /** The connection of the caller. Connections take turns when reads have to wait. */
@@ -130,11 +164,17 @@ export interface FlowControl {
   readonly isCancelled: boolean;
   /** Whether a response of this size may be returned now. */
   hasRoom(bytes: number): boolean;
-  /** Calls `run` later, when there may be room again. Does not call it once the caller has gone away. */
+  /**
+   * Calls `run` later, when there may be room again. Does not call it once the caller has gone
+   * away.
+   */
   whenRoom(run: () => void): void;
 }
 
-/** Called exactly once with the outcome of an operation, possibly before the function that started it returns. */
+/**
+ * Called exactly once with the outcome of an operation, possibly before the function that started
+ * it returns.
+ */
 export type Done<T> = (error: Error | null, result?: T) => void;
 
 /** Turns a function with a callback into a promise. */
@@ -181,38 +221,55 @@ export interface WatchEvent {
   readonly key: Key;
   readonly isDelete: boolean;
   readonly modRevision: number;
-  /** The encoded mvccpb.Event, encoded once for all watches. May only be called before `onEvents` returns. */
+  /**
+   * The encoded mvccpb.Event, encoded once for all watches. May only be called before `onEvents`
+   * returns.
+   */
   encoded(withPrevKv: boolean): Buffer;
 }
 
-/** Receives the events of a watch. The methods are called while changes are applied, so they must return soon. */
+/**
+ * Receives the events of a watch. The methods are called while changes are applied, so they must
+ * return soon.
+ */
 export interface WatchListener {
   /**
    * Receives all matching events of one or more complete revisions, in order. A large revision
    * arrives alone, in parts that are never empty.
    *
-   * @param revision for the response header: all matching events up to this revision have been reported
+   * @param revision for the response header: all matching events up to this revision have been
+   *   reported
    * @param isPartial more events of `revision` follow, unless the watch ends before
-   * @returns false if the listener did not take the events because its reader is slow. The member then buffers nothing for this
-   *   watch. After `Watch.resume` it reports the same events again, from history.
+   * @returns false if the listener did not take the events because its reader is slow. The member
+   *   then buffers nothing for this watch. After `Watch.resume` it reports the same events again,
+   *   from history.
    */
   onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean;
   /** False: the listener would not take events now. None are reported until `Watch.resume`. */
   canReceive?(): boolean;
   /** The watch has ended, because a compaction removed history that it still needed. */
   onCompacted(compactRevision: number): void;
-  /** The watch has ended, because the member has stopped (MEMBER_STOPPED) or the listener threw an error. */
+  /**
+   * The watch has ended, because the member has stopped (MEMBER_STOPPED) or the listener threw an
+   * error.
+   */
   onFailed(error: Error): void;
 }
 
 export interface Watch {
   /** The listener has taken all matching events up to this revision. */
   readonly syncedRevision: number;
-  /** The listener has taken all events that were applied. False while the watch waits for a future `startRevision`. */
+  /**
+   * The listener has taken all events that were applied. False while the watch waits for a future
+   * `startRevision`.
+   */
   readonly isCaughtUp: boolean;
   /** Continues after `onEvents` has returned false. */
   resume(): void;
-  /** The listener is not called after this returns. May be called twice, and from within the listener. */
+  /**
+   * The listener is not called after this returns. May be called twice, and from within the
+   * listener.
+   */
   cancel(): void;
 }
 
@@ -248,25 +305,41 @@ export interface LeaseTimeToLive {
 // Users and roles
 
 export interface AuthApi {
-  /** The current users and roles. Read it again in each turn of the event loop: a snapshot replaces it. */
+  /**
+   * The current users and roles. Read it again in each turn of the event loop: a snapshot replaces
+   * it.
+   */
   readonly view: AuthView;
   /** Checks the permissions of `caller`. Null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null;
   /**
-   * Returns the user of a simple token, and restarts the lifetime of the token. Null: this member does not know the token. Another one may
-   * have issued it: call again after a linearizable read.
+   * Returns the user of a simple token, and restarts the lifetime of the token. Null: this member
+   * does not know the token. Another one may have issued it: call again after a linearizable read.
    */
   userOfToken(digest: string): string | null;
-  /** Calls `listener` after each change of users and roles, in the same turn. @returns removes the listener */
+  /**
+   * Calls `listener` after each change of users and roles, in the same turn.
+   *
+   * @returns removes the listener
+   */
   onChanged(listener: () => void): () => void;
 }
 
 // Backups
 
-/** The data that a member had applied when the backup was opened, as the content of a backup file (backup.ts). */
+/**
+ * The data that a member had applied when the backup was opened, as the content of a backup file
+ * (backup.ts).
+ */
 export interface Backup {
-  /** The next chunk; null after the last. Rejects when the disk fails, the member stops or it installs a snapshot. */
+  /**
+   * The next chunk; null after the last. Rejects when the disk fails, the member stops or it
+   * installs a snapshot.
+   */
   nextChunk(): Promise<Buffer | null>;
-  /** Must always be called: until then the disk space of data that is deleted meanwhile is not freed. */
+  /**
+   * Must always be called: until then the disk space of data that is deleted meanwhile is not
+   * freed.
+   */
   close(): Promise<void>;
 }

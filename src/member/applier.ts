@@ -14,27 +14,41 @@ import type { PendingProposals } from './proposals.js';
 import { SlowApplies } from './slow-applies.js';
 import type { WatchHub } from './watches/hub.js';
 
-/** The most bytes of applied changes that are not flushed yet. Beyond it the applier waits for the disk. */
+/**
+ * The most bytes of applied changes that are not flushed yet. Beyond it the applier waits for the
+ * disk.
+ */
 export const MAX_UNFLUSHED_BYTES = 64 * 1024 * 1024;
 
-/** The most bytes of results in one turn of the event loop. Small commands can have large results. */
+/**
+ * The most bytes of results in one turn of the event loop. Small commands can have large results.
+ */
 const MAX_TURN_BYTES = 16 * 1024 * 1024;
 
 /** How long commands are applied in one turn of the event loop, in ms. */
 export const MAX_TURN_MS = 20;
 
-/** Keys that a command visits or changes in one turn of the event loop. A larger one continues in the next turns. */
+/**
+ * Keys that a command visits or changes in one turn of the event loop. A larger one continues in
+ * the next turns.
+ */
 export const APPLY_STEP_KEYS = 5000;
 
 /** The applier calls these only after consensus has started. If one throws, the member stops. */
 export interface ApplierEvents {
-  /** Called after each command that has changed the list of members. The argument is null after a snapshot was installed. */
+  /**
+   * Called after each command that has changed the list of members. The argument is null after a
+   * snapshot was installed.
+   */
   onMembers(command: Command | null): void;
   /** Called when the command version of the cluster has increased. */
   onCommandVersion(version: number): void;
 }
 
-/** Connects consensus with the state machine: applies committed entries, and returns their results to the pending proposals. */
+/**
+ * Connects consensus with the state machine: applies committed entries, and returns their results
+ * to the pending proposals.
+ */
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
@@ -69,7 +83,10 @@ export class Applier implements StateMachine {
     return this.keySpace.kv;
   }
 
-  /** A snapshot is being installed, or is needed because the store is damaged. Until then nothing can be read, flushed or compacted. */
+  /**
+   * A snapshot is being installed, or is needed because the store is damaged. Until then nothing
+   * can be read, flushed or compacted.
+   */
   get isInstalling(): boolean {
     return this.#waitingReads !== null || this.isDamaged;
   }
@@ -103,15 +120,21 @@ export class Applier implements StateMachine {
     for (const [place, entry] of entries.entries()) {
       const bytes = this.#beginOne(entry);
       if (bytes === null) {
-        this.waiters.onApplied(this.kv.appliedIndex); // reads of the entries before it need not wait
+        // Reads of the entries before it need not wait.
+        this.waiters.onApplied(this.kv.appliedIndex);
         return this.#continueOne(entry, entries.slice(place + 1));
       }
-      if (this.watches.isNotifying) return this.#applyAfter(this.#notifyWatches(), entries.slice(place + 1));
+      if (this.watches.isNotifying) {
+        return this.#applyAfter(this.#notifyWatches(), entries.slice(place + 1));
+      }
       resultBytes += bytes;
       if (place === entries.length - 1) break;
-      const isTooMuch = resultBytes >= MAX_TURN_BYTES || this.kv.pendingBytes >= this.maxUnflushedBytes;
+      const isTooMuch =
+        resultBytes >= MAX_TURN_BYTES || this.kv.pendingBytes >= this.maxUnflushedBytes;
       if (isTooMuch) return this.#applyAfter(this.flush(), entries.slice(place + 1));
-      if (this.clock.now() >= end) return this.#applyAfter(this.#nextTurn(), entries.slice(place + 1));
+      if (this.clock.now() >= end) {
+        return this.#applyAfter(this.#nextTurn(), entries.slice(place + 1));
+      }
     }
     this.waiters.onApplied(this.kv.appliedIndex);
     if (this.kv.pendingBytes >= this.maxUnflushedBytes) return this.flush();
@@ -155,7 +178,10 @@ export class Applier implements StateMachine {
     return outcome === null ? null : this.#onApplied(entry, command, outcome);
   }
 
-  /** Applies the rest of a large command. Heartbeats, health checks and reads are answered between its steps. */
+  /**
+   * Applies the rest of a large command. Heartbeats, health checks and reads are answered between
+   * its steps.
+   */
   async #continueOne(entry: Entry, rest: readonly Entry[]): Promise<void> {
     let outcome: ApplyOutcome | null = null;
     while (outcome === null) {
@@ -166,7 +192,8 @@ export class Applier implements StateMachine {
     this.waiters.onApplied(this.kv.appliedIndex);
     await this.#notifyWatches();
     if (this.kv.pendingBytes >= this.maxUnflushedBytes) await this.flush();
-    // A flush that waits for the end of the command runs now. Otherwise large commands in a row would delay it, and with it snapshots.
+    // A flush that waits for the end of the command runs now. Otherwise large commands in a row
+    // would delay it, and with it snapshots.
     await this.#nextTurn();
     if (rest.length > 0) await this.apply(rest);
   }
@@ -176,8 +203,9 @@ export class Applier implements StateMachine {
     this.pending.onApplied(entry, command, outcome);
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);
-    if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember)
+    if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember) {
       this.events.onMembers(command);
+    }
     this.#checkCommandVersion();
     if (!(outcome instanceof KvError)) return outcome.body.length;
     if (outcome.code === 'KV_NOT_CAPABLE') this.#logIgnored(entry.index, outcome);
@@ -242,7 +270,8 @@ export class Applier implements StateMachine {
         const installed = await this.keySpace.loadSnapshot();
         if (installed.appliedIndex !== marker.index) {
           throw new Error(
-            `the snapshot holds entries through ${installed.appliedIndex}, its marker says ${marker.index}`,
+            `the snapshot holds entries through ${installed.appliedIndex}, ` +
+              `its marker says ${marker.index}`,
           );
         }
         installed.leases.onGranted = this.kv.leases.onGranted;

@@ -4,7 +4,9 @@ import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
 import type { Applier } from './applier.js';
 
-/** Users and roles of a member. Reads the current state each time, since a snapshot may replace it. */
+/**
+ * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
+ */
 export function authOf(applier: Applier, tokens: Tokens): AuthApi {
   return {
     get view() {
@@ -16,7 +18,10 @@ export function authOf(applier: Applier, tokens: Tokens): AuthApi {
   };
 }
 
-/** The application that embeds a member administers users and roles as this user, who exists while authentication is enabled. */
+/**
+ * The application that embeds a member administers users and roles as this user, who exists while
+ * authentication is enabled.
+ */
 export const AS_ROOT: Credentials = { user: ROOT, revision: null };
 
 /** Adds the current revision of users and roles to credentials that have none. */
@@ -34,8 +39,9 @@ interface Token {
 }
 
 /**
- * The simple tokens of users, by their digests. Every member receives them in the log, and expires them by its own clock. As in etcd they are
- * only in memory, so clients log in again after a restart of the member.
+ * The simple tokens of users, by their digests. Every member receives them in the log, and expires
+ * them by its own clock. As in etcd they are only in memory, so clients log in again after a
+ * restart of the member.
  */
 export class Tokens implements AuthListener {
   /** Least recently used first. */
@@ -57,7 +63,9 @@ export class Tokens implements AuthListener {
   }
 
   onTokensRevoked(user: string | null): void {
-    for (const [digest, token] of this.#tokens) if (user === null || token.user === user) this.#tokens.delete(digest);
+    for (const [digest, token] of this.#tokens) {
+      if (user === null || token.user === user) this.#tokens.delete(digest);
+    }
   }
 
   onChanged(): void {

@@ -11,8 +11,8 @@ const STOP_POLL_MS = 50;
 /**
  * Publishes this start to the cluster, with the member's name, client URLs and command version.
  *
- * Before that it waits until this member has applied everything that is committed. So a member with an emptied or old data directory, or one
- * that reaches no majority, publishes nothing.
+ * Before that it waits until this member has applied everything that is committed. So a member with
+ * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  */
 export async function runPublisher(member: Member): Promise<void> {
   const { memberId: id, name, clientURLs } = member.options;
@@ -42,14 +42,20 @@ async function publish(member: Member, request: Uint8Array): Promise<Error | nul
   return new Promise((resolve) => member.propose(CommandKind.publishMember, request, {}, resolve));
 }
 
-/** Waits until everything that is committed is applied here, or until the member stops. @returns the error of the read, or null */
+/**
+ * Waits until everything that is committed is applied here, or until the member stops.
+ *
+ * @returns the error of the read, or null
+ */
 async function catchUp(member: Member): Promise<Error | null> {
   let outcome: Error | null | undefined;
   const read = member.linearizableRead().then(
     () => (outcome = null),
     (thrown: unknown) => (outcome = asError(thrown)),
   );
-  while (outcome === undefined && !member.isStopped) await Promise.race([read, member.clock.sleep(STOP_POLL_MS)]);
+  while (outcome === undefined && !member.isStopped) {
+    await Promise.race([read, member.clock.sleep(STOP_POLL_MS)]);
+  }
   return outcome ?? null;
 }
 

@@ -18,19 +18,25 @@ const LEASE_KEY_BYTES = 8;
 const MAX_LEASE_BYTES = 30;
 
 /**
- * The content of a backup file, in the format that etcd-backup.ts describes. It names no storage version, because etcd rejects versions
- * above its own, and nothing in the file needs a recent one.
+ * The content of a backup file, in the format that etcd-backup.ts describes. It names no storage
+ * version, because etcd rejects versions above its own, and nothing in the file needs a recent one.
  *
  * @param recordBytes KvStateMachine.bytes at the moment of the view
  * @throws DamageError
  */
-export async function* backupChunks(view: View, recordBytes: number): AsyncGenerator<Buffer, undefined> {
+export async function* backupChunks(
+  view: View,
+  recordBytes: number,
+): AsyncGenerator<Buffer, undefined> {
   const state = await loadState(view);
   const leases = await loadTable(view, 'lease', decodeLeaseRecord);
   const buckets: Record<string, Bucket> = {
     key: {
       maxPairs: state.revisionRecords + 1,
-      maxBytes: recordBytes + state.revisionRecords * (MAX_REVISION_BYTES - REVISION_BYTES) + MAX_REVISION_BYTES,
+      maxBytes:
+        recordBytes +
+        state.revisionRecords * (MAX_REVISION_BYTES - REVISION_BYTES) +
+        MAX_REVISION_BYTES,
       maxKeyBytes: MAX_REVISION_BYTES,
       pages: changePairs(view, state),
     },
@@ -43,7 +49,9 @@ export async function* backupChunks(view: View, recordBytes: number): AsyncGener
     ...authBuckets(await loadTable(view, 'auth', decodeAuthRecord)),
     meta: bucketOf(compactionPairs(state)),
   };
-  for (const name of ['alarm', 'cluster', 'members', 'members_removed']) buckets[name] = bucketOf([]);
+  for (const name of ['alarm', 'cluster', 'members', 'members_removed']) {
+    buckets[name] = bucketOf([]);
+  }
   yield* withHash(bboltChunks(buckets));
 }
 
@@ -64,7 +72,8 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
     }
   }
   for await (const page of view.scan('revision')) yield pairsOf(page);
-  // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup from its last record.
+  // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup
+  // from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }
 
@@ -78,9 +87,11 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
   const users: Pair[] = [];
   const roles: Pair[] = [];
   for (const record of records) {
-    if (record.kind === 'user') users.push([Buffer.from(record.user.name), encodeUser(record.user)]);
-    else if (record.kind === 'role') roles.push([Buffer.from(record.role.name), Role.encode(record.role)]);
-    else {
+    if (record.kind === 'user') {
+      users.push([Buffer.from(record.user.name), encodeUser(record.user)]);
+    } else if (record.kind === 'role') {
+      roles.push([Buffer.from(record.role.name), Role.encode(record.role)]);
+    } else {
       const revision = Buffer.alloc(8);
       revision.writeBigUInt64BE(BigInt(record.settings.revision));
       settings.push([Buffer.from('authEnabled'), Buffer.of(record.settings.isEnabled ? 1 : 0)]);
@@ -92,7 +103,10 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
 
 /** If the two differ, etcd completes the compaction at its start. */
 function compactionPairs(state: StateRecord): Pair[] {
-  const revisions = { finishedCompactRev: state.finishedCompactRevision, scheduledCompactRev: state.compactRevision };
+  const revisions = {
+    finishedCompactRev: state.finishedCompactRevision,
+    scheduledCompactRev: state.compactRevision,
+  };
   return Object.entries(revisions)
     .filter(([, revision]) => revision !== NEVER_COMPACTED)
     .map(([name, revision]) => [Buffer.from(name), revisionKey(revision)]);

@@ -54,7 +54,14 @@ export class StatusReporter {
     return Promise.all(
       this.member.members().map(async ({ id, name, peerURLs, clientURLs, isLearner }) => {
         const status = id === this.member.memberId ? this.#status() : await this.#ask(id);
-        return { id, name, peerUrls: [...peerURLs], clientUrls: [...clientURLs], isLearner, status };
+        return {
+          id,
+          name,
+          peerUrls: [...peerURLs],
+          clientUrls: [...clientURLs],
+          isLearner,
+          status,
+        };
       }),
     );
   }
@@ -62,7 +69,11 @@ export class StatusReporter {
   async #ask(peer: bigint): Promise<MemberStatus | undefined> {
     const { memberId, electionTimeoutMs } = this.member;
     const request = { case: 'status', value: {} } as const;
-    const reply = await this.peerClient?.callPeer(peer, { originId: memberId, request }, electionTimeoutMs);
+    const reply = await this.peerClient?.callPeer(
+      peer,
+      { originId: memberId, request },
+      electionTimeoutMs,
+    );
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
   }
 

@@ -2,14 +2,17 @@ import { COMMAND_VERSION } from '../kv/commands.js';
 import { MemberError } from './errors.js';
 import type { MemberOptions } from './options.js';
 
-/** The version of the commands that a member understands. Tests let a member act as an older or newer build. */
+/**
+ * The version of the commands that a member understands. Tests let a member act as an older or
+ * newer build.
+ */
 export function commandVersionOf({ tuning }: Pick<MemberOptions, 'tuning'>): number {
   return tuning?.commandVersion ?? COMMAND_VERSION;
 }
 
 /**
- * A member that does not understand all commands of its cluster could apply them differently from the others. It must stop before that, and
- * must not start again.
+ * A member that does not understand all commands of its cluster could apply them differently from
+ * the others. It must stop before that, and must not start again.
  *
  * @param used the version of the cluster, see MemberTable
  * @throws MemberError MEMBER_OUTDATED
@@ -18,7 +21,8 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
   if (used <= understood) return;
   throw new MemberError(
     'MEMBER_OUTDATED',
-    `the cluster uses commands of version ${used}, this build understands them up to version ${understood}: ` +
+    `the cluster uses commands of version ${used}, ` +
+      `this build understands them up to version ${understood}: ` +
       'start this member with the version of the other members. Its data are intact',
   );
 }

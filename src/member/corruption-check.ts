@@ -17,8 +17,9 @@ const MAX_TRIES = 10;
 const UNKNOWN_MEMBER = 0n;
 
 /**
- * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT for those that differ from a
- * majority. Only a user can clear it. On all members: answers the requests of a leader that compares.
+ * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT
+ * for those that differ from a majority. Only a user can clear it. On all members: answers the
+ * requests of a leader that compares.
  */
 export class CorruptionChecker {
   #comparedAt: number;
@@ -35,7 +36,10 @@ export class CorruptionChecker {
     this.#comparedAt = this.#compactionComparedAt = member.clock.now();
   }
 
-  /** Starts a comparison if one is due: of the current key spaces, or of what the last compaction has kept. */
+  /**
+   * Starts a comparison if one is due: of the current key spaces, or of what the last compaction
+   * has kept.
+   */
   step(): void {
     const { clock, isLeader, revision, compactRevision, options } = this.member;
     if (options.comparison === undefined || !isLeader || this.#isUnderWay) return;
@@ -44,7 +48,10 @@ export class CorruptionChecker {
     if (intervalMs !== null && now - this.#comparedAt >= intervalMs) {
       this.#comparedAt = now;
       this.#compare(revision);
-    } else if (compactionIntervalMs !== null && now - this.#compactionComparedAt >= compactionIntervalMs) {
+    } else if (
+      compactionIntervalMs !== null &&
+      now - this.#compactionComparedAt >= compactionIntervalMs
+    ) {
       this.#compactionComparedAt = now;
       if (compactRevision > this.#equalThrough) this.#compare(compactRevision);
     }
@@ -57,7 +64,8 @@ export class CorruptionChecker {
     try {
       return { hash: await this.member.hashKV(revision) };
     } catch {
-      return { hash: undefined }; // the revision is compacted or not applied yet, or a snapshot replaces the data
+      // The revision is compacted or not applied yet, or a snapshot replaces the data.
+      return { hash: undefined };
     } finally {
       this.#isAnswering = false;
     }
@@ -71,7 +79,10 @@ export class CorruptionChecker {
     requestHashes(member, peerClient, revision, MAX_TRIES)
       .then(({ own, peers }) => {
         const clusterSize = member.members().length;
-        const corrupt = membersThatDiffer([{ memberId: member.memberId, hash: own }, ...peers], clusterSize);
+        const corrupt = membersThatDiffer(
+          [{ memberId: member.memberId, hash: own }, ...peers],
+          clusterSize,
+        );
         for (const id of corrupt) this.#raiseAlarm(id);
         if (corrupt.length > 0) return;
         logger.debug({ revision, peers: peers.length }, 'finished peer corruption check');
@@ -88,9 +99,14 @@ export class CorruptionChecker {
     const { logger } = member;
     if (member.applier.kv.alarms.find(AlarmType.corrupt, memberId)) return;
     logger.error({ differing: memberId.toString(16) }, 'found data inconsistency between members');
-    const command = encodeAlarmCommand({ action: AlarmAction.activate, memberId, type: AlarmType.corrupt }, false);
+    const command = encodeAlarmCommand(
+      { action: AlarmAction.activate, memberId, type: AlarmType.corrupt },
+      false,
+    );
     member.propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
-      if (error) logger.warn({ err: error }, 'the alarm CORRUPT could not be raised, trying again later');
+      if (error) {
+        logger.warn({ err: error }, 'the alarm CORRUPT could not be raised, trying again later');
+      }
     });
   }
 }
@@ -102,12 +118,16 @@ export interface MemberHash {
 }
 
 /**
- * The members that differ from a majority, or UNKNOWN_MEMBER if members differ, but no majority is equal.
+ * The members that differ from a majority, or UNKNOWN_MEMBER if members differ, but no majority is
+ * equal.
  *
  * @param hashes of the same revision and compact revision
  * @param clusterSize number of members in the cluster, including those without a hash
  */
-export function membersThatDiffer(hashes: readonly MemberHash[], clusterSize: number): readonly MemberId[] {
+export function membersThatDiffer(
+  hashes: readonly MemberHash[],
+  clusterSize: number,
+): readonly MemberId[] {
   const counts = new Map<number, number>();
   for (const { hash } of hashes) counts.set(hash.hash, (counts.get(hash.hash) ?? 0) + 1);
   if (counts.size <= 1) return [];
@@ -123,25 +143,35 @@ export type ComparedMember = Pick<
 >;
 
 /**
- * Compares the data on disk of a starting member with its peers, before the member participates in consensus. Ignores peers that cannot
- * be reached, lag behind, or have another compact revision.
+ * Compares the data on disk of a starting member with its peers, before the member participates in
+ * consensus. Ignores peers that cannot be reached, lag behind, or have another compact revision.
  *
  * @throws InconsistentError when a peer has another hash
  */
-export async function checkBeforeStart(member: ComparedMember, peerClient: PeerClient): Promise<void> {
+export async function checkBeforeStart(
+  member: ComparedMember,
+  peerClient: PeerClient,
+): Promise<void> {
   const { logger, timeoutMs, memberId, revision } = member;
   logger.info({ timeoutMs }, 'starting initial corruption check');
   const { own, peers } = await requestHashes(member, peerClient, revision, 1);
   const differing = peers.filter(({ hash }) => hash.hash !== own.hash);
   for (const peer of differing) {
-    const fields = { peer: peer.memberId.toString(16), revision, hash: own.hash, peerHash: peer.hash.hash };
+    const fields = {
+      peer: peer.memberId.toString(16),
+      revision,
+      hash: own.hash,
+      peerHash: peer.hash.hash,
+    };
     logger.warn(fields, 'found different hash values from remote peer');
   }
   if (differing.length > 0) throw new InconsistentError(memberId);
   logger.info({ peers: peers.length }, 'initial corruption checking passed; no corruption');
 }
 
-/** The hash of the member itself, and of all peers that have the same revision and compact revision. */
+/**
+ * The hash of the member itself, and of all peers that have the same revision and compact revision.
+ */
 async function requestHashes(
   member: ComparedMember,
   peerClient: PeerClient,
@@ -152,12 +182,18 @@ async function requestHashes(
   const ask = async (peer: MemberId): Promise<MemberHash | null> => {
     for (let left = tries; left > 0 && !member.isStopped; left--) {
       if (left < tries) await member.clock.sleep(RETRY_MS);
-      const call = { originId: member.memberId, request: { case: 'hash', value: { revision } } } as const;
+      const call = {
+        originId: member.memberId,
+        request: { case: 'hash', value: { revision } },
+      } as const;
       const reply = await peerClient.callPeer(peer, call, member.timeoutMs);
       const hash = reply?.response?.case === 'hash' ? reply.response.value.hash : undefined;
       if (hash?.compactRevision === own.compactRevision) return { memberId: peer, hash };
     }
-    member.logger.warn({ peer: peer.toString(16), revision }, 'cannot fetch comparable hash from remote peer');
+    member.logger.warn(
+      { peer: peer.toString(16), revision },
+      'cannot fetch comparable hash from remote peer',
+    );
     return null;
   };
   const ids = member.members().map(({ id }) => id);

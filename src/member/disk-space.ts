@@ -7,28 +7,41 @@ import type { DiskSpaceResponse } from '../rpc/generated/raftkv.raft.js';
 import { MemberError } from './errors.js';
 import type { Member } from './member.js';
 
-/** The disk has enough space again when this many times the reserve is free. A compaction of LevelDB changes the free space less. */
+/**
+ * The disk has enough space again when this many times the reserve is free. A compaction of LevelDB
+ * changes the free space less.
+ */
 const RECOVERED = 1.5;
 /**
- * With less than this part of the reserve the member stops, unless the cluster needs it. A compaction of LevelDB temporarily needs up to
- * 64 MiB. A member starts only with the same free space (MIN_FREE_BYTES_TO_START), so that it does not stop again at once.
+ * With less than this part of the reserve the member stops, unless the cluster needs it. A
+ * compaction of LevelDB temporarily needs up to 64 MiB. A member starts only with the same free
+ * space (MIN_FREE_BYTES_TO_START), so that it does not stop again at once.
  */
 const STOP_PART = 0.5;
-/** Voters that have not responded for this many election timeouts count as down. Before that, they may be restarting. */
+/**
+ * Voters that have not responded for this many election timeouts count as down. Before that, they
+ * may be restarting.
+ */
 const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
- * Checks the free space on the disk of this member. Below the reserve the member logs a warning, and asks the other voters whether they
- * have enough space. If they are a majority without this member, it stops before a write fails. Otherwise the cluster needs this member,
- * and NoSpaceAlarm rejects writes.
+ * Checks the free space on the disk of this member. Below the reserve the member logs a warning,
+ * and asks the other voters whether they have enough space. If they are a majority without this
+ * member, it stops before a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm
+ * rejects writes.
  */
 export class DiskSpace {
   /** Less than the reserve is free, or was free and the disk has not recovered yet. */
   isLow = false;
   #lacksMajority = false;
-  /** When too few voters responded for the first time (clock, ms). Null: enough respond, or it does not matter. */
+  /**
+   * When too few voters responded for the first time (clock, ms). Null: enough respond, or it does
+   * not matter.
+   */
   #silentSince: number | null = null;
-  /** Free space for the log, for elections, and for requests that delete data. 0 disables the check. */
+  /**
+   * Free space for the log, for elections, and for requests that delete data. 0 disables the check.
+   */
   readonly reserveBytes: number;
 
   constructor(
@@ -61,19 +74,25 @@ export class DiskSpace {
     const { member } = this;
     const { raft } = member.node;
     const isExhausted = this.freeBytes < STOP_PART * this.reserveBytes;
-    const answers = await Promise.all(raft.peers.map(async (voter) => ({ voter, hasSpace: await this.#ask(voter) })));
+    const answers = await Promise.all(
+      raft.peers.map(async (voter) => ({ voter, hasSpace: await this.#ask(voter) })),
+    );
     const withSpace = answers.filter(({ hasSpace }) => hasSpace === true).map(({ voter }) => voter);
     const majority = majorityOf(raft.configuration.voters.length);
     const now = member.clock.now();
     // Without a leader, this member may be partitioned itself.
     const isSilent = isExhausted && withSpace.length < majority && raft.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
-    const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * member.electionTimeoutMs;
-    this.#lacksMajority = areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
+    const areDown =
+      now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * member.electionTimeoutMs;
+    this.#lacksMajority =
+      areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
     if (!isExhausted || withSpace.length < majority || member.isStopped) return;
     if (member.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);
-    const text = `only ${free} MiB of disk space are free; free more space and restart the member, it then catches up`;
+    const text =
+      `only ${free} MiB of disk space are free; free more space and restart the member, ` +
+      'it then catches up';
     member.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
@@ -98,7 +117,11 @@ export class DiskSpace {
   async #ask(voter: MemberId): Promise<boolean | null> {
     const { memberId, electionTimeoutMs } = this.member;
     const request = { case: 'diskSpace', value: {} } as const;
-    const reply = await this.peerClient?.callPeer(voter, { originId: memberId, request }, electionTimeoutMs);
+    const reply = await this.peerClient?.callPeer(
+      voter,
+      { originId: memberId, request },
+      electionTimeoutMs,
+    );
     return reply?.response?.case === 'diskSpace' ? reply.response.value.hasSpace : null;
   }
 

@@ -1,6 +1,9 @@
 import { RaftkvError } from '../lib/errors.js';
 
-/** A request to a member has failed, or the member must stop. api/errors.ts maps each code to the gRPC status and text of etcd. */
+/**
+ * A request to a member has failed, or the member must stop. api/errors.ts maps each code to the
+ * gRPC status and text of etcd.
+ */
 export class MemberError extends RaftkvError {
   constructor(
     readonly code: MemberErrorCode,
@@ -16,23 +19,26 @@ export class InconsistentError extends RaftkvError {
   readonly code = 'MEMBER_INCONSISTENT';
 
   constructor(memberId: bigint) {
-    super(`${memberId.toString(16)} found data inconsistency with peers; see docs/operating.md, "Members that differ"`);
+    super(
+      `${memberId.toString(16)} found data inconsistency with peers; see docs/operating.md, ` +
+        '"Members that differ"',
+    );
   }
 }
 
 /**
- * | code                          | was a write applied?                                                 |
- * |-------------------------------|----------------------------------------------------------------------|
- * | MEMBER_TIMEOUT                | unknown                                                              |
- * | MEMBER_TIMEOUT_LEADER_FAILURE | unknown; the leader changed during the request                       |
- * | MEMBER_LEADER_CHANGED         | no: another entry replaced it                                        |
- * | MEMBER_NO_LEADER              | no                                                                   |
- * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended                                  |
- * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended                                  |
- * | MEMBER_TOO_MANY_WATCHES       | does not concern writes                                              |
- * | MEMBER_REPAIRING              | no                                                                   |
- * | MEMBER_STOPPED                | unknown for a pending write; no for a new one                        |
- * | all other codes               | no: the request was rejected, or is not a write                      |
+ * | code                          | was a write applied?                            |
+ * |-------------------------------|-------------------------------------------------|
+ * | MEMBER_TIMEOUT                | unknown                                         |
+ * | MEMBER_TIMEOUT_LEADER_FAILURE | unknown; the leader changed during the request  |
+ * | MEMBER_LEADER_CHANGED         | no: another entry replaced it                   |
+ * | MEMBER_NO_LEADER              | no                                              |
+ * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended             |
+ * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended             |
+ * | MEMBER_TOO_MANY_WATCHES       | does not concern writes                         |
+ * | MEMBER_REPAIRING              | no                                              |
+ * | MEMBER_STOPPED                | unknown for a pending write; no for a new one   |
+ * | all other codes               | no: the request was rejected, or is not a write |
  */
 export type MemberErrorCode =
   | 'MEMBER_TIMEOUT'
@@ -49,17 +55,26 @@ export type MemberErrorCode =
   | 'MEMBER_REMOVED'
   /** The member has lost its data directory. It stops, or does not start. */
   | 'MEMBER_DATA_LOST'
-  /** The key space is damaged, and the member waits for a snapshot of the leader. Other members can answer. */
+  /**
+   * The key space is damaged, and the member waits for a snapshot of the leader. Other members can
+   * answer.
+   */
   | 'MEMBER_REPAIRING'
   /** The key space is damaged. The member stops, and replaces it at its next start. */
   | 'MEMBER_DATA_DAMAGED'
-  /** The disk is almost full, and the other members have a majority without this one. The member stops. */
+  /**
+   * The disk is almost full, and the other members have a majority without this one. The member
+   * stops.
+   */
   | 'MEMBER_DISK_FULL'
   /** A backup was read so slowly that it kept too much compacted history on disk. */
   | 'MEMBER_BACKUP_EXPIRED'
   /** The data directory is a copy, or an older state of it was restored. The member stops. */
   | 'MEMBER_DATA_COPIED'
-  /** The cluster uses commands that this build does not understand. The member stops, or does not start. */
+  /**
+   * The cluster uses commands that this build does not understand. The member stops, or does not
+   * start.
+   */
   | 'MEMBER_OUTDATED'
   /** The cluster to join has another id than expected, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'

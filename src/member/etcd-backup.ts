@@ -9,9 +9,9 @@ import {
   userKey,
 } from '../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
+import type { Key } from '../kv/key.js';
 import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../kv/load.js';
-import type { Key } from '../kv/key.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
 import type { KvWrite, Revision } from '../kv/ports.js';
 import { chunkWrites, decodeChunk, type StoredChange } from '../kv/revision-chunks.js';
@@ -24,14 +24,17 @@ import { BboltFile, type Pair } from '../storage/bbolt.js';
 import { SnapshotStreamError } from '../storage/errors.js';
 
 /*
- * Reads backups; backup.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4 to 3.7:
+ * Reads backups; backup.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4
+ * to 3.7:
  *
- *   key        revision: main (8 bytes), `_`, sub (8), for a deletion also `t`   mvccpb.KeyValue; for a deletion only the key
- *   lease      id (8 bytes)                                                      leasepb.Lease
- *   auth       authEnabled, authRevision                                         1 byte, 8 bytes
- *   authUsers  name                                                              authpb.User
- *   authRoles  name                                                              authpb.Role
- *   meta       scheduledCompactRev, finishedCompactRev and others                a revision as in `key`
+ *   key        revision: main (8 bytes), `_`, sub (8),     mvccpb.KeyValue; for a deletion
+ *              for a deletion also `t`                     only the key
+ *   lease      id (8 bytes)                                leasepb.Lease
+ *   auth       authEnabled, authRevision                   1 byte, 8 bytes
+ *   authUsers  name                                        authpb.User
+ *   authRoles  name                                        authpb.Role
+ *   meta       scheduledCompactRev, finishedCompactRev     a revision as in `key`
+ *              and others
  *
  * The members, the alarms and the version of the cluster are not restored. Numbers are big-endian.
  */
@@ -44,7 +47,10 @@ const DELETION = 0x74;
 /** Leaves room for new revisions below 2^53. The same limit applies to other counters. */
 const MAX_REVISION = 2 ** 52 + 2 ** 51;
 
-/** The log of the new cluster starts after this entry. The positions in the old log have no meaning for it. */
+/**
+ * The log of the new cluster starts after this entry. The positions in the old log have no meaning
+ * for it.
+ */
 export const FIRST_ENTRY = { index: 1, term: 1 };
 
 export interface BackupReading {
@@ -52,7 +58,11 @@ export interface BackupReading {
   readonly skipHashCheck?: boolean;
 }
 
-/** Verifies the SHA-256 of a backup, and keeps it open while `use` runs. @throws SnapshotStreamError, or an error of the file system */
+/**
+ * Verifies the SHA-256 of a backup, and keeps it open while `use` runs.
+ *
+ * @throws SnapshotStreamError, or an error of the file system
+ */
 export async function withBackup<T>(
   path: string,
   { skipHashCheck }: BackupReading,
@@ -64,8 +74,12 @@ export async function withBackup<T>(
     if (!skipHashCheck) await checkHash(path);
     return await use(new EtcdBackup(file));
   } catch (cause) {
-    if (!(cause instanceof SnapshotStreamError || cause instanceof MalformedMessageError)) throw cause;
-    throw new SnapshotStreamError(`${path}: ${cause.message}; take it again, or use another`, { cause });
+    if (!(cause instanceof SnapshotStreamError || cause instanceof MalformedMessageError)) {
+      throw cause;
+    }
+    throw new SnapshotStreamError(`${path}: ${cause.message}; take it again, or use another`, {
+      cause,
+    });
   } finally {
     file?.close();
   }
@@ -76,7 +90,10 @@ export function verifyBackup(path: string): Promise<number> {
   return withBackup(path, {}, ({ revision }) => revision);
 }
 
-/** Verifies all records of a backup, and returns what `etcdutl snapshot status` prints. Needs memory for the names of all keys. */
+/**
+ * Verifies all records of a backup, and returns what `etcdutl snapshot status` prints. Needs memory
+ * for the names of all keys.
+ */
 export function inspectBackup(path: string, reading: BackupReading = {}): Promise<BackupStatus> {
   return withBackup(path, reading, (backup) => backup.status());
 }
@@ -97,13 +114,22 @@ export class EtcdBackup {
   readonly #leases = new Set<bigint>();
   #revisionRecords = 0;
   #hasRoot = false;
-  /** Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a later change deletes the key. */
+  /**
+   * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
+   * later change deletes the key.
+   */
   readonly #orphans = new Map<Key, Revision>();
 
   constructor(file: BboltFile) {
     this.#file = file;
-    if (!file.has('key')) throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
-    this.revision = Math.max(FIRST_REVISION, this.#compactRevision(), mainOrNever(file.last('key')?.[0]));
+    if (!file.has('key')) {
+      throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
+    }
+    this.revision = Math.max(
+      FIRST_REVISION,
+      this.#compactRevision(),
+      mainOrNever(file.last('key')?.[0]),
+    );
     if (this.revision > MAX_REVISION) {
       throw new SnapshotStreamError(`its revision ${this.revision} is above ${MAX_REVISION}`);
     }
@@ -132,13 +158,16 @@ export class EtcdBackup {
       appliedTerm: FIRST_ENTRY.term,
       revision: this.revision,
       compactRevision: this.#compactRevision(),
-      // The member compacts again after its start: the old one may have been interrupted, and etcd keeps some deletions that raftkv removes.
+      // The member compacts again after its start: the old one may have been interrupted, and etcd
+      // keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#revisionRecords,
     };
   }
 
-  /** @param keepsHistory false: the caller marks all revisions as compacted, so some may be missing */
+  /**
+   * @param keepsHistory false: the caller marks all revisions as compacted, so some may be missing
+   */
   *writes(keepsHistory: boolean): Iterable<KvWrite[]> {
     yield* this.#records(keepsHistory);
     yield* this.#withoutLease();
@@ -146,23 +175,35 @@ export class EtcdBackup {
 
   *#records(keepsHistory: boolean): Iterable<KvWrite[]> {
     // The leases come first, because the keys refer to them.
-    for (const page of this.#file.pages('lease')) yield page.map(([key, value]) => this.#lease(key, value));
-    const history = new HistoryCheck(keepsHistory ? this.#compactRevision() : this.revision, this.revision);
+    for (const page of this.#file.pages('lease')) {
+      yield page.map(([key, value]) => this.#lease(key, value));
+    }
+    const history = new HistoryCheck(
+      keepsHistory ? this.#compactRevision() : this.revision,
+      this.revision,
+    );
     for (const page of this.#file.pages('key')) {
       const changes = changesOf(page);
       for (const change of changes) history.add(change);
       yield this.#chunks(changes);
     }
     history.end();
-    for (const page of this.#file.pages('authUsers')) yield page.map(([name, value]) => this.#user(name, value));
-    for (const page of this.#file.pages('authRoles')) yield page.map(([name, value]) => this.#role(name, value));
+    for (const page of this.#file.pages('authUsers')) {
+      yield page.map(([name, value]) => this.#user(name, value));
+    }
+    for (const page of this.#file.pages('authRoles')) {
+      yield page.map(([name, value]) => this.#role(name, value));
+    }
     yield [this.#settings()];
   }
 
   /** Reads below this revision are rejected. */
   #compactRevision(): number {
     const names = ['scheduledCompactRev', 'finishedCompactRev'];
-    return Math.max(NEVER_COMPACTED, ...names.map((name) => mainOrNever(this.#value('meta', name))));
+    return Math.max(
+      NEVER_COMPACTED,
+      ...names.map((name) => mainOrNever(this.#value('meta', name))),
+    );
   }
 
   /** From a bucket with few pairs. */
@@ -176,7 +217,9 @@ export class EtcdBackup {
   #lease(key: Buffer, value: Buffer): KvWrite {
     const { id, ttlSeconds } = BackupLease.decode(value);
     if (key.length !== 8 || key.readBigInt64BE() !== id) throw inconsistent('lease', key);
-    if (id === NO_LEASE || ttlSeconds < 0 || ttlSeconds > MAX_LEASE_TTL_SECONDS) throw inconsistent('lease', key);
+    if (id === NO_LEASE || ttlSeconds < 0 || ttlSeconds > MAX_LEASE_TTL_SECONDS) {
+      throw inconsistent('lease', key);
+    }
     this.#leases.add(id);
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex: FIRST_ENTRY.index });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
@@ -193,8 +236,8 @@ export class EtcdBackup {
   }
 
   /**
-   * Writes the remaining keys with a missing lease again, without it. Etcd keeps such keys too, and logs an error. A member of raftkv would
-   * not start.
+   * Writes the remaining keys with a missing lease again, without it. Etcd keeps such keys too, and
+   * logs an error. A member of raftkv would not start.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
@@ -207,7 +250,11 @@ export class EtcdBackup {
       if (!changes.some(isOrphan)) continue;
       // A chunk cannot be overwritten, so those of this page are removed first.
       yield chunksOf(changes).map((write) => ({ ...write, value: null }));
-      yield chunksOf(changes.map((one) => (isOrphan(one) ? { ...one, kv: { ...one.kv, lease: NO_LEASE } } : one)));
+      yield chunksOf(
+        changes.map((one) =>
+          isOrphan(one) ? { ...one, kv: { ...one.kv, lease: NO_LEASE } } : one,
+        ),
+      );
     }
   }
 
@@ -219,9 +266,13 @@ export class EtcdBackup {
       isEnabled,
       revision: revision?.length === 8 ? Math.max(1, Number(revision.readBigUInt64BE())) : 1,
     };
-    if (settings.revision > MAX_REVISION) throw new SnapshotStreamError(`its auth revision is above ${MAX_REVISION}`);
+    if (settings.revision > MAX_REVISION) {
+      throw new SnapshotStreamError(`its auth revision is above ${MAX_REVISION}`);
+    }
     if (isEnabled && !this.#hasRoot) {
-      throw new SnapshotStreamError('authentication is enabled, but there is no user root with the role root');
+      throw new SnapshotStreamError(
+        'authentication is enabled, but there is no user root with the role root',
+      );
     }
     return this.#auth(SETTINGS_KEY, AuthSettings.encode(settings));
   }
@@ -241,10 +292,12 @@ export class EtcdBackup {
 
   #role(key: Buffer, value: Buffer): KvWrite {
     const name = nameOf('role', key);
-    const permissions = EtcdRole.decode(value).keyPermission.map(({ permType: type, ...range }) => ({
-      type,
-      ...range,
-    }));
+    const permissions = EtcdRole.decode(value).keyPermission.map(
+      ({ permType: type, ...range }) => ({
+        type,
+        ...range,
+      }),
+    );
     return this.#auth(roleKey(name), Role.encode({ name, permissions }));
   }
 
@@ -261,7 +314,10 @@ function nameOf(kind: 'user' | 'role', name: Buffer): string {
   return name.toString();
 }
 
-/** Changes are in order. After the compact revision none is missing: watches read one after the other. */
+/**
+ * Changes are in order. After the compact revision none is missing: watches read one after the
+ * other.
+ */
 class HistoryCheck {
   #last: Revision = { main: FIRST_REVISION, sub: Infinity };
 
@@ -310,7 +366,10 @@ function changesOf(page: readonly Pair[]): Change[] {
   return records.map(([revision, value]) => {
     const { main, sub, isDeletion } = revisionOf(revision);
     const kv = decodeKeyValue(value);
-    const isValidPut = kv.modRevision === main && isCount(kv.createRevision, main) && isCount(kv.version, MAX_REVISION);
+    const isValidPut =
+      kv.modRevision === main &&
+      isCount(kv.createRevision, main) &&
+      isCount(kv.version, MAX_REVISION);
     if (kv.key === '' || !(isDeletion || isValidPut)) throw inconsistent('revision', revision);
     return { main, sub, kv: isDeletion ? { ...kv, version: 0 } : kv };
   });
@@ -322,7 +381,11 @@ function isCount(number: number, max: number): boolean {
 
 function chunksOf(changes: readonly Change[]): KvWrite[] {
   const encode = ({ main, sub, kv }: Change): StoredChange => {
-    return { main, sub, kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease) };
+    return {
+      main,
+      sub,
+      kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease),
+    };
   };
   return [...chunkWrites(changes.map(encode))];
 }

@@ -10,7 +10,10 @@ import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../stora
 import { MemberError } from './errors.js';
 import { openMemberDisk } from './member-disk.js';
 
-/** Added to the number of the last start. The log may hold later starts, if this directory is an older copy. */
+/**
+ * Added to the number of the last start. The log may hold later starts, if this directory is an
+ * older copy.
+ */
 const SKIPPED_STARTS = 2 ** 32;
 
 export interface ForceOptions {
@@ -32,20 +35,25 @@ export interface Forced {
 }
 
 /**
- * Creates a new cluster with one member from the data of that member. Use it after the majority of the old cluster is
- * permanently lost. All entries in the log become committed, including those that the old cluster had not committed yet.
- * Writes that only the lost members had stored are lost. The new cluster has a new id, so that it ignores members of the old
- * cluster that come back.
+ * Creates a new cluster with one member from the data of that member. Use it after the majority of
+ * the old cluster is permanently lost. All entries in the log become committed, including those
+ * that the old cluster had not committed yet. Writes that only the lost members had stored are
+ * lost. The new cluster has a new id, so that it ignores members of the old cluster that come back.
  *
- * The other members are removed by entries appended to the log, one per member, as a leader would do. The member's marker file
- * records the progress: after a crash the next call starts again.
+ * The other members are removed by entries appended to the log, one per member, as a leader would
+ * do. The member's marker file records the progress: after a crash the next call starts again.
  *
- * Rejects with DamageError if the directory has no member, and with MEMBER_REMOVED if the member was removed from its cluster.
+ * Rejects with DamageError if the directory has no member, and with MEMBER_REMOVED if the member
+ * was removed from its cluster.
  */
 export async function forceNewCluster(disk: Disk, options: ForceOptions): Promise<Forced> {
   const marker = await readMemberMarker(disk);
   if (marker === null || !marker.created) {
-    throw new DamageError(disk.path, 'no member has its data here', 'give the data directory of a member');
+    throw new DamageError(
+      disk.path,
+      'no member has its data here',
+      'give the data directory of a member',
+    );
   }
   const { memberId } = marker;
   const previous = marker.forced;
@@ -61,7 +69,11 @@ export async function forceNewCluster(disk: Disk, options: ForceOptions): Promis
   const isBegun = previous?.stage === 'begun';
   const clusterId = isBegun ? marker.clusterId : options.newClusterId;
   const formerClusterId = isBegun ? previous.formerClusterId : marker.clusterId;
-  const forced = (stage: 'begun' | 'done') => ({ ...marker, clusterId, forced: { formerClusterId, stage } });
+  const forced = (stage: 'begun' | 'done') => ({
+    ...marker,
+    clusterId,
+    forced: { formerClusterId, stage },
+  });
   const left = await removeOtherMembers(disk, marker, forced('begun'), options);
   await writeMemberMarker(disk, forced('done'));
   return { kind: 'done', memberId, clusterId, formerClusterId, left };
@@ -73,7 +85,10 @@ async function removeOtherMembers(
   begun: MemberMarker,
   { bootId, logger = silentLogger }: ForceOptions,
 ): Promise<readonly MemberId[]> {
-  const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk, { logger, isAlone: true });
+  const store = await openMemberDisk({ memberId, clusterId, initialMembers: [] }, disk, {
+    logger,
+    isAlone: true,
+  });
   try {
     const { hardState, snapshot, entries } = store.loaded;
     const log = new RaftLog(snapshot, entries);
@@ -85,15 +100,18 @@ async function removeOtherMembers(
         'the member was removed from its cluster, or has not received its data yet',
       );
     }
-    // After the checks, so that a rejected member can return to its cluster. Before the log changes, because a member that is a
-    // majority by itself must never use the id of the old cluster.
+    // After the checks, so that a rejected member can return to its cluster. Before the log
+    // changes, because a member that is a majority by itself must never use the id of the old
+    // cluster.
     await writeMemberMarker(disk, begun);
     // The data may have been refused in the old cluster. The new one has no others.
     await store.raftStore.saveStarts({
       published: store.raftStore.starts.published + SKIPPED_STARTS,
       isRefused: false,
     });
-    const changes: MemberChange[] = learners.includes(memberId) ? [{ kind: 'promote', id: memberId }] : [];
+    const changes: MemberChange[] = learners.includes(memberId)
+      ? [{ kind: 'promote', id: memberId }]
+      : [];
     changes.push(...others.map((id): MemberChange => ({ kind: 'remove', id })));
     if (changes.length === 0) return others;
     // A new term: this member has not voted for another candidate in it.
@@ -102,17 +120,28 @@ async function removeOtherMembers(
     let configuration = log.configuration;
     for (const [sequence, change] of changes.entries()) {
       configuration = withChange(configuration, change);
-      const payload = encodeCommand(CommandKind.changeMember, bootId, sequence + 1, encodeMemberChange(change));
+      const payload = encodeCommand(
+        CommandKind.changeMember,
+        bootId,
+        sequence + 1,
+        encodeMemberChange(change),
+      );
       newEntries.push(makeEntry(log.lastIndex + 1 + sequence, term, payload, configuration));
     }
-    await store.raftStore.save({ hardState: { currentTerm: term, votedFor: memberId }, entries: newEntries });
+    await store.raftStore.save({
+      hardState: { currentTerm: term, votedFor: memberId },
+      entries: newEntries,
+    });
     return others;
   } finally {
     await store.close();
   }
 }
 
-function withChange({ voters, learners }: Configuration, { kind, id }: MemberChange): Configuration {
+function withChange(
+  { voters, learners }: Configuration,
+  { kind, id }: MemberChange,
+): Configuration {
   const without = (ids: readonly MemberId[]) => ids.filter((memberId) => memberId !== id);
   const promoted = kind === 'promote' ? [id] : [];
   return {

@@ -3,7 +3,11 @@ import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
 import { bytesOf, type Key } from '../kv/key.js';
 import type { KvResult } from '../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../kv/wire/responses.js';
-import { LeaseGrantRequest, LeaseRevokeRequest, LeaseStatus } from '../rpc/generated/etcdserverpb.js';
+import {
+  LeaseGrantRequest,
+  LeaseRevokeRequest,
+  LeaseStatus,
+} from '../rpc/generated/etcdserverpb.js';
 import type { LeaseTimeRequest, LeaseTimesRequest } from '../rpc/generated/raftkv.raft.js';
 import type { WireWriter } from '../rpc/wire.js';
 import {
@@ -58,7 +62,10 @@ export class Leases {
     const minimum = minLeaseTtlSeconds(this.member.electionTimeoutMs);
     // The state machine rejects a TTL that is too large, because it must check for alarms first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
-    const granted = { ttlSeconds: Math.max(minimum, requested), id: id === 0n ? this.#randomId() : id };
+    const granted = {
+      ttlSeconds: Math.max(minimum, requested),
+      id: id === 0n ? this.#randomId() : id,
+    };
     const request = LeaseGrantRequest.encode({ TTL: granted.ttlSeconds, ID: granted.id });
     const { revision } = await this.#propose(CommandKind.leaseGrant, request, call);
     return { ...granted, revision };
@@ -77,7 +84,11 @@ export class Leases {
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
   }
 
-  async timeToLive(id: LeaseId, withKeys: boolean, call: CallContext = {}): Promise<LeaseTimeToLive> {
+  async timeToLive(
+    id: LeaseId,
+    withKeys: boolean,
+    call: CallContext = {},
+  ): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
     await this.member.linearizableRead(); // this member may lag behind the leader
     let grantedTtlSeconds = 0;
@@ -89,10 +100,16 @@ export class Leases {
       const lease = ttlSeconds < 0 ? undefined : kv.leases.find(id);
       grantedTtlSeconds = lease?.ttlSeconds ?? 0;
       const { revision } = kv;
-      const body = lease && withKeys ? yield* encodeInSteps([...lease.keys], writeKey, budget) : EMPTY_BODY;
+      const body =
+        lease && withKeys ? yield* encodeInSteps([...lease.keys], writeKey, budget) : EMPTY_BODY;
       return { revision, body };
     });
-    return { ttlSeconds: grantedTtlSeconds === 0 ? -1 : ttlSeconds, grantedTtlSeconds, keys, revision };
+    return {
+      ttlSeconds: grantedTtlSeconds === 0 ? -1 : ttlSeconds,
+      grantedTtlSeconds,
+      keys,
+      revision,
+    };
   }
 
   /** Requires read permission for the keys of all leases, as in etcd. */
@@ -122,7 +139,9 @@ export class Leases {
       if (member.isStopped) return;
       this.#lessor.step();
       const now = member.clock.now();
-      for (const pending of this.#pending) if (pending.deadline <= now) this.#end(pending, this.#timeout());
+      for (const pending of this.#pending) {
+        if (pending.deadline <= now) this.#end(pending, this.#timeout());
+      }
       this.#send();
     }
   }
@@ -136,14 +155,18 @@ export class Leases {
   }
 
   /**
-   * Resolves with the response of the leader: see LeaseTimesResponse. All requests of one turn of the event loop share a message. They are
-   * idempotent, so those without a response are repeated until the deadline.
+   * Resolves with the response of the leader: see LeaseTimesResponse. All requests of one turn of
+   * the event loop share a message. They are idempotent, so those without a response are repeated
+   * until the deadline.
    */
   #askLeader(request: LeaseTimeRequest, { remainingMs = Infinity }: CallContext): Promise<number> {
     const { clock, isStopped, timeoutMs } = this.member;
     if (isStopped) throw stopped();
     if (this.#pending.size >= MAX_WAITING_LEASE_REQUESTS) {
-      throw new MemberError('MEMBER_TOO_MANY_REQUESTS', `${this.#pending.size} lease requests are already pending`);
+      throw new MemberError(
+        'MEMBER_TOO_MANY_REQUESTS',
+        `${this.#pending.size} lease requests are already pending`,
+      );
     }
     return promised((done) => {
       const pending = { request, deadline: clock.now() + Math.min(timeoutMs, remainingMs), done };
@@ -176,7 +199,10 @@ export class Leases {
   }
 
   async #forward(leases: LeaseTimeRequest[]): Promise<readonly number[] | undefined> {
-    const response = await this.member.node.forwardRequest({ case: 'leaseTimes', value: { leases } });
+    const response = await this.member.node.forwardRequest({
+      case: 'leaseTimes',
+      value: { leases },
+    });
     return response?.case === 'leaseTimes' ? response.value.ttlSeconds : undefined;
   }
 
@@ -185,8 +211,9 @@ export class Leases {
   }
 
   #timeout(): MemberError {
-    if (this.member.node.raft.leaderId === null)
+    if (this.member.node.raft.leaderId === null) {
       return new MemberError('MEMBER_NO_LEADER', 'the cluster has no leader');
+    }
     return new MemberError('MEMBER_TIMEOUT', 'the leader did not respond in time');
   }
 
@@ -197,7 +224,10 @@ export class Leases {
   }
 }
 
-/** The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. A lease outlives the time without a leader. */
+/**
+ * The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. A lease outlives the time without
+ * a leader.
+ */
 export function minLeaseTtlSeconds(electionTimeoutMs: number): number {
   return Math.ceil((1.5 * electionTimeoutMs) / 1000);
 }

@@ -6,12 +6,16 @@ import type { Member } from './member.js';
 
 /** The response for a lease that cannot be renewed and is not removed yet. */
 export const EXPIRING = -2;
-/** Maximum number of leases whose end is proposed and not applied yet: with a step every 100 ms at most 1000 per second, as in etcd. */
+/**
+ * Maximum number of leases whose end is proposed and not applied yet: with a step every 100 ms at
+ * most 1000 per second, as in etcd.
+ */
 const MAX_EXPIRING = 100;
 
 /**
- * Measures the time of leases while this member leads, with its monotonic clock. Before it renews a lease or returns its remaining time, a
- * majority must confirm that this member still leads. A former leader cannot end a lease, because the command has no effect in a later term.
+ * Measures the time of leases while this member leads, with its monotonic clock. Before it renews a
+ * lease or returns its remaining time, a majority must confirm that this member still leads. A
+ * former leader cannot end a lease, because the command has no effect in a later term.
  */
 export class Lessor {
   /** Renewals and expiries by this member as leader, for the metrics. */
@@ -44,16 +48,17 @@ export class Lessor {
   }
 
   /**
-   * Renews leases, or returns their remaining time: see LeaseTimesResponse. Undefined if this member is not the leader, or no majority
-   * confirms it.
+   * Renews leases, or returns their remaining time: see LeaseTimesResponse. Undefined if this
+   * member is not the leader, or no majority confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
     const { barrier, applier, node } = this.member;
     const { currentTerm } = node.raft;
-    // As in etcd, clients can renew their leases while a large command is applied. A lease that is unknown may be granted by an entry
-    // that is still to be applied.
+    // As in etcd, clients can renew their leases while a large command is applied. A lease that is
+    // unknown may be granted by an entry that is still to be applied.
     const canSkipApply = (): boolean =>
-      this.#leads() && requests.every(({ id, isRenewal }) => isRenewal && applier.kv.leases.find(id) !== undefined);
+      this.#leads() &&
+      requests.every(({ id, isRenewal }) => isRenewal && applier.kv.leases.find(id) !== undefined);
     return new Promise((resolve) => {
       barrier.pass((error) => {
         const isConfirmed = error === null && this.#leads() && this.#term === currentTerm;
@@ -69,7 +74,8 @@ export class Lessor {
       const lease = applier.kv.leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
-      if (lease.expiresAt <= now) return EXPIRING; // if this leader is replaced before the lease is removed, it continues to exist
+      // If this leader is replaced before the lease is removed, it continues to exist.
+      if (lease.expiresAt <= now) return EXPIRING;
       this.counts.renewed++;
       this.start(lease);
       return lease.ttlSeconds;
@@ -77,8 +83,9 @@ export class Lessor {
   }
 
   /**
-   * Whether this member leads, and has applied all entries of earlier terms. Then it starts the time of all leases again, and adds an
-   * election timeout, because there may have been no leader for this time. So no lease ends before the TTL that its client received.
+   * Whether this member leads, and has applied all entries of earlier terms. Then it starts the
+   * time of all leases again, and adds an election timeout, because there may have been no leader
+   * for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
     const { node, applier, electionTimeoutMs } = this.member;
@@ -92,7 +99,11 @@ export class Lessor {
 
   #expire(lease: Lease): void {
     this.#expiring.add(lease);
-    const request = LeaseExpire.encode({ term: this.#term, id: lease.id, grantIndex: lease.grantIndex });
+    const request = LeaseExpire.encode({
+      term: this.#term,
+      id: lease.id,
+      grantIndex: lease.grantIndex,
+    });
     this.member.propose(CommandKind.leaseExpire, request, {}, (error) => {
       this.#expiring.delete(lease);
       if (error) this.member.logger.debug({ err: error }, 'lease could not be ended, trying again');

@@ -8,10 +8,10 @@ import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js'
 import { type CallContext, promised } from './api.js';
 import { CorruptionChecker } from './corruption-check.js';
 import { DiskSpace } from './disk-space.js';
-import { NoSpaceAlarm } from './no-space-alarm.js';
 import { MemberError } from './errors.js';
 import type { Member } from './member.js';
 import { MaintenanceMeters } from './meters.js';
+import { NoSpaceAlarm } from './no-space-alarm.js';
 import type { OpenViews } from './open-views.js';
 import type { AutoCompaction } from './options.js';
 import type { SpaceReclaimer } from './space-reclaimer.js';
@@ -19,7 +19,9 @@ import type { SpaceReclaimer } from './space-reclaimer.js';
 /** How often a member runs its maintenance, in ms. */
 export const MAINTENANCE_POLL_MS = 500;
 
-/** Maintenance of one member: alarms, quota, auto compaction, defragmentation, corruption checks. */
+/**
+ * Maintenance of one member: alarms, quota, auto compaction, defragmentation, corruption checks.
+ */
 export class Maintenance {
   /** Durations of maintenance tasks, for the metrics. */
   readonly meters = new MaintenanceMeters();
@@ -39,7 +41,8 @@ export class Maintenance {
     this.corruption = new CorruptionChecker(member, peerClient);
     this.noSpaceAlarm = new NoSpaceAlarm(member, this.disk);
     const { autoCompaction } = member.options;
-    this.#compactor = autoCompaction === undefined ? null : new AutoCompactor(member, autoCompaction);
+    this.#compactor =
+      autoCompaction === undefined ? null : new AutoCompactor(member, autoCompaction);
   }
 
   get quotaBytes(): number | null {
@@ -54,11 +57,19 @@ export class Maintenance {
 
   /** Answers requests of peers about the disk and the key space of this member. */
   async answer({ request }: PeerRequest): Promise<PeerResponse['response']> {
-    if (request?.case === 'diskSpace') return { case: 'diskSpace', value: await this.disk.answer() };
-    return request?.case === 'hash' ? { case: 'hash', value: await this.corruption.answer(request.value) } : undefined;
+    if (request?.case === 'diskSpace') {
+      return { case: 'diskSpace', value: await this.disk.answer() };
+    }
+    return request?.case === 'hash'
+      ? { case: 'hash', value: await this.corruption.answer(request.value) }
+      : undefined;
   }
 
-  /** Active alarms, as this member has applied them. @param type an AlarmType; 0 or absent: all types */
+  /**
+   * Active alarms, as this member has applied them.
+   *
+   * @param type an AlarmType; 0 or absent: all types
+   */
   alarms(type?: number): readonly Alarm[] {
     return this.member.applier.kv.alarms.list(type);
   }
@@ -78,7 +89,9 @@ export class Maintenance {
    * defragmentation wait for the same one.
    */
   defragment(): Promise<void> {
-    return (this.#defragmentation ??= this.#defragment().finally(() => (this.#defragmentation = null)));
+    return (this.#defragmentation ??= this.#defragment().finally(
+      () => (this.#defragmentation = null),
+    ));
   }
 
   async #defragment(): Promise<void> {
@@ -129,8 +142,9 @@ interface RevisionSample {
 }
 
 /**
- * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with their times, so that a new leader knows
- * the age of each revision. Only the leader compacts. After a start, a member does not know the age of older revisions, and waits.
+ * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
+ * their times, so that a new leader knows the age of each revision. Only the leader compacts. After
+ * a start, a member does not know the age of older revisions, and waits.
  */
 class AutoCompactor {
   readonly #samples: RevisionSample[] = [];
@@ -142,7 +156,8 @@ class AutoCompactor {
     private readonly member: Member,
     private readonly policy: AutoCompaction,
   ) {
-    this.#intervalMs = policy.mode === 'periodic' ? intervalMs(policy.retentionMs) : REVISION_INTERVAL_MS;
+    this.#intervalMs =
+      policy.mode === 'periodic' ? intervalMs(policy.retentionMs) : REVISION_INTERVAL_MS;
   }
 
   /** Compacts history if it is time. Called every MAINTENANCE_POLL_MS. */
@@ -157,8 +172,14 @@ class AutoCompactor {
     const request = CompactionRequest.encode({ revision: target });
     this.member.propose(CommandKind.compact, request, { caller: TRUSTED }, (error) => {
       this.#isUnderWay = false;
-      if (error) logger.debug({ err: error, revision: target }, 'auto compaction failed; it will be repeated');
-      else logger.info({ revision: target }, 'compacted history automatically');
+      if (error) {
+        logger.debug(
+          { err: error, revision: target },
+          'auto compaction failed; it will be repeated',
+        );
+      } else {
+        logger.info({ revision: target }, 'compacted history automatically');
+      }
     });
   }
 
@@ -174,23 +195,34 @@ class AutoCompactor {
   }
 }
 
-/** A tenth of the retention and at most six minutes. Longer if there would be more than MAX_SAMPLES. */
+/**
+ * A tenth of the retention and at most six minutes. Longer if there would be more than MAX_SAMPLES.
+ */
 function intervalMs(retentionMs: number): number {
   return Math.max(Math.min(retentionMs, HOUR_MS) / 10, retentionMs / MAX_SAMPLES);
 }
 
-/** Resolves when the compaction at `revision` has removed the old revisions from the disk. As in etcd, this has no timeout. */
+/**
+ * Resolves when the compaction at `revision` has removed the old revisions from the disk. As in
+ * etcd, this has no timeout.
+ */
 export async function untilCompacted(member: Member, revision: number): Promise<void> {
   while (member.applier.kv.compaction.flushed < revision) {
     if (member.isStopped) {
-      throw new MemberError('MEMBER_STOPPED', 'the history is compacted, but the member stopped before it was removed');
+      throw new MemberError(
+        'MEMBER_STOPPED',
+        'the history is compacted, but the member stopped before it was removed',
+      );
     }
     await member.clock.sleep(FLUSH_POLL_MS);
   }
 }
 
 const FLUSH_POLL_MS = 100;
-/** Applied changes are written to disk after this time, in ms, or when they have reached FLUSH_BYTES. */
+/**
+ * Applied changes are written to disk after this time, in ms, or when they have reached
+ * FLUSH_BYTES.
+ */
 export const FLUSH_INTERVAL_MS = 500;
 const FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
@@ -200,8 +232,8 @@ export const COMPACTION_STEP_KEYS = 1000;
 const COMPACTION_PAUSE_MS = 1;
 
 /**
- * Runs as long as the member: writes applied changes to the store of the state machine in the background, and removes compacted
- * history in small steps.
+ * Runs as long as the member: writes applied changes to the store of the state machine in the
+ * background, and removes compacted history in small steps.
  */
 export async function runFlusher(member: Member): Promise<void> {
   const { clock } = member;
@@ -232,7 +264,9 @@ export async function runFlusher(member: Member): Promise<void> {
 function compactionStep({ clock, applier, maintenance, options }: Member): boolean {
   if (!applier.kv.compaction.hasWork) return false;
   const begunAt = clock.now();
-  const hasHistoryLeft = applier.kv.compactionStep(options.tuning?.compactionStepKeys ?? COMPACTION_STEP_KEYS);
+  const hasHistoryLeft = applier.kv.compactionStep(
+    options.tuning?.compactionStepKeys ?? COMPACTION_STEP_KEYS,
+  );
   maintenance.meters.onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);
   return hasHistoryLeft;
 }

@@ -4,8 +4,8 @@ import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { hexId } from '../lib/ids.js';
-import { SnapshotExpiredError } from '../raft/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
+import { SnapshotExpiredError } from '../raft/errors.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
@@ -38,27 +38,40 @@ export interface OpenOptions {
 }
 
 /**
- * Opens the data of a member, or creates them in an empty data directory. Rejects if they are damaged. Exception: if only the
- * key space is damaged and there are other voters, a snapshot from the leader can replace it.
+ * Opens the data of a member, or creates them in an empty data directory. Rejects if they are
+ * damaged. Exception: if only the key space is damaged and there are other voters, a snapshot from
+ * the leader can replace it.
  */
-export async function openMemberDisk(identity: Identity, disk: Disk, options: OpenOptions = {}): Promise<MemberDisk> {
+export async function openMemberDisk(
+  identity: Identity,
+  disk: Disk,
+  options: OpenOptions = {},
+): Promise<MemberDisk> {
   const { memberId, clusterId } = identity;
   const { logger = silentLogger } = options;
   const marker = await readMemberMarker(disk);
-  if (!marker?.created) await createMember(identity, disk);
-  else if (marker.clusterId !== clusterId || marker.memberId !== memberId) {
+  if (!marker?.created) {
+    await createMember(identity, disk);
+  } else if (marker.clusterId !== clusterId || marker.memberId !== memberId) {
     throw new OtherMemberError(
-      `data directory ${disk.path} belongs to member ${hexId(marker.memberId)} of cluster ${hexId(marker.clusterId)}, ` +
+      `data directory ${disk.path} belongs to member ${hexId(marker.memberId)} of cluster ` +
+        `${hexId(marker.clusterId)}, ` +
         `expected member ${hexId(memberId)} of cluster ${hexId(clusterId)}`,
     );
   }
   const raftStore = await RaftStoreOnDisk.open(disk, logger);
-  const keySpace = new KeySpace(disk, raftStore.generation, await KvStateMachine.open(NO_DATA), logger);
+  const keySpace = new KeySpace(
+    disk,
+    raftStore.generation,
+    await KvStateMachine.open(NO_DATA),
+    logger,
+  );
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {
     const loaded = await raftStore.load();
     const log = new RaftLog(loaded.snapshot, loaded.entries);
-    const isAlone = options.isAlone === true || log.configuration.voters.every((voter) => voter === memberId);
+    const isAlone =
+      options.isAlone === true || log.configuration.voters.every((voter) => voter === memberId);
     if (isAlone) await keySpace.rewriteIfDamaged(() => raftStore.install(log.marker, true));
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
@@ -69,7 +82,10 @@ export async function openMemberDisk(identity: Identity, disk: Disk, options: Op
   }
 }
 
-/** A member that joins a cluster has no initial members: its key space is empty until it receives a snapshot. */
+/**
+ * A member that joins a cluster has no initial members: its key space is empty until it receives a
+ * snapshot.
+ */
 function createMember(
   { memberId, clusterId, initialMembers, joinedMembers = [] }: Identity,
   disk: Disk,
@@ -88,13 +104,21 @@ function createMember(
   });
 }
 
-const unavailable = () => new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
+const unavailable = () =>
+  new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
 
 function backupExpired(reason: string): MemberError {
-  return new MemberError('MEMBER_BACKUP_EXPIRED', `the backup was ended because ${reason}; start it again`);
+  return new MemberError(
+    'MEMBER_BACKUP_EXPIRED',
+    `the backup was ended because ${reason}; start it again`,
+  );
 }
 
-const NO_DATA: KvStore = { get: () => undefined, write: () => Promise.reject(unavailable()), async *scan() {} };
+const NO_DATA: KvStore = {
+  get: () => undefined,
+  write: () => Promise.reject(unavailable()),
+  async *scan() {},
+};
 
 /** Called before the log switches to a snapshot: afterwards there is no way back. */
 async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): Promise<void> {
@@ -109,11 +133,15 @@ function isDamage(error: unknown): error is DamageError | DamagedStoreError {
 }
 
 /**
- * The state machine with its database. There is one way to replace them, for a member that joins, lags behind or has damaged data: a
- * snapshot is written to the database of the next generation, and one write of the log (RaftStore.install) switches to it.
+ * The state machine with its database. There is one way to replace them, for a member that joins,
+ * lags behind or has damaged data: a snapshot is written to the database of the next generation,
+ * and one write of the log (RaftStore.install) switches to it.
  */
 export class KeySpace {
-  /** Found or recorded before the start. Until a snapshot is installed, `kv` is empty and rejects reads, and `index` counts as applied. */
+  /**
+   * Found or recorded before the start. Until a snapshot is installed, `kv` is empty and rejects
+   * reads, and `index` counts as applied.
+   */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
   /** Called when a read finds damage later. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
@@ -142,8 +170,13 @@ export class KeySpace {
   async rewriteIfDamaged(install: () => Promise<void>): Promise<void> {
     const found = await this.#recordedDamage();
     if (found === null) return;
-    this.logger.warn({ found }, 'the key space was found damaged, copying its records to a new database');
-    const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), { create: false });
+    this.logger.warn(
+      { found },
+      'the key space was found damaged, copying its records to a new database',
+    );
+    const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
+      create: false,
+    });
     let copy: IncomingSnapshot | null = null;
     try {
       copy = await SnapshotWriter.open(this.disk, this.#otherDatabase);
@@ -159,7 +192,10 @@ export class KeySpace {
     this.generation++;
   }
 
-  /** Loads the state machine, or sets `damage`. Rejects if the log has lost entries: a snapshot does not bring them back. */
+  /**
+   * Loads the state machine, or sets `damage`. Rejects if the log has lost entries: a snapshot does
+   * not bring them back.
+   */
   async open({ marker, lastIndex }: RaftLog): Promise<void> {
     const { path } = this.disk;
     try {
@@ -171,7 +207,10 @@ export class KeySpace {
       const kv = await this.#load();
       const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
       if (kv.appliedIndex < marker.index || lacksMembers) {
-        throw new DamageError(path, `the key space is older than the log, which begins after entry ${marker.index}`);
+        throw new DamageError(
+          path,
+          `the key space is older than the log, which begins after entry ${marker.index}`,
+        );
       }
       this.kv = kv;
     } catch (error) {
@@ -181,18 +220,25 @@ export class KeySpace {
       await this.close();
     }
     if (this.kv.appliedIndex > lastIndex) {
-      const found = `the key space holds entries through ${this.kv.appliedIndex}, but the log ends with ${lastIndex}`;
+      const found =
+        `the key space holds entries through ${this.kv.appliedIndex}, ` +
+        `but the log ends with ${lastIndex}`;
       throw new DamageError(path, `${found}: saved entries are gone`);
     }
     await this.disk.remove(this.#otherDatabase);
   }
 
   /** Opens a snapshot of the flushed data. */
-  async openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot> {
+  async openSnapshot(
+    configurationAt: (index: LogIndex) => Configuration,
+  ): Promise<OutgoingSnapshot> {
     const view = this.#view();
     const { appliedIndex: index, appliedTerm: term } = await loadState(view).catch(this.#rethrow);
     const marker = { index, term, configuration: configurationAt(index) };
-    return { marker, ...this.#stream(view, snapshotChunks(view), (reason) => new SnapshotExpiredError(reason)) };
+    return {
+      marker,
+      ...this.#stream(view, snapshotChunks(view), (reason) => new SnapshotExpiredError(reason)),
+    };
   }
 
   /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
@@ -202,10 +248,15 @@ export class KeySpace {
   }
 
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
-    return SnapshotWriter.open(this.disk, this.#otherDatabase, (store) => checkPosition(store, marker));
+    return SnapshotWriter.open(this.disk, this.#otherDatabase, (store) =>
+      checkPosition(store, marker),
+    );
   }
 
-  /** Called when the log has switched to the received snapshot. Returns its state machine, which the caller assigns to `kv`. */
+  /**
+   * Called when the log has switched to the received snapshot. Returns its state machine, which the
+   * caller assigns to `kv`.
+   */
   async loadSnapshot(): Promise<KvStateMachine> {
     await this.close();
     this.generation++;
@@ -217,11 +268,15 @@ export class KeySpace {
     return this.disk.sizeOf(kvDatabase(this.generation));
   }
 
-  /** Runs a task on the database of `kv`. Resolves to null if the database is closed before its end. */
+  /**
+   * Runs a task on the database of `kv`. Resolves to null if the database is closed before its end.
+   */
   async withStore<T>(task: (store: KvStoreOnDisk) => Promise<T>): Promise<T | null> {
     const store = this.#store;
     if (store === null) return null;
-    return task(store).catch((thrown: unknown) => (store === this.#store ? this.#rethrow(thrown) : null));
+    return task(store).catch((thrown: unknown) =>
+      store === this.#store ? this.#rethrow(thrown) : null,
+    );
   }
 
   async close(): Promise<void> {
@@ -243,7 +298,9 @@ export class KeySpace {
   }
 
   async #load(): Promise<KvStateMachine> {
-    this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), { create: false });
+    this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
+      create: false,
+    });
     return KvStateMachine.open(this.#store, { onDamage: (error) => this.#report(error) });
   }
 
@@ -253,7 +310,11 @@ export class KeySpace {
   }
 
   /** @param expired makes the error for the reader of a view that has kept too much */
-  #stream(view: KvView, chunks: AsyncGenerator<Buffer, undefined>, expired: (reason: string) => Error): Backup {
+  #stream(
+    view: KvView,
+    chunks: AsyncGenerator<Buffer, undefined>,
+    expired: (reason: string) => Error,
+  ): Backup {
     const store = this.#store;
     if (store === null) throw unavailable();
     const open: OpenView = new OpenView(this.kv, store, async () => {
@@ -262,8 +323,10 @@ export class KeySpace {
       await view.close();
     });
     this.views.add(open);
-    // The installation of a snapshot closes the database with its views. That is no fault of the disk.
-    const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : unavailable());
+    // The installation of a snapshot closes the database with its views. That is no fault of the
+    // disk.
+    const onError = (thrown: unknown) =>
+      this.#rethrow(store === this.#store ? thrown : unavailable());
     const nextChunk = async (): Promise<Buffer | null> => {
       if (open.expiry !== null) throw expired(open.expiry);
       open.onRead();
@@ -284,10 +347,14 @@ export class KeySpace {
     if (!isDamage(cause)) return cause;
     this.damageRecorded ??= this.disk
       .writeFile(damageFile(kvDatabase(this.generation)), Buffer.from(`${cause.message}\n`))
-      .catch((err: unknown) => this.logger.error({ err }, 'the data directory does not record the damage'));
+      .catch((err: unknown) =>
+        this.logger.error({ err }, 'the data directory does not record the damage'),
+      );
     const text =
-      'the key space is damaged; start the member again. It gets a copy from the leader. A single member ' +
-      'repairs it if all records are intact, and otherwise needs a backup: see docs/operating.md, "Damaged data"';
+      'the key space is damaged; start the member again. It gets a copy from the leader. ' +
+      'A single member ' +
+      'repairs it if all records are intact, and otherwise needs a backup: ' +
+      'see docs/operating.md, "Damaged data"';
     const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
     this.onDamage(error);
     return error;

@@ -13,8 +13,14 @@ export interface MemberPorts {
   readonly logger: Logger;
   /** Called with the addresses of the peers at the start and after each change. */
   readonly onPeers?: (peers: readonly PeerAddress[]) => void;
-  /** Called once, after the member has stopped because of an error. The code is MEMBER_REMOVED if it was removed from the cluster. */
+  /**
+   * Called once, after the member has stopped because of an error. The code is MEMBER_REMOVED if it
+   * was removed from the cluster.
+   */
   readonly onFailure: (error: Error) => void;
-  /** Called after the data were loaded, before the member participates in the cluster. If it rejects, the member does not start. */
+  /**
+   * Called after the data were loaded, before the member participates in the cluster. If it
+   * rejects, the member does not start.
+   */
   readonly beforeStart?: (member: Member) => Promise<void>;
 }

@@ -1,18 +1,18 @@
 import { capabilityRefusal, type Command, CommandKind, encodeCommand } from '../kv/commands.js';
-import { type MemberRecord, membersText } from '../kv/members.js';
 import type { KeySpaceHash } from '../kv/hash.js';
+import { type MemberRecord, membersText } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
-import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
+import type { Condition } from '../lib/condition.js';
+import { type RaftkvError } from '../lib/errors.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
+import { RaftNode } from '../raft/node.js';
+import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
 import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
-import type { Condition } from '../lib/condition.js';
-import { type RaftkvError } from '../lib/errors.js';
-import { RaftNode } from '../raft/node.js';
 import {
   type AuthApi,
   type Backup,
@@ -24,27 +24,32 @@ import {
   type LeaseTimeToLive,
   type MemberApi,
   type MemberStatus,
+  promised,
+  TRUSTED,
   type Watch,
   type WatchListener,
   type WatchRequest,
-  promised,
-  TRUSTED,
 } from './api.js';
-import { StatusReporter, memberStatus } from './cluster-status.js';
-import { commandVersionOf, requireUpToDate } from './command-version.js';
 import type { AppliedWaiters } from './applied-waiters.js';
 import { Applier } from './applier.js';
-import { AS_ROOT, authOf, withRevision, Tokens } from './auth.js';
-import { MemberError } from './errors.js';
-import { Membership, REMOVED_TEXT, transferLeadership } from './membership/membership.js';
-import { MemberStarts } from './membership/member-starts.js';
+import { AS_ROOT, authOf, Tokens, withRevision } from './auth.js';
 import { runPublisher } from './background-tasks.js';
+import { memberStatus, StatusReporter } from './cluster-status.js';
+import { commandVersionOf, requireUpToDate } from './command-version.js';
+import { MemberError } from './errors.js';
 import { Leases } from './leases.js';
 import { Maintenance, runFlusher, untilCompacted } from './maintenance.js';
-import { openMemberDisk, type MemberDisk } from './member-disk.js';
+import { type MemberDisk, openMemberDisk } from './member-disk.js';
 import type { MemberPorts } from './member-ports.js';
+import { MemberStarts } from './membership/member-starts.js';
+import { Membership, REMOVED_TEXT, transferLeadership } from './membership/membership.js';
 import { type MemberMeters, metersOf } from './meters.js';
-import { DEFAULT_MAX_LEARNERS, DEFAULT_TOKEN_TTL_MS, requestTimeoutMs, type MemberOptions } from './options.js';
+import {
+  DEFAULT_MAX_LEARNERS,
+  DEFAULT_TOKEN_TTL_MS,
+  type MemberOptions,
+  requestTimeoutMs,
+} from './options.js';
 import { OWN_COMMANDS, PendingProposals, writeRefusal } from './proposals.js';
 import { Queries, ReadBarrier, runHash } from './reads.js';
 import { metricNameOf, RequestDurations } from './request-durations.js';
@@ -58,7 +63,10 @@ export type { MemberPorts };
 /** How often requests that have timed out are ended, in ms. */
 const TIMEOUT_POLL_MS = 100;
 
-/** One member of a cluster: consensus, state machine and disk. The daemon, embedded nodes and the simulator all use this class. */
+/**
+ * One member of a cluster: consensus, state machine and disk. The daemon, embedded nodes and the
+ * simulator all use this class.
+ */
 export class Member implements MemberApi {
   readonly node: RaftNode;
   readonly #pending: PendingProposals;
@@ -90,12 +98,17 @@ export class Member implements MemberApi {
     private readonly ports: MemberPorts,
     private readonly disk: MemberDisk,
   ) {
-    // Each part uses only the parts above it while it is constructed. No callback runs before #start().
+    // Each part uses only the parts above it while it is constructed. No callback runs before
+    // #start().
     const { clock, random, peerClient = null, onPeers = () => undefined } = ports;
     const { keySpace } = disk;
     this.timeoutMs = requestTimeoutMs(options);
     this.#pending = new PendingProposals(random.below(2 ** 48 - 1));
-    this.watches = new WatchHub(keySpace.kv, { random, clock, turnChanges: options.tuning?.watchTurnChanges });
+    this.watches = new WatchHub(keySpace.kv, {
+      random,
+      clock,
+      turnChanges: options.tuning?.watchTurnChanges,
+    });
     this.applier = new Applier(keySpace, this.#pending, this.watches, options, ports, {
       onMembers: (command) => this.#onMembers(command),
       onCommandVersion: (version) => this.#onCommandVersion(version),
@@ -128,14 +141,22 @@ export class Member implements MemberApi {
     const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
     this.membership = new Membership(this, this.#pending, { isStrict, maxLearners }, onPeers);
     this.starts = new MemberStarts(this, disk.raftStore, random);
-    this.peerHandler = { ...this.node.peerHandler, callPeer: (request) => this.#answerPeer(request) };
+    this.peerHandler = {
+      ...this.node.peerHandler,
+      callPeer: (request) => this.#answerPeer(request),
+    };
   }
 
-  /** Opens the data directory, creates the member's data if it is empty, and starts. Rejects if the data are damaged beyond repair. */
+  /**
+   * Opens the data directory, creates the member's data if it is empty, and starts. Rejects if the
+   * data are damaged beyond repair.
+   */
   static async start(options: MemberOptions, ports: MemberPorts): Promise<Member> {
     const disk = await openMemberDisk(options, ports.disk, { logger: ports.logger });
     try {
-      if (disk.keySpace.kv.removedMembers.has(options.memberId)) throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
+      if (disk.keySpace.kv.removedMembers.has(options.memberId)) {
+        throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
+      }
       requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
       const member = new Member(options, ports, disk);
       if (member.starts.refusal) throw member.starts.refusal;
@@ -150,11 +171,15 @@ export class Member implements MemberApi {
 
   #start(): void {
     const { keySpace } = this.disk;
-    // Deferred, because it is called during a read, and the callbacks of released clients run synchronously.
+    // Deferred, because it is called during a read, and the callbacks of released clients run
+    // synchronously.
     keySpace.onDamage = (error) => this.clock.defer(() => this.node.raft.fail(error));
     if (keySpace.damage) {
       const { error: err } = keySpace.damage;
-      this.logger.error({ err }, 'the data of this member are damaged, waiting for a snapshot from the leader');
+      this.logger.error(
+        { err },
+        'the data of this member are damaged, waiting for a snapshot from the leader',
+      );
       this.watches.close();
       this.node.requestSnapshot();
     }
@@ -177,7 +202,8 @@ export class Member implements MemberApi {
 
   /** @param command the applied change of members; null after a snapshot was installed */
   #onMembers(command: Command | null): void {
-    if (command === null && !this.isStopped) this.watches.reopen(); // they are closed while the key space is damaged
+    // They are closed while the key space is damaged.
+    if (command === null && !this.isStopped) this.watches.reopen();
     this.#saveKnownMembers();
     this.membership.onApplied(command);
     this.starts.onMembers();
@@ -188,13 +214,17 @@ export class Member implements MemberApi {
     const { raftStore } = this.disk;
     const members = this.peersAndSelf();
     const known = raftStore.knownMembers;
-    const hasSameStarts = members.every(({ start }, place) => start?.id === known[place]?.start?.id);
+    const hasSameStarts = members.every(
+      ({ start }, place) => start?.id === known[place]?.start?.id,
+    );
     if (hasSameStarts && membersText(members) === membersText(known)) return;
     raftStore.saveKnownMembers(members).catch((error: unknown) => this.node.raft.fail(error));
   }
 
   #onCommandVersion(commandVersion: number): void {
-    if (!this.membership.isRemoved(this.memberId)) requireUpToDate(commandVersion, commandVersionOf(this.options));
+    if (!this.membership.isRemoved(this.memberId)) {
+      requireUpToDate(commandVersion, commandVersionOf(this.options));
+    }
     this.logger.info({ commandVersion }, 'enabled the features that all members support');
   }
 
@@ -203,16 +233,22 @@ export class Member implements MemberApi {
     const report = () => this.ports.onFailure(error);
     const { damageRecorded } = this.disk.keySpace;
     // A daemon exits in onFailure. A damaged disk may also hang.
-    if (damageRecorded) void Promise.race([damageRecorded, this.clock.sleep(this.timeoutMs)]).then(report);
-    else report();
+    if (damageRecorded) {
+      void Promise.race([damageRecorded, this.clock.sleep(this.timeoutMs)]).then(report);
+    } else {
+      report();
+    }
   }
 
   async #answerPeer(request: PeerRequest): Promise<PeerResponse | null> {
-    const response = this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
+    const response =
+      this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
     return response ? { memberId: this.memberId, response } : null;
   }
 
-  async #answerForwarded(request: ForwardedRequest['request']): Promise<ForwardedResponse['response']> {
+  async #answerForwarded(
+    request: ForwardedRequest['request'],
+  ): Promise<ForwardedResponse['response']> {
     if (request?.case === 'leaseTimes') {
       const ttlSeconds = await this.#leases.answer(request.value);
       return ttlSeconds && { case: 'leaseTimes', value: { ttlSeconds } };
@@ -310,7 +346,8 @@ export class Member implements MemberApi {
     if (refusal) {
       this.#refusedWrites++;
       const refuse = () => this.ports.clock.defer(() => done(refusal));
-      // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange for the exceptions.
+      // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange
+      // for the exceptions.
       if (refusal.code === 'KV_NO_SPACE') this.maintenance.noSpaceAlarm.afterChange(refuse);
       else refuse();
       return;
@@ -318,9 +355,13 @@ export class Member implements MemberApi {
     const now = this.ports.clock.now();
     const deadline = now + this.timeoutMs;
     call.onStep?.('Send raft proposal');
-    const timed = this.#durations.timed(metricNameOf(kind, request), this.#costs.charge(copiedBytes, done));
+    const timed = this.#durations.timed(
+      metricNameOf(kind, request),
+      this.#costs.charge(copiedBytes, done),
+    );
     const sequence = this.#pending.add(timed, deadline, this.term);
-    // Other members accept the administration of users and roles only with a user (`admitForwardedCommand`).
+    // Other members accept the administration of users and roles only with a user
+    // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
     const payload = encodeCommand(
       kind,
@@ -332,7 +373,9 @@ export class Member implements MemberApi {
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
     const send = (): void => {
       if (this.ports.clock.now() >= sendBefore) return;
-      this.node.propose(payload, sendBefore, (outcome) => this.#pending.onAppendResult(sequence, outcome));
+      this.node.propose(payload, sendBefore, (outcome) =>
+        this.#pending.onAppendResult(sequence, outcome),
+      );
     };
     this.#pending.keep(sequence, payload.length, send);
     send();
@@ -340,7 +383,9 @@ export class Member implements MemberApi {
 
   async compact(request: Uint8Array, call: CallContext = {}): Promise<KvResult> {
     const { physical, revision } = CompactionRequest.decode(request);
-    const result = await promised<KvResult>((done) => this.propose(CommandKind.compact, request, call, done));
+    const result = await promised<KvResult>((done) =>
+      this.propose(CommandKind.compact, request, call, done),
+    );
     if (physical) await untilCompacted(this, revision);
     return result;
   }
@@ -417,7 +462,10 @@ export class Member implements MemberApi {
     return this.applier.kv.members();
   }
 
-  /** Like `members()`, but a member that has not received the data of the cluster yet uses the last known list. */
+  /**
+   * Like `members()`, but a member that has not received the data of the cluster yet uses the last
+   * known list.
+   */
   peersAndSelf(): readonly MemberRecord[] {
     const members = this.members();
     return members.length > 0 ? members : this.disk.raftStore.knownMembers;
@@ -441,7 +489,10 @@ export class Member implements MemberApi {
 
   /** Stops permanently, for example because the member was removed from the cluster. */
   leave(reason: RaftkvError): void {
-    this.ports.logger.warn({ memberId: this.memberId.toString(16), code: reason.code }, reason.message);
+    this.ports.logger.warn(
+      { memberId: this.memberId.toString(16), code: reason.code },
+      reason.message,
+    );
     this.node.raft.stop();
     this.#onFailure(reason);
   }
@@ -455,7 +506,10 @@ export class Member implements MemberApi {
     this.#freeBytes = await this.#reclaimer.freeBytes();
   }
 
-  /** Stops, fails pending requests, and closes the disk, even if it rejects. All acknowledged writes are durable. Idempotent. */
+  /**
+   * Stops, fails pending requests, and closes the disk, even if it rejects. All acknowledged writes
+   * are durable. Idempotent.
+   */
   stop(): Promise<void> {
     return (this.#stopping ??= this.#stop());
   }

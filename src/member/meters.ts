@@ -66,6 +66,9 @@ export function metersOf(
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
-    followers: [...raft.progress].map(([id, { matchIndex }]) => ({ id, lag: raft.log.lastIndex - matchIndex })),
+    followers: [...raft.progress].map(([id, { matchIndex }]) => ({
+      id,
+      lag: raft.log.lastIndex - matchIndex,
+    })),
   };
 }

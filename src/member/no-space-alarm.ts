@@ -13,15 +13,18 @@ const CHANGE_OVERHEAD_BYTES = 256;
 const CLEAR_BELOW = 0.9;
 /** A write is stored in the log, in the key space, and there again by compactions of LevelDB. */
 const COPIES = 3;
-/** The leader clears the alarm of a member that has not responded for this many election timeouts. */
+/**
+ * The leader clears the alarm of a member that has not responded for this many election timeouts.
+ */
 const TIMEOUTS_UNTIL_DOWN = 10;
 /** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
 const MAX_WAITING_WRITES = 16;
 
 /**
- * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory than permitted, or when its disk
- * is almost full and the cluster needs this member. Clears it afterwards. While the alarm is active, the cluster rejects writes that need
- * space. The alarm is replicated, so that all members reject the same writes.
+ * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory
+ * than permitted, or when its disk is almost full and the cluster needs this member. Clears it
+ * afterwards. While the alarm is active, the cluster rejects writes that need space. The alarm is
+ * replicated, so that all members reject the same writes.
  */
 export class NoSpaceAlarm {
   /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
@@ -34,12 +37,16 @@ export class NoSpaceAlarm {
     private readonly disk: DiskSpace,
   ) {}
 
-  /** Reserves space for a write before it is appended to the log. Returns the error if there is too little, and may raise the alarm. */
+  /**
+   * Reserves space for a write before it is appended to the log. Returns the error if there is too
+   * little, and may raise the alarm.
+   */
   reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
     const { disk } = this;
     const cost = request.length + copiedBytes + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;
-    const fitsDisk = disk.freeBytes - COPIES * this.#acceptedBytes >= disk.reserveBytes || !disk.isNeeded;
+    const fitsDisk =
+      disk.freeBytes - COPIES * this.#acceptedBytes >= disk.reserveBytes || !disk.isNeeded;
     if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
     // A single write that does not fit is no reason for an alarm.
@@ -48,13 +55,16 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Calls back when the current change of the alarm is applied or has failed. Calls back at once if there is no change, no leader to apply
-   * it, or too many callbacks wait already.
+   * Calls back when the current change of the alarm is applied or has failed. Calls back at once if
+   * there is no change, no leader to apply it, or too many callbacks wait already.
    */
   afterChange(callback: () => void): void {
     const hasLeader = this.member.node.raft.leaderId !== null;
-    if (hasLeader && this.#waiting !== null && this.#waiting.length < MAX_WAITING_WRITES) this.#waiting.push(callback);
-    else callback();
+    if (hasLeader && this.#waiting !== null && this.#waiting.length < MAX_WAITING_WRITES) {
+      this.#waiting.push(callback);
+    } else {
+      callback();
+    }
   }
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */
@@ -87,8 +97,8 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * A member that was removed or is down cannot clear its own alarm. Writes do not need its disk, and the other members raise their own
-   * alarms.
+   * A member that was removed or is down cannot clear its own alarm. Writes do not need its disk,
+   * and the other members raise their own alarms.
    */
   #clearForMembersDown(): void {
     const { applier, node, clock, memberId, electionTimeoutMs } = this.member;
@@ -100,8 +110,15 @@ export class NoSpaceAlarm {
     }
   }
 
-  /** Without a leader within an election timeout the change is dropped, since its reason may have passed by then. */
-  #set(action: number, why: { readonly reason?: string } = {}, memberId = this.member.memberId): void {
+  /**
+   * Without a leader within an election timeout the change is dropped, since its reason may have
+   * passed by then.
+   */
+  #set(
+    action: number,
+    why: { readonly reason?: string } = {},
+    memberId = this.member.memberId,
+  ): void {
     if (this.#waiting !== null) return;
     const waiting: (() => void)[] = (this.#waiting = []);
     const { member } = this;
@@ -114,9 +131,13 @@ export class NoSpaceAlarm {
     const call = { caller: TRUSTED, remainingMs: member.electionTimeoutMs };
     member.propose(CommandKind.alarm, command, call, (error) => {
       this.#waiting = null;
-      if (error) logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');
-      else if (action === AlarmAction.activate) logger.warn(fields, 'raised alarm NOSPACE, writes are refused');
-      else logger.info(fields, 'cleared alarm NOSPACE');
+      if (error) {
+        logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');
+      } else if (action === AlarmAction.activate) {
+        logger.warn(fields, 'raised alarm NOSPACE, writes are refused');
+      } else {
+        logger.info(fields, 'cleared alarm NOSPACE');
+      }
       for (const callback of waiting) callback();
     });
   }

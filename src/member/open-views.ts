@@ -37,11 +37,16 @@ export class OpenView {
   async limit(now: number, isDiskLow: boolean): Promise<void> {
     this.#idleSince = Math.min(this.#idleSince, now);
     const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
-    // All that was there or was written since, less what is in use now. This includes rewritten chunks and leases.
-    const keptBytes = this.#dataBytes + this.store.writtenBytes - this.#writtenBytes - this.kv.bytes;
-    if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) return;
+    // All that was there or was written since, less what is in use now. This includes rewritten
+    // chunks and leases.
+    const keptBytes =
+      this.#dataBytes + this.store.writtenBytes - this.#writtenBytes - this.kv.bytes;
+    if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) {
+      return;
+    }
     const reason = isDiskLow ? 'the disk is almost full' : 'it was read too slowly';
-    this.expiry = `${reason}, and it kept ${Math.floor(keptBytes / MIB)} MiB of compacted history on disk`;
+    this.expiry =
+      `${reason}, and it kept ${Math.floor(keptBytes / MIB)} MiB of compacted ` + 'history on disk';
     await this.close();
   }
 }

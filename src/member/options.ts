@@ -1,5 +1,5 @@
-import { defaultRaftOptions, type RaftOptions } from '../raft/options.js';
 import type { MemberRecord } from '../kv/members.js';
+import { defaultRaftOptions, type RaftOptions } from '../raft/options.js';
 
 /** Which history to keep: the last `retentionMs`, or the last `retainedRevisions`. */
 export type AutoCompaction =
@@ -14,7 +14,10 @@ export interface ComparisonOptions {
   readonly compactionIntervalMs: number | null;
 }
 
-/** Intervals and sizes without a flag. The simulator varies them, so that short runs reach rare cases. */
+/**
+ * Intervals and sizes without a flag. The simulator varies them, so that short runs reach rare
+ * cases.
+ */
 export interface Tuning {
   /** See FLUSH_INTERVAL_MS. */
   readonly flushIntervalMs?: number;
@@ -37,19 +40,29 @@ export interface MemberOptions {
   /** Published to the cluster after the start. */
   readonly name: string;
   readonly clientURLs: readonly string[];
-  /** The members of a new cluster. Empty if this member joins an existing one. Only the first start uses them. */
+  /**
+   * The members of a new cluster. Empty if this member joins an existing one. Only the first start
+   * uses them.
+   */
   readonly initialMembers: readonly MemberRecord[];
-  /** For a member that joins: the members of the cluster, including itself. Used until the leader has sent a snapshot or entries. */
+  /**
+   * For a member that joins: the members of the cluster, including itself. Used until the leader
+   * has sent a snapshot or entries.
+   */
   readonly joinedMembers?: readonly MemberRecord[];
   readonly raft: RaftOptions;
   /** Maximum size of a write request. */
   readonly maxRequestBytes: number;
   /** Lifetime of an unused simple token. Default: DEFAULT_TOKEN_TTL_MS. */
   readonly tokenTtlMs?: number;
-  /** Maximum size of the key space on disk. If it is exceeded, the cluster rejects puts. Default: no limit. */
+  /**
+   * Maximum size of the key space on disk. If it is exceeded, the cluster rejects puts. Default: no
+   * limit.
+   */
   readonly quotaBytes?: number;
   /**
-   * Maximum memory of the keys and leases (KvStateMachine.memoryBytes). If it is exceeded, the cluster rejects puts. Default: no limit.
+   * Maximum memory of the keys and leases (KvStateMachine.memoryBytes). If it is exceeded, the
+   * cluster rejects puts. Default: no limit.
    */
   readonly maxMemoryBytes?: number;
   /** Rejects membership changes that could cost the cluster its majority. Default: true. */

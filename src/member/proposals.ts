@@ -17,7 +17,10 @@ interface Pending {
   readonly done: Done<KvResult>;
   /** Clock reading (ms). */
   readonly deadline: number;
-  /** The term when it was proposed. If the term has changed at the timeout, the error says that the leader failed. */
+  /**
+   * The term when it was proposed. If the term has changed at the timeout, the error says that the
+   * leader failed.
+   */
   readonly term: number;
   /** A leader has confirmed that it has appended it. */
   isAppended: boolean;
@@ -33,10 +36,12 @@ interface Kept {
 }
 
 /**
- * Proposals of this member that wait for their outcome. When a command is applied, its boot id and sequence identify the proposal.
+ * Proposals of this member that wait for their outcome. When a command is applied, its boot id and
+ * sequence identify the proposal.
  *
- * A proposal is applied at most once. The transport delivers it at most once, and a leader appends it only in the term in which it was
- * sent. Terms never decrease along a log, so it is lost for good when an entry of a later term is applied first. Only then it is sent again.
+ * A proposal is applied at most once. The transport delivers it at most once, and a leader appends
+ * it only in the term in which it was sent. Terms never decrease along a log, so it is lost for
+ * good when an entry of a later term is applied first. Only then it is sent again.
  */
 export class PendingProposals {
   /** Failed proposals: rejected, lost or timed out. */
@@ -59,7 +64,14 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.add(sequence, { done, deadline, term, isAppended: false, sentTerm: 0, kept: null });
+    this.#pending.add(sequence, {
+      done,
+      deadline,
+      term,
+      isAppended: false,
+      sentTerm: 0,
+      kept: null,
+    });
     return sequence;
   }
 
@@ -94,7 +106,9 @@ export class PendingProposals {
     }
   }
 
-  /** Called when a snapshot was installed. It is unknown whether it contains the pending proposals. */
+  /**
+   * Called when a snapshot was installed. It is unknown whether it contains the pending proposals.
+   */
   onSnapshot(): void {
     this.#unseenBefore = this.#nextSequence;
   }
@@ -122,7 +136,13 @@ export class PendingProposals {
 
   /** Sends a proposal again, or fails it, if it certainly was not and will not be committed. */
   #retryOrFailIfLost(sequence: number, pending: Pending): void {
-    if (pending.sentTerm === 0 || pending.sentTerm >= this.#appliedTerm || sequence < this.#unseenBefore) return;
+    if (
+      pending.sentTerm === 0 ||
+      pending.sentTerm >= this.#appliedTerm ||
+      sequence < this.#unseenBefore
+    ) {
+      return;
+    }
     if (pending.isAppended || !pending.kept) {
       const text = 'the leader changed before the proposal was committed';
       this.#end(sequence, pending, new MemberError('MEMBER_LEADER_CHANGED', text));
@@ -136,7 +156,8 @@ export class PendingProposals {
   expire(now: number, currentTerm: number): void {
     for (const [sequence, pending] of this.#pending) {
       if (pending.deadline > now) break;
-      const code = pending.term === currentTerm ? 'MEMBER_TIMEOUT' : 'MEMBER_TIMEOUT_LEADER_FAILURE';
+      const code =
+        pending.term === currentTerm ? 'MEMBER_TIMEOUT' : 'MEMBER_TIMEOUT_LEADER_FAILURE';
       this.#end(sequence, pending, new MemberError(code, 'the proposal was not applied in time'));
     }
   }
@@ -167,7 +188,10 @@ function refusal(error: Error): MemberError {
 
 /** etcd measures a request with its envelope and request id. */
 const PROPOSAL_ENVELOPE_BYTES = 18;
-/** Commands that members propose themselves. `maxRequestBytes` does not apply: a small limit would keep leases from expiring. */
+/**
+ * Commands that members propose themselves. `maxRequestBytes` does not apply: a small limit would
+ * keep leases from expiring.
+ */
 export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
   CommandKind.publishMember,
   CommandKind.leaseExpire,
@@ -196,7 +220,10 @@ export function writeRefusal(
     );
   }
   if (pendingWrites >= MAX_PENDING_WRITES) {
-    return new MemberError('MEMBER_TOO_MANY_REQUESTS', `${pendingWrites} writes wait for their outcome already`);
+    return new MemberError(
+      'MEMBER_TOO_MANY_REQUESTS',
+      `${pendingWrites} writes wait for their outcome already`,
+    );
   }
   if (raft.commitIndex - raft.lastApplied > MAX_APPLY_GAP) {
     return new MemberError(

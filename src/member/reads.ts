@@ -10,9 +10,9 @@ import { Queue } from '../lib/queue.js';
 import type { RaftNode } from '../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { type CallContext, type Done, type FlowControl, promised } from './api.js';
-import { MemberError } from './errors.js';
 import type { AppliedWaiters } from './applied-waiters.js';
 import type { Applier } from './applier.js';
+import { MemberError } from './errors.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** The most reads that may wait until their read index is applied. */
@@ -21,7 +21,10 @@ export const MAX_UNAPPLIED_READS = 50_000;
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;
 
-/** Linearizable reads: waits for a read index, and until the state machine has applied it (Raft dissertation, 6.4). */
+/**
+ * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
+ * dissertation, 6.4).
+ */
 export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
@@ -37,12 +40,17 @@ export class ReadBarrier {
   /**
    * Calls back when everything that was committed before this call is applied here.
    *
-   * @param canSkipApply called when a majority has confirmed the leader, if entries are still to be applied. True: the caller does
-   *   not need them
+   * @param canSkipApply called when a majority has confirmed the leader, if entries are still to be
+   *   applied. True: the caller does not need them
    */
   pass(done: Done<void>, canSkipApply?: () => boolean): void {
     if (this.waiters.size >= MAX_UNAPPLIED_READS) {
-      done(new MemberError('MEMBER_TOO_MANY_REQUESTS', `${this.waiters.size} reads wait to be answered already`));
+      done(
+        new MemberError(
+          'MEMBER_TOO_MANY_REQUESTS',
+          `${this.waiters.size} reads wait to be answered already`,
+        ),
+      );
       return;
     }
     const begunAt = this.clock.now();
@@ -50,14 +58,17 @@ export class ReadBarrier {
     this.node.readIndex(deadline, (readIndex) => {
       if (readIndex === null) this.counts.failed++;
       if (this.clock.now() - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
-      if (readIndex === null) done(errorOf(this.node.raft.stopped ? 'stopped' : 'late'));
-      else if (this.applier.lastApplied >= readIndex || canSkipApply?.() === true) done(null);
-      else
+      if (readIndex === null) {
+        done(errorOf(this.node.raft.stopped ? 'stopped' : 'late'));
+      } else if (this.applier.lastApplied >= readIndex || canSkipApply?.() === true) {
+        done(null);
+      } else {
         this.waiters.add({
           index: readIndex,
           deadline,
           resume: (end) => done(end === 'applied' ? null : errorOf(end)),
         });
+      }
     });
   }
 }
@@ -83,7 +94,10 @@ const UNLIMITED: FlowControl = {
   whenRoom: (run) => run(),
 };
 
-/** Executes reads on what this member has applied: large ones in steps, and no faster than clients receive the responses. */
+/**
+ * Executes reads on what this member has applied: large ones in steps, and no faster than clients
+ * receive the responses.
+ */
 export class Queries {
   readonly #long: LongReads;
   /** Reads of one key do not wait behind those of ranges. */
@@ -132,11 +146,22 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
     };
-    this.#confirmed(isSerializableTxn(txn), call, this.#rangeTurns, this.durations.timed('ReadonlyTxn', done), open);
+    this.#confirmed(
+      isSerializableTxn(txn),
+      call,
+      this.#rangeTurns,
+      this.durations.timed('ReadonlyTxn', done),
+      open,
+    );
   }
 
-  /** Runs any read of what is applied in steps, with the limits of ranges. `read` may begin twice. */
-  inSteps(call: CallContext, read: (kv: KvStateMachine, budget: StepBudget) => Steps<KvResult>): Promise<KvResult> {
+  /**
+   * Runs any read of what is applied in steps, with the limits of ranges. `read` may begin twice.
+   */
+  inSteps(
+    call: CallContext,
+    read: (kv: KvStateMachine, budget: StepBudget) => Steps<KvResult>,
+  ): Promise<KvResult> {
     const open: OpenRead = (kv) => {
       const budget = new StepBudget(0);
       const steps = read(kv, budget);
@@ -149,7 +174,13 @@ export class Queries {
     return promised((done) => this.#begin(call, this.#rangeTurns, done, open));
   }
 
-  #confirmed(isSerializable: boolean, call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+  #confirmed(
+    isSerializable: boolean,
+    call: CallContext,
+    turns: ReadTurns,
+    done: Done<KvResult>,
+    open: OpenRead,
+  ): void {
     if (isSerializable) return this.#begin(call, turns, done, open);
     const onConfirmed = (error: Error | null): void => {
       call.onStep?.('Receive read index');
@@ -182,7 +213,10 @@ export class Queries {
     });
   }
 
-  /** Starts a read that needs several steps, once few others are under way and their results have been received. */
+  /**
+   * Starts a read that needs several steps, once few others are under way and their results have
+   * been received.
+   */
   #beginLong(call: CallContext, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
     if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(call, done, open));
@@ -204,13 +238,27 @@ export class Queries {
 type OpenRead = (kv: KvStateMachine) => SteppedRange;
 
 /** Hashes the key space with its history through `revision`, in steps; 0 means the current one. */
-export function runHash(kv: KvStateMachine, clock: Clock, revision: number, done: Done<KeySpaceHash>): void {
+export function runHash(
+  kv: KvStateMachine,
+  clock: Clock,
+  revision: number,
+  done: Done<KeySpaceHash>,
+): void {
   const read = opened(() => kv.openHash(revision), kv, done);
   if (read) stepThrough(read, clock, UNLIMITED, done, () => undefined);
 }
 
-/** Runs one step in each turn of the event loop, until the read ends or its caller has gone away. Then calls `leave`. */
-function stepThrough<T>(read: SteppedRead<T>, clock: Clock, flow: FlowControl, done: Done<T>, leave: () => void): void {
+/**
+ * Runs one step in each turn of the event loop, until the read ends or its caller has gone away.
+ * Then calls `leave`.
+ */
+function stepThrough<T>(
+  read: SteppedRead<T>,
+  clock: Clock,
+  flow: FlowControl,
+  done: Done<T>,
+  leave: () => void,
+): void {
   if (flow.isCancelled) {
     read.close();
     leave();
@@ -226,7 +274,11 @@ function stepThrough<T>(read: SteppedRead<T>, clock: Clock, flow: FlowControl, d
 }
 
 /** Null if `open` failed. Then `done` was called with the error. */
-function opened<T>(open: (kv: KvStateMachine) => T, kv: KvStateMachine, done: Done<never>): T | null {
+function opened<T>(
+  open: (kv: KvStateMachine) => T,
+  kv: KvStateMachine,
+  done: Done<never>,
+): T | null {
   try {
     return open(kv);
   } catch (error) {
@@ -235,7 +287,9 @@ function opened<T>(open: (kv: KvStateMachine) => T, kv: KvStateMachine, done: Do
   }
 }
 
-/** Null if the read needs more steps; undefined if it failed. Then `done` was called with the error. */
+/**
+ * Null if the read needs more steps; undefined if it failed. Then `done` was called with the error.
+ */
 function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefined {
   try {
     return read.step(STEP_KEYS);
@@ -246,13 +300,19 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefin
   }
 }
 
-/** The most reads with several steps that run at the same time. Each of them holds its partial result in memory. */
+/**
+ * The most reads with several steps that run at the same time. Each of them holds its partial
+ * result in memory.
+ */
 export const MAX_LONG_READS = 4;
 
 /** Limits the number of long reads that run at the same time. The others wait in a queue. */
 export class LongReads {
   #open = 0;
-  readonly #waiting = new WaitingReads<{ readonly call: CallContext; readonly begin: (leave: () => void) => void }>();
+  readonly #waiting = new WaitingReads<{
+    readonly call: CallContext;
+    readonly begin: (leave: () => void) => void;
+  }>();
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
@@ -335,7 +395,9 @@ class ReadTurns {
     this.#isScheduled = true;
     this.clock.defer(() => {
       this.#spentMs = 0;
-      while (!this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) this.#timed(this.#waiting.shift()!);
+      while (!this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) {
+        this.#timed(this.#waiting.shift()!);
+      }
       if (this.#waiting.isEmpty) this.#isScheduled = false;
       else this.#schedule();
     });

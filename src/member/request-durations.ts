@@ -21,7 +21,9 @@ const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, stri
 const AUTH_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(AuthOperation).map(([name, operation]) => [
     operation,
-    name === 'authenticate' ? 'Authenticate' : `Auth${name.charAt(0).toUpperCase()}${name.slice(1)}`,
+    name === 'authenticate'
+      ? 'Authenticate'
+      : `Auth${name.charAt(0).toUpperCase()}${name.slice(1)}`,
   ]),
 );
 
@@ -31,15 +33,18 @@ export function metricNameOf(kind: CommandKind, request: Uint8Array): string {
   return NAMES[kind] ?? 'unknown';
 }
 
-/** How long clients wait for this member, in seconds, by type of request, with the buckets of etcd. */
+/**
+ * How long clients wait for this member, in seconds, by type of request, with the buckets of etcd.
+ */
 export class RequestDurations extends OutcomeHistograms {
   constructor(private readonly clock: Pick<Clock, 'now'>) {
     super(exponentialBounds(0.001, 2, 14));
   }
 
   /**
-   * Returns `done`, and observes the time until it is called. An error of the state machine is a result: a request has failed if it was
-   * not executed, or if that is unknown. Does not refer to the request, which would then stay in memory until the outcome is known.
+   * Returns `done`, and observes the time until it is called. An error of the state machine is a
+   * result: a request has failed if it was not executed, or if that is unknown. Does not refer to
+   * the request, which would then stay in memory until the outcome is known.
    *
    * @param type see metricNameOf
    */

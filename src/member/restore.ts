@@ -1,6 +1,6 @@
+import { type StateRecord, stateWrite } from '../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../kv/members.js';
 import type { KvStore, KvWrite } from '../kv/ports.js';
-import { stateWrite, type StateRecord } from '../kv/load.js';
 import type { Disk } from '../storage/disk.js';
 import { createMemberStore } from '../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY } from './etcd-backup.js';
@@ -15,14 +15,22 @@ export interface RestoreOptions {
   /** All members of the new cluster. */
   readonly members: readonly MemberRecord[];
   /**
-   * Added to the revision of the backup. If it is above 0, all history counts as compacted. So a client that has seen revisions after the
-   * backup gets an error, and not other changes under the same revisions. See `raftkv snapshot restore --bump-revision`.
+   * Added to the revision of the backup. If it is above 0, all history counts as compacted. So a
+   * client that has seen revisions after the backup gets an error, and not other changes under the
+   * same revisions. See `raftkv snapshot restore --bump-revision`.
    */
   readonly bumpRevision: number;
 }
 
-/** Creates a member of a new cluster in an empty data directory. All members must be created from the same backup. */
-export async function restoreMember(disk: Disk, backup: EtcdBackup, options: RestoreOptions): Promise<void> {
+/**
+ * Creates a member of a new cluster in an empty data directory. All members must be created from
+ * the same backup.
+ */
+export async function restoreMember(
+  disk: Disk,
+  backup: EtcdBackup,
+  options: RestoreOptions,
+): Promise<void> {
   const { memberId, clusterId, members } = options;
   const voters = members.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
   const snapshot = { ...FIRST_ENTRY, configuration: { voters, learners: [] } };
@@ -36,7 +44,11 @@ export async function restoreMember(disk: Disk, backup: EtcdBackup, options: Res
   });
 }
 
-async function fill(kv: KvStore, backup: EtcdBackup, { members, bumpRevision }: RestoreOptions): Promise<void> {
+async function fill(
+  kv: KvStore,
+  backup: EtcdBackup,
+  { members, bumpRevision }: RestoreOptions,
+): Promise<void> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;
   for (const writes of backup.writes(bumpRevision === 0)) {

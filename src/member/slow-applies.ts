@@ -7,13 +7,18 @@ import type { Clock } from '../raft/ports.js';
 import { DEFAULT_SLOW_APPLY_MS } from './options.js';
 import { metricNameOf } from './request-durations.js';
 
-const NAMES: ReadonlyMap<number, string> = new Map(Object.entries(CommandKind).map(([name, kind]) => [kind, name]));
+const NAMES: ReadonlyMap<number, string> = new Map(
+  Object.entries(CommandKind).map(([name, kind]) => [kind, name]),
+);
 
 /** Measures how long commands take to apply. Counts and logs those that took too long. */
 export class SlowApplies {
   /** Since the member started. */
   count = 0;
-  /** In seconds, with the buckets of etcd. Includes the reply to the client, and the notification of watches. */
+  /**
+   * In seconds, with the buckets of etcd. Includes the reply to the client, and the notification of
+   * watches.
+   */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
   readonly #log: LimitedLog;
   #begunAt = 0;
@@ -37,17 +42,32 @@ export class SlowApplies {
     const now = this.clock.now();
     const durationMs = now - this.#begunAt;
     this.#begunAt = now;
-    const hasSucceeded = !(outcome instanceof KvError) || outcome.code === 'KV_COMPACTED'; // as in etcd
-    this.durations.observe(metricNameOf(command.kind, command.request), hasSucceeded, durationMs / 1000);
+    // As in etcd.
+    const hasSucceeded = !(outcome instanceof KvError) || outcome.code === 'KV_COMPACTED';
+    this.durations.observe(
+      metricNameOf(command.kind, command.request),
+      hasSucceeded,
+      durationMs / 1000,
+    );
     if (durationMs > this.expectedMs) this.#report(index, durationMs, command, outcome);
   }
 
   #report(index: number, durationMs: number, command: Command, outcome: ApplyOutcome): void {
     this.count++;
     const name = NAMES.get(command.kind) ?? String(command.kind);
-    const result = outcome instanceof KvError ? { error: outcome.message } : { responseBytes: outcome.body.length };
+    const result =
+      outcome instanceof KvError
+        ? { error: outcome.message }
+        : { responseBytes: outcome.body.length };
     const { expectedMs } = this;
-    const fields = { command: name, index, durationMs, expectedMs, requestBytes: command.request.length, ...result };
+    const fields = {
+      command: name,
+      index,
+      durationMs,
+      expectedMs,
+      requestBytes: command.request.length,
+      ...result,
+    };
     this.#log.warn(name, fields, 'apply request took too long');
   }
 }

@@ -6,7 +6,10 @@ import type { KeySpace } from './member-disk.js';
 const MIB = 1024 * 1024;
 /** Less garbage in the whole key space is not worth a search. */
 const MIN_GARBAGE_BYTES = MIB;
-/** A part is rewritten when this much of it is garbage. So at most three bytes are kept for each that is freed. */
+/**
+ * A part is rewritten when this much of it is garbage. So at most three bytes are kept for each
+ * that is freed.
+ */
 const MIN_GARBAGE_PART = 0.25;
 
 /**
@@ -43,7 +46,9 @@ export class SpaceReclaimer {
     const earlierStep = this.#step;
     const measured = await this.measureFreeBytes();
     const step = earlierStep ?? this.#step;
-    return step ? Math.max(measured, Math.min(step.freeBytes, measured + step.neededBytes)) : measured;
+    return step
+      ? Math.max(measured, Math.min(step.freeBytes, measured + step.neededBytes))
+      : measured;
   }
 
   /**
@@ -55,7 +60,12 @@ export class SpaceReclaimer {
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
     const hasGarbage = (await this.keySpace.sizeBytes()) - kv.bytes >= MIN_GARBAGE_BYTES;
-    if (hasGarbage && !(await this.#inTurn((store) => this.#rewriteParts(store, MIN_GARBAGE_PART)))) return false;
+    if (
+      hasGarbage &&
+      !(await this.#inTurn((store) => this.#rewriteParts(store, MIN_GARBAGE_PART)))
+    ) {
+      return false;
+    }
     this.#done = { kv, compaction };
     return hasGarbage;
   }
@@ -63,7 +73,9 @@ export class SpaceReclaimer {
   /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
   async defragment(): Promise<void> {
     const hadSpace = await this.#inTurn(
-      async (store) => (await this.#rewriteParts(store, -Infinity)) && this.#runStep(() => store.compactOtherTables()),
+      async (store) =>
+        (await this.#rewriteParts(store, -Infinity)) &&
+        this.#runStep(() => store.compactOtherTables()),
     );
     if (!hadSpace) throw noSpace();
   }
@@ -88,7 +100,10 @@ export class SpaceReclaimer {
 
   /** Resolves to false, without running the step, if the disk has too little free space. */
   async #runStep(run: () => Promise<void>): Promise<boolean> {
-    const step = { freeBytes: await this.measureFreeBytes(), neededBytes: bytesForStep(this.keySpace.kv.bytes) };
+    const step = {
+      freeBytes: await this.measureFreeBytes(),
+      neededBytes: bytesForStep(this.keySpace.kv.bytes),
+    };
     if (step.freeBytes < step.neededBytes) return false;
     this.#step = step;
     await run().finally(() => (this.#step = null));

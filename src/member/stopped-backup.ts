@@ -28,12 +28,17 @@ export async function backUpStopped(
   log: LogRemains | string,
   write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
 ): Promise<SavedDirectory> {
-  const name = log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(disk);
+  const name =
+    log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(disk);
   const store = await KvStoreOnDisk.open(disk, name, { create: false });
   try {
     const kv = await KvStateMachine.open(store);
-    if (kv.members().length === 0) throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
-    if (log instanceof LogRemains) await applyAll(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm));
+    if (kv.members().length === 0) {
+      throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
+    }
+    if (log instanceof LogRemains) {
+      await applyAll(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm));
+    }
     await write(backupChunks(store, kv.bytes));
     return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };
   } finally {
@@ -48,7 +53,11 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
   if (name === undefined) throw new DamageError(disk.path, 'the key space is missing');
   if (other === undefined) return name;
   const found = `the log, which says whether ${name} or ${other} is in use, cannot be read`;
-  throw new DamageError(disk.path, found, 'move the newer one away, which may be an incomplete snapshot');
+  throw new DamageError(
+    disk.path,
+    found,
+    'move the newer one away, which may be an incomplete snapshot',
+  );
 }
 
 async function applyAll(kv: KvStateMachine, entries: readonly Entry[]): Promise<void> {
@@ -66,7 +75,12 @@ function lossOf(log: LogRemains | string, appliedIndex: number): string | null {
   if (!(log instanceof LogRemains)) return `the log cannot be read; check --wal-dir (${log})`;
   const { lastIndex } = log.state;
   if (appliedIndex < lastIndex) {
-    return `entry ${appliedIndex + 1} of the log is damaged or missing, and the log ends with ${lastIndex}`;
+    return (
+      `entry ${appliedIndex + 1} of the log is damaged or missing, ` +
+      `and the log ends with ${lastIndex}`
+    );
   }
-  return log.hasLostWrites || appliedIndex > lastIndex ? 'the end of the log is incomplete or damaged' : null;
+  return log.hasLostWrites || appliedIndex > lastIndex
+    ? 'the end of the log is incomplete or damaged'
+    : null;
 }

@@ -1,6 +1,6 @@
+import type { Credentials } from '../kv/auth/permissions.js';
 import { KvError } from '../kv/errors.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
-import type { Credentials } from '../kv/auth/permissions.js';
 import type { PutRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { Done } from './api.js';
 import { MemberError } from './errors.js';
@@ -22,11 +22,15 @@ export class WriteCosts {
   ): number | KvError | MemberError {
     const { copiedBytes, refusal } = kv.costOf(write);
     if (copiedBytes <= SMALL_COPY_BYTES && refusal === null) return copiedBytes;
-    // The cost would reveal the size of keys. Only applying the write can deny it: this member may lag.
+    // The cost would reveal the size of keys. Only applying the write can deny it: this member may
+    // lag.
     if (!isPermitted(kv, write, caller)) return 0;
     if (refusal !== null) return refusal;
     if (this.#pendingBytes + copiedBytes <= MAX_PENDING_COPIED_BYTES) return copiedBytes;
-    return new MemberError('MEMBER_TOO_MANY_REQUESTS', `pending writes copy ${this.#pendingBytes} bytes already`);
+    return new MemberError(
+      'MEMBER_TOO_MANY_REQUESTS',
+      `pending writes copy ${this.#pendingBytes} bytes already`,
+    );
   }
 
   /** Counts `bytes` until the returned callback is called instead of `done`. */
@@ -40,7 +44,11 @@ export class WriteCosts {
   }
 }
 
-function isPermitted(kv: KvStateMachine, write: PutRequest | TxnRequest, caller: Credentials | null): boolean {
+function isPermitted(
+  kv: KvStateMachine,
+  write: PutRequest | TxnRequest,
+  caller: Credentials | null,
+): boolean {
   try {
     const permissions = kv.permissionsOf(caller);
     if ('compare' in write) permissions?.checkTxn(write);

@@ -1,7 +1,7 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
+import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
-import type { LoginCounts } from '../api/auth/passwords.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { CallMeter, CallMeters } from '../http2/call-meters.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
@@ -40,10 +40,16 @@ export interface MetricsSources {
   readonly health: { readonly successes: number; readonly failures: number };
 }
 
-/** The interval at which the delay of the event loop is measured. The library's default, 10 ms, would double the CPU time of an idle member. */
+/**
+ * The interval at which the delay of the event loop is measured. The library's default, 10 ms,
+ * would double the CPU time of an idle member.
+ */
 const LAG_TIMER_MS = 200;
 
-/** The metrics of one member. They have etcd's names where etcd has them, so that dashboards and alerts for etcd work. */
+/**
+ * The metrics of one member. They have etcd's names where etcd has them, so that dashboards and
+ * alerts for etcd work.
+ */
 export function metricsPage(sources: MetricsSources): MetricsPage {
   const ofProcess = new Registry();
   collectDefaultMetrics({ register: ofProcess, eventLoopMonitoringPrecision: LAG_TIMER_MS });
@@ -54,7 +60,14 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
 }
 
 /** The metrics without those of the process. */
-export function memberMetrics({ member, disk, peers, calls, clientRequests, ...others }: MetricsSources): string {
+export function memberMetrics({
+  member,
+  disk,
+  peers,
+  calls,
+  clientRequests,
+  ...others
+}: MetricsSources): string {
   const [status, meters] = [member.status(), member.meters()];
   const out = new MetricsText();
   addVersions(out, status);
@@ -70,12 +83,19 @@ export function memberMetrics({ member, disk, peers, calls, clientRequests, ...o
 
 function addVersions(out: MetricsText, { memberId, clusterVersion }: MemberStatus): void {
   const info = (name: string, help: string, labels: Labels) => out.gauge(name, help, [[labels, 1]]);
-  info('etcd_server_id', 'The id of this member, in hexadecimal.', { server_id: memberId.toString(16) });
-  info('etcd_server_version', 'The etcd release whose behaviour this member has.', { server_version: ETCD_VERSION });
+  info('etcd_server_id', 'The id of this member, in hexadecimal.', {
+    server_id: memberId.toString(16),
+  });
+  info('etcd_server_version', 'The etcd release whose behaviour this member has.', {
+    server_version: ETCD_VERSION,
+  });
   info('etcd_cluster_version', 'The lowest etcd release whose behaviour a member has.', {
     cluster_version: withoutPatch(clusterVersion),
   });
-  info('raftkv_build_info', 'The versions of raftkv and Node.js.', { version: VERSION, node: process.version });
+  info('raftkv_build_info', 'The versions of raftkv and Node.js.', {
+    version: VERSION,
+    node: process.version,
+  });
 }
 
 const ROLES = ['follower', 'preCandidate', 'candidate', 'leader'] as const;
@@ -86,18 +106,54 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   out.gauge('etcd_server_is_leader', 'Whether this member is the leader.', role === 'leader');
   out.gauge('etcd_server_is_learner', 'Whether this member is a learner.', meters.isLearner);
   out.counter('etcd_server_leader_changes_seen_total', 'Leader changes.', meters.leaderChanges);
-  out.counter('etcd_server_heartbeat_send_failures_total', 'Heartbeats sent late.', meters.lateHeartbeats);
+  out.counter(
+    'etcd_server_heartbeat_send_failures_total',
+    'Heartbeats sent late.',
+    meters.lateHeartbeats,
+  );
   out.gauge('etcd_server_proposals_committed_total', 'The commit index.', commitIndex);
-  out.gauge('etcd_server_proposals_applied_total', 'The index of the last applied entry.', lastApplied);
-  out.gauge('etcd_server_proposals_pending', 'Writes not committed or applied yet.', meters.pendingProposals);
-  out.counter('etcd_server_proposals_failed_total', 'Writes that failed or timed out.', meters.failedProposals);
-  out.counter('etcd_server_slow_apply_total', 'Slow commands, see --warning-apply-duration.', meters.slowApplies);
+  out.gauge(
+    'etcd_server_proposals_applied_total',
+    'The index of the last applied entry.',
+    lastApplied,
+  );
+  out.gauge(
+    'etcd_server_proposals_pending',
+    'Writes not committed or applied yet.',
+    meters.pendingProposals,
+  );
+  out.counter(
+    'etcd_server_proposals_failed_total',
+    'Writes that failed or timed out.',
+    meters.failedProposals,
+  );
+  out.counter(
+    'etcd_server_slow_apply_total',
+    'Slow commands, see --warning-apply-duration.',
+    meters.slowApplies,
+  );
   const { slow, failed } = meters.readIndexes;
-  out.counter('etcd_server_slow_read_indexes_total', 'Read indexes that took more than 500 ms.', slow);
-  out.counter('etcd_server_read_indexes_failed_total', 'Linearizable reads without a read index.', failed);
+  out.counter(
+    'etcd_server_slow_read_indexes_total',
+    'Read indexes that took more than 500 ms.',
+    slow,
+  );
+  out.counter(
+    'etcd_server_read_indexes_failed_total',
+    'Linearizable reads without a read index.',
+    failed,
+  );
   const { sentSnapshots: sent } = meters;
-  out.counter('etcd_network_snapshot_send_success', 'Snapshots sent to members that lagged too far.', sent.succeeded);
-  out.counter('etcd_network_snapshot_send_failures', 'Snapshots that could not be sent.', sent.failed);
+  out.counter(
+    'etcd_network_snapshot_send_success',
+    'Snapshots sent to members that lagged too far.',
+    sent.succeeded,
+  );
+  out.counter(
+    'etcd_network_snapshot_send_failures',
+    'Snapshots that could not be sent.',
+    sent.failed,
+  );
   out.histogram(
     'etcd_server_request_duration_seconds',
     'Duration of requests. One has failed if it was not executed, or if that is unknown.',
@@ -116,10 +172,17 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
     'Log entries that a follower has not acknowledged to this leader.',
     meters.followers.map(({ id, lag }) => [{ To: id.toString(16) }, lag]),
   );
-  out.gauge('raftkv_command_version', 'The commands that all members understand.', meters.commandVersion);
+  out.gauge(
+    'raftkv_command_version',
+    'The commands that all members understand.',
+    meters.commandVersion,
+  );
 }
 
-function outcomes(histograms: OutcomeHistograms, labelsOf: (name: string) => Labels): Series<Histogram>[] {
+function outcomes(
+  histograms: OutcomeHistograms,
+  labelsOf: (name: string) => Labels,
+): Series<Histogram>[] {
   return [...histograms.all()].map(({ name, hasSucceeded, histogram }) => [
     { ...labelsOf(name), success: String(hasSucceeded) },
     histogram,
@@ -132,26 +195,62 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
   out.counter('etcd_mvcc_delete_total', 'Deletions applied by this member.', kv.deletes);
   out.counter('etcd_mvcc_range_total', 'Ranges executed by this member.', kv.ranges);
   out.counter('etcd_mvcc_txn_total', 'Transactions executed by this member.', kv.txns);
-  out.gauge('etcd_debugging_mvcc_total_put_size_in_bytes', 'Size of keys and values put.', kv.putBytes);
-  out.gauge('etcd_mvcc_db_total_size_in_bytes', 'Size of the key space on disk.', status.dbSizeBytes);
-  out.gauge('etcd_mvcc_db_total_size_in_use_in_bytes', 'The same without free space.', status.dbSizeInUseBytes);
+  out.gauge(
+    'etcd_debugging_mvcc_total_put_size_in_bytes',
+    'Size of keys and values put.',
+    kv.putBytes,
+  );
+  out.gauge(
+    'etcd_mvcc_db_total_size_in_bytes',
+    'Size of the key space on disk.',
+    status.dbSizeBytes,
+  );
+  out.gauge(
+    'etcd_mvcc_db_total_size_in_use_in_bytes',
+    'The same without free space.',
+    status.dbSizeInUseBytes,
+  );
   out.gauge('etcd_debugging_mvcc_keys_total', 'Number of keys.', meters.keys);
   out.gauge('etcd_debugging_mvcc_current_revision', 'The revision of the store.', status.revision);
-  out.gauge('etcd_debugging_mvcc_compact_revision', 'The last compaction; -1: none.', meters.compactRevision);
-  out.counter('etcd_debugging_mvcc_db_compaction_keys_total', 'Compacted changes that were removed.', kv.compacted);
+  out.gauge(
+    'etcd_debugging_mvcc_compact_revision',
+    'The last compaction; -1: none.',
+    meters.compactRevision,
+  );
+  out.counter(
+    'etcd_debugging_mvcc_db_compaction_keys_total',
+    'Compacted changes that were removed.',
+    kv.compacted,
+  );
   out.histogram(
     'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds',
     'Duration of removing compacted revisions.',
     meters.maintenance.compactions,
   );
   out.gauge('etcd_debugging_mvcc_watcher_total', 'Open watches.', watches.open);
-  out.gauge('etcd_debugging_mvcc_slow_watcher_total', 'Watches whose clients do not read.', watches.slow);
+  out.gauge(
+    'etcd_debugging_mvcc_slow_watcher_total',
+    'Watches whose clients do not read.',
+    watches.slow,
+  );
   out.counter('etcd_debugging_mvcc_events_total', 'Events sent to watches.', watches.sentEvents);
   out.gauge('raftkv_lease_active', 'Active leases.', leases.active);
   out.counter('etcd_debugging_lease_granted_total', 'Leases granted.', leases.granted);
-  out.counter('etcd_debugging_lease_revoked_total', 'Leases that were revoked or expired.', leases.removed);
-  out.counter('etcd_debugging_lease_renewed_total', 'Renewals handled as the leader.', leases.renewed);
-  out.counter('etcd_debugging_server_lease_expired_total', 'Leases expired while leading.', leases.expired);
+  out.counter(
+    'etcd_debugging_lease_revoked_total',
+    'Leases that were revoked or expired.',
+    leases.removed,
+  );
+  out.counter(
+    'etcd_debugging_lease_renewed_total',
+    'Renewals handled as the leader.',
+    leases.renewed,
+  );
+  out.counter(
+    'etcd_debugging_server_lease_expired_total',
+    'Leases expired while leading.',
+    leases.expired,
+  );
 }
 
 function addDisk(
@@ -159,28 +258,54 @@ function addDisk(
   { raft, kv }: DiskMeters,
   { quotaBytes, disk, maintenance, isDamaged }: MemberMeters,
 ): void {
-  out.histogram('etcd_disk_wal_fsync_duration_seconds', 'Latency of synced writes to the Raft log.', raft);
-  out.histogram('etcd_disk_backend_commit_duration_seconds', 'Latency of synced writes to the key space.', kv);
+  out.histogram(
+    'etcd_disk_wal_fsync_duration_seconds',
+    'Latency of synced writes to the Raft log.',
+    raft,
+  );
+  out.histogram(
+    'etcd_disk_backend_commit_duration_seconds',
+    'Latency of synced writes to the key space.',
+    kv,
+  );
   out.histogram(
     'etcd_disk_backend_defrag_duration_seconds',
     'Duration of defragmentations.',
     maintenance.defragmentations,
   );
-  if (quotaBytes !== null) out.gauge('etcd_server_quota_backend_bytes', 'Quota for the key space on disk.', quotaBytes);
+  if (quotaBytes !== null) {
+    out.gauge('etcd_server_quota_backend_bytes', 'Quota for the key space on disk.', quotaBytes);
+  }
   if (Number.isFinite(disk.freeBytes)) {
-    out.gauge('raftkv_disk_free_bytes', 'Free space on the file system of the data directory.', disk.freeBytes);
+    out.gauge(
+      'raftkv_disk_free_bytes',
+      'Free space on the file system of the data directory.',
+      disk.freeBytes,
+    );
   }
   out.gauge('raftkv_disk_low', 'Whether there is too little free space.', disk.isLow);
-  out.gauge('raftkv_data_damaged', 'Whether the member waits for a snapshot to replace damaged data.', isDamaged);
+  out.gauge(
+    'raftkv_data_damaged',
+    'Whether the member waits for a snapshot to replace damaged data.',
+    isDamaged,
+  );
 }
 
 /** The network between members. As in etcd, labels name members by their ids. */
-function addPeers(out: MetricsText, peers: PeerMeters, memberId: bigint, members: readonly bigint[]): void {
+function addPeers(
+  out: MetricsText,
+  peers: PeerMeters,
+  memberId: bigint,
+  members: readonly bigint[],
+): void {
   const all = [...peers.all()];
   const each = <T>(label: 'To' | 'From', read: (meter: PeerMeter) => T) =>
     all.map(([id, meter]): Series<T> => [{ [label]: id.toString(16) }, read(meter)]);
   const Local = memberId.toString(16);
-  const remote = <T>(id: bigint, value: T): Series<T> => [{ Local, Remote: id.toString(16) }, value];
+  const remote = <T>(id: bigint, value: T): Series<T> => [
+    { Local, Remote: id.toString(16) },
+    value,
+  ];
 
   out.gauge(
     'etcd_network_known_peers',
@@ -223,7 +348,9 @@ function addPeers(out: MetricsText, peers: PeerMeters, memberId: bigint, members
     each('To', (meter) => meter.roundTrip),
   );
   const version = lowestVersion([VERSION, ...all.flatMap(([, meter]) => meter.version ?? [])]);
-  out.gauge('raftkv_cluster_version', 'The lowest raftkv version among the members.', [[{ version }, 1]]);
+  out.gauge('raftkv_cluster_version', 'The lowest raftkv version among the members.', [
+    [{ version }, 1],
+  ]);
 }
 
 /** The metrics of Go's gRPC servers. */
@@ -249,12 +376,17 @@ export function addCalls(out: MetricsText, calls: CallMeters): void {
     'Messages sent.',
     each((meter) => meter.sent),
   );
-  // Includes codes that have not occurred, as etcd does: rate() misses the first calls of a new series.
+  // Includes codes that have not occurred, as etcd does: rate() misses the first calls of a new
+  // series.
   const handled = all.flatMap(([labels, meter]) =>
-    CODE_NAMES.map((name, code): Series<number> => [{ grpc_code: name, ...labels }, meter.handled[code] ?? 0]),
+    CODE_NAMES.map((name, code): Series<number> => [
+      { grpc_code: name, ...labels },
+      meter.handled[code] ?? 0,
+    ]),
   );
   out.counter('grpc_server_handled_total', 'Calls completed, by status.', handled);
-  const sum = (read: (meter: CallMeter) => number) => all.reduce((total, [, meter]) => total + read(meter), 0);
+  const sum = (read: (meter: CallMeter) => number) =>
+    all.reduce((total, [, meter]) => total + read(meter), 0);
   out.counter(
     'etcd_network_client_grpc_received_bytes_total',
     'Bytes received from gRPC clients.',
@@ -268,26 +400,46 @@ export function addCalls(out: MetricsText, calls: CallMeters): void {
   const watch = calls.of('/etcdserverpb.Watch/Watch', true);
   const ended = watch.handled.reduce((total, count) => total + count, 0);
   out.gauge('etcd_debugging_mvcc_watch_stream_total', 'Watch streams.', watch.started - ended);
-  const timed = all.flatMap(([labels, { handling }]): Series<Histogram>[] => (handling ? [[labels, handling]] : []));
+  const timed = all.flatMap(([labels, { handling }]): Series<Histogram>[] =>
+    handling ? [[labels, handling]] : [],
+  );
   if (calls.isTimed) out.histogram('grpc_server_handling_seconds', 'Duration of calls.', timed);
 }
 
 function addClients(
   out: MetricsText,
   clientRequests: ClientRequests,
-  { connections, account, health, logins }: Pick<MetricsSources, 'connections' | 'account' | 'health' | 'logins'>,
+  {
+    connections,
+    account,
+    health,
+    logins,
+  }: Pick<MetricsSources, 'connections' | 'account' | 'health' | 'logins'>,
 ): void {
   const requests = [...clientRequests].flatMap(([client_api_version, counts]) =>
-    (['stream', 'unary'] as const).map((type): Series<number> => [{ client_api_version, type }, counts[type]]),
+    (['stream', 'unary'] as const).map((type): Series<number> => [
+      { client_api_version, type },
+      counts[type],
+    ]),
   );
   out.counter('etcd_server_client_requests_total', 'Calls by API version of the client.', requests);
   out.counter('etcd_server_health_success', 'Successful requests for /health.', health.successes);
   out.counter('etcd_server_health_failures', 'Failed requests for /health.', health.failures);
-  out.counter('raftkv_failed_logins_total', 'Logins with a wrong password or an unknown user.', logins.failed);
+  out.counter(
+    'raftkv_failed_logins_total',
+    'Logins with a wrong password or an unknown user.',
+    logins.failed,
+  );
   const { open, refused, limit } = connections;
   out.gauge('raftkv_client_connections', 'Open connections to the client port.', open);
-  if (Number.isFinite(limit)) out.gauge('raftkv_client_connections_limit', 'The limit for them.', limit);
-  out.counter('raftkv_client_connections_refused_total', 'Connections refused because of the limit.', refused);
+  if (Number.isFinite(limit)) {
+    out.gauge('raftkv_client_connections_limit', 'The limit for them.', limit);
+  }
+  out.counter(
+    'raftkv_client_connections_refused_total',
+    'Connections refused because of the limit.',
+    refused,
+  );
   out.gauge('raftkv_client_memory_bytes', 'Memory that is held for clients.', account.bytes);
   out.gauge('raftkv_client_memory_limit_bytes', 'The limit for it.', account.limitBytes);
   out.counter(
@@ -297,11 +449,20 @@ function addClients(
   );
 }
 
-function addBackups(out: MetricsText, { completed, failed, latestTime, latestBytes }: BackupFigures): void {
+function addBackups(
+  out: MetricsText,
+  { completed, failed, latestTime, latestBytes }: BackupFigures,
+): void {
   out.counter('raftkv_backups_completed_total', 'Backups written to --backup-dir.', completed);
   out.counter('raftkv_backups_failed_total', 'Backups that failed.', failed);
   if (latestTime !== null) {
-    out.gauge('raftkv_backup_latest_timestamp_seconds', 'Start of the latest backup.', latestTime / 1000);
+    out.gauge(
+      'raftkv_backup_latest_timestamp_seconds',
+      'Start of the latest backup.',
+      latestTime / 1000,
+    );
   }
-  if (completed > 0) out.gauge('raftkv_backup_latest_bytes', 'Size of the latest backup.', latestBytes);
+  if (completed > 0) {
+    out.gauge('raftkv_backup_latest_bytes', 'Size of the latest backup.', latestBytes);
+  }
 }

@@ -47,6 +47,8 @@ function escaped(text: string): string {
   return text.replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n');
 }
 
-function seriesOf<T extends Figure | Histogram>(value: T | readonly Series<T>[]): readonly Series<T>[] {
+function seriesOf<T extends Figure | Histogram>(
+  value: T | readonly Series<T>[],
+): readonly Series<T>[] {
   return Array.isArray(value) ? (value as readonly Series<T>[]) : [[{}, value as T]];
 }

@@ -203,12 +203,19 @@ export class Account {
   #record({ holder, heldBytes, reservedBytes }: Share, reason: string): void {
     this.evictions++;
     const { limitBytes } = this;
-    const fields = { peer: holder.peerAddress, bytes: heldBytes + reservedBytes, limitBytes, reason };
+    const fields = {
+      peer: holder.peerAddress,
+      bytes: heldBytes + reservedBytes,
+      limitBytes,
+      reason,
+    };
     this.#log.warn(reason, fields, 'memory for clients is short, evicting a client');
   }
 }
 
-/** The newest, the oldest, and so on: a newcomer does not wait for a backlog, and nobody starves. */
+/**
+ * The newest, the oldest, and so on: a newcomer does not wait for a backlog, and nobody starves.
+ */
 function* alternatingEnds<T>(items: readonly T[]): Generator<T, void> {
   for (let first = 0, last = items.length - 1; first <= last; first++, last--) {
     yield items[last] as T;
@@ -248,7 +255,9 @@ export class Share {
     this.#change(heldBytes, 0);
   }
 
-  /** Whether it may add something that lasts, such as a watch. That leaves room for its requests. */
+  /**
+   * Whether it may add something that lasts, such as a watch. That leaves room for its requests.
+   */
   get mayGrow(): boolean {
     return this.heldBytes <= MAX_LASTING_PART * this.account.limitBytes;
   }

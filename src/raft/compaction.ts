@@ -1,7 +1,10 @@
 import type { LogIndex } from './messages.js';
 import type { Raft } from './raft.js';
 
-/** Starts a compaction when the log has grown enough since the last one (§7), unless peers need almost all of it. */
+/**
+ * Starts a compaction when the log has grown enough since the last one (§7), unless peers need
+ * almost all of it.
+ */
 export function compactIfDue(raft: Raft): void {
   if (raft.isCompacting || raft.neededSnapshot !== null) return;
   const { log, options } = raft;
@@ -20,7 +23,8 @@ export function compactIfDue(raft: Raft): void {
 async function compact(raft: Raft): Promise<void> {
   const persisted = await raft.ports.stateMachine.persist();
   if (raft.stopped) return;
-  // A snapshot that is being installed restarts the log, and the state machine may be at the new position already.
+  // A snapshot that is being installed restarts the log, and the state machine may be at the new
+  // position already.
   if (!raft.pendingInstall) await cutLog(raft, persisted.index);
   raft.isCompacting = false;
 }
@@ -36,7 +40,10 @@ async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   raft.ports.logger.debug({ index, term }, 'compacted log');
 }
 
-/** The log keeps entries that a peer still needs, up to these multiples of maxLogBytes and snapshotCount. Then the peer gets a snapshot. */
+/**
+ * The log keeps entries that a peer still needs, up to these multiples of maxLogBytes and
+ * snapshotCount. Then the peer gets a snapshot.
+ */
 const MAX_BYTES_FOR_PEERS = 4;
 const MAX_ENTRIES_FOR_PEERS = 50;
 
@@ -46,7 +53,10 @@ function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   // While the state machine writes a membership change it is ahead of lastApplied.
   const known = Math.min(persistedIndex, raft.lastApplied);
   // For peers that are down for a moment, and for those of the next leader.
-  let target = Math.max(known - options.snapshotCatchupEntries, log.indexBeforeLast(options.maxLogBytes / 2));
+  let target = Math.max(
+    known - options.snapshotCatchupEntries,
+    log.indexBeforeLast(options.maxLogBytes / 2),
+  );
   const lowest = Math.max(
     log.indexBeforeLast(MAX_BYTES_FOR_PEERS * options.maxLogBytes),
     log.lastIndex - MAX_ENTRIES_FOR_PEERS * options.snapshotCount,

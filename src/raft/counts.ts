@@ -25,7 +25,10 @@ export class RaftCounts {
   onLeader(leaderId: MemberId | null, term: number, at: number): void {
     if (leaderId !== null && leaderId !== this.#leaderId) {
       this.leaderChanges++;
-      this.recentLeaders = [{ leaderId, term, at }, ...this.recentLeaders].slice(0, MAX_LEADER_CHANGES);
+      this.recentLeaders = [{ leaderId, term, at }, ...this.recentLeaders].slice(
+        0,
+        MAX_LEADER_CHANGES,
+      );
     }
     this.#leaderId = leaderId;
   }

@@ -3,7 +3,8 @@ import { CorruptRecordError } from './errors.js';
 import type { Configuration, Entry, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * One encoding of an entry, made once when it is proposed and then shared by the log on disk and by AppendEntries:
+ * One encoding of an entry, made once when it is proposed and then shared by the log on disk and by
+ * AppendEntries:
  *
  *   offset  size  field
  *        0     4  payload length in bytes, big-endian
@@ -11,14 +12,17 @@ import type { Configuration, Entry, LogIndex, MemberId, Term } from './messages.
  *        8     1  kind: 0 is a command or a no-op, 1 a change of the configuration
  *        9     7  index, big-endian
  *       16     8  term, big-endian
- *       24     n  payload; before it, in a change of the configuration: number of voters (2), number of learners (2), their
- *                 ids (8 each)
+ *       24     n  payload; before it, in a change of the configuration: number of voters (2),
+ *                 number of learners (2), their ids (8 each)
  */
 
 /** Bytes of a record before its payload. */
 export const RECORD_HEADER_BYTES = 24;
 
-/** Offset of the kind: what stands there in all records but those of changes is the first byte of the index, which is 0. */
+/**
+ * Offset of the kind: what stands there in all records but those of changes is the first byte of
+ * the index, which is 0.
+ */
 const KIND_OFFSET = 8;
 const CHANGE = 1;
 /** Bytes of a configuration before its ids. */
@@ -32,7 +36,10 @@ class EncodedEntry implements Entry {
     readonly record: Buffer,
   ) {}
 
-  /** Not stored: a view takes 100 bytes, and the log keeps thousands of entries that nobody reads again. */
+  /**
+   * Not stored: a view takes 100 bytes, and the log keeps thousands of entries that nobody reads
+   * again.
+   */
   get payload(): Buffer {
     const prefix = this.configuration ? encodeConfiguration(this.configuration) : NO_BYTES;
     return this.record.subarray(RECORD_HEADER_BYTES + prefix.length);
@@ -64,8 +71,8 @@ let pool = NO_BYTES;
 let usedBytes = 0;
 
 /**
- * Records share memory only with their neighbours in the log, which are released at about the same time. In the pool of
- * Node.js, a record would keep the memory of requests and responses.
+ * Records share memory only with their neighbours in the log, which are released at about the same
+ * time. In the pool of Node.js, a record would keep the memory of requests and responses.
  */
 function allocateRecord(size: number): Buffer {
   if (size > POOL_BYTES / 8) return Buffer.allocUnsafeSlow(size);
@@ -82,7 +89,9 @@ function encodeConfiguration({ voters, learners }: Configuration): Buffer {
   const bytes = Buffer.alloc(COUNTS_BYTES + 8 * (voters.length + learners.length));
   bytes.writeUInt16BE(voters.length, 0);
   bytes.writeUInt16BE(learners.length, 2);
-  [...voters, ...learners].forEach((id, position) => bytes.writeBigUInt64BE(id, COUNTS_BYTES + 8 * position));
+  [...voters, ...learners].forEach((id, position) =>
+    bytes.writeBigUInt64BE(id, COUNTS_BYTES + 8 * position),
+  );
   return bytes;
 }
 
@@ -97,7 +106,8 @@ export function recordChecksum({ record }: Entry): number {
 
 /**
  * Reads records back. The entries are views into `bytes`, which must not be written to any more.
- * @throws CorruptRecordError when a checksum, a length or the order of the indexes is wrong; it names the position.
+ * @throws CorruptRecordError when a checksum, a length or the order of the indexes is wrong; it
+ *   names the position.
  */
 export function decodeRecords(bytes: Buffer): Entry[] {
   const entries: Entry[] = [];
@@ -107,7 +117,9 @@ export function decodeRecords(bytes: Buffer): Entry[] {
     const { index } = entry;
     const previous = entries.at(-1);
     if (previous && index !== previous.index + 1) {
-      throw new CorruptRecordError(`record at byte ${offset} has index ${index}, expected ${previous.index + 1}`);
+      throw new CorruptRecordError(
+        `record at byte ${offset} has index ${index}, expected ${previous.index + 1}`,
+      );
     }
     entries.push(entry);
     offset += record.length;
@@ -120,14 +132,21 @@ function entryOf(record: Buffer, offset: number): Entry {
   const term = readUInt53BE(record, 16);
   if (kind !== CHANGE) return new EncodedEntry(readUInt53BE(record, 8), term, null, record);
   const index = readUInt53BE(record, 8, CHANGE * 2 ** 24);
-  return new EncodedEntry(index, term, decodeConfiguration(record.subarray(RECORD_HEADER_BYTES), offset), record);
+  return new EncodedEntry(
+    index,
+    term,
+    decodeConfiguration(record.subarray(RECORD_HEADER_BYTES), offset),
+    record,
+  );
 }
 
 function decodeConfiguration(content: Buffer, offset: number): Configuration {
   const voters = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(0);
   const learners = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(2);
   const end = COUNTS_BYTES + 8 * (voters + learners);
-  if (end > content.length) throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
+  if (end > content.length) {
+    throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
+  }
   const ids: MemberId[] = [];
   for (let at = COUNTS_BYTES; at < end; at += 8) ids.push(content.readBigUInt64BE(at));
   return { voters: ids.slice(0, voters), learners: ids.slice(voters) };
@@ -136,15 +155,21 @@ function decodeConfiguration(content: Buffer, offset: number): Configuration {
 function recordAt(bytes: Buffer, offset: number): Buffer {
   const available = bytes.length - offset;
   const needed =
-    available < RECORD_HEADER_BYTES ? RECORD_HEADER_BYTES : RECORD_HEADER_BYTES + bytes.readUInt32BE(offset);
+    available < RECORD_HEADER_BYTES
+      ? RECORD_HEADER_BYTES
+      : RECORD_HEADER_BYTES + bytes.readUInt32BE(offset);
   if (available < needed) {
-    throw new CorruptRecordError(`record at byte ${offset} needs ${needed} bytes, ${available} are left`);
+    throw new CorruptRecordError(
+      `record at byte ${offset} needs ${needed} bytes, ${available} are left`,
+    );
   }
   const record = bytes.subarray(offset, offset + needed);
   const expected = record.readUInt32BE(4);
   const found = crc32(record.subarray(8));
   if (expected !== found) {
-    throw new CorruptRecordError(`record at byte ${offset} has checksum ${hex(found)}, expected ${hex(expected)}`);
+    throw new CorruptRecordError(
+      `record at byte ${offset} has checksum ${hex(found)}, expected ${hex(expected)}`,
+    );
   }
   return record;
 }
@@ -159,7 +184,9 @@ function writeUInt53BE(target: Buffer, value: number, offset: number): void {
 /** @param mark what was added to the upper half */
 function readUInt53BE(source: Buffer, offset: number, mark = 0): number {
   const value = (source.readUInt32BE(offset) - mark) * TWO_TO_32 + source.readUInt32BE(offset + 4);
-  if (!Number.isSafeInteger(value)) throw new CorruptRecordError(`value ${value} is beyond 2^53 - 1`);
+  if (!Number.isSafeInteger(value)) {
+    throw new CorruptRecordError(`value ${value} is beyond 2^53 - 1`);
+  }
   return value;
 }
 

@@ -5,19 +5,27 @@ export class CorruptRecordError extends RaftkvError {
   readonly code = 'RAFT_CORRUPT_RECORD';
 }
 
-/** A write or sync has failed. The member must stop. Retrying is not safe: a later sync can succeed although data are lost. */
+/**
+ * A write or sync has failed. The member must stop. Retrying is not safe: a later sync can succeed
+ * although data are lost.
+ */
 export class StorageError extends RaftkvError {
   readonly code = 'RAFT_STORAGE';
   /** The only problem is that the disk is full. */
   readonly isFull: boolean;
 
-  constructor(message: string, { isFull = false, ...options }: ErrorOptions & { readonly isFull?: boolean } = {}) {
+  constructor(
+    message: string,
+    { isFull = false, ...options }: ErrorOptions & { readonly isFull?: boolean } = {},
+  ) {
     super(message, options);
     this.isFull = isFull;
   }
 }
 
-/** This member is not the leader. Nothing was appended, so the caller can propose again elsewhere. */
+/**
+ * This member is not the leader. Nothing was appended, so the caller can propose again elsewhere.
+ */
 export class NotLeaderError extends RaftkvError {
   readonly code = 'RAFT_NOT_LEADER';
 }
@@ -37,12 +45,17 @@ export class TransferError extends RaftkvError {
   readonly code = 'RAFT_TRANSFER';
 }
 
-/** The state machine has closed a snapshot before it was read to its end. The leader opens another one. */
+/**
+ * The state machine has closed a snapshot before it was read to its end. The leader opens another
+ * one.
+ */
 export class SnapshotExpiredError extends RaftkvError {
   readonly code = 'RAFT_SNAPSHOT_EXPIRED';
 }
 
-/** An invariant of Raft does not hold, because of a bug or undetected damage. The member must stop. */
+/**
+ * An invariant of Raft does not hold, because of a bug or undetected damage. The member must stop.
+ */
 export class InvariantError extends RaftkvError {
   readonly code = 'RAFT_INVARIANT';
 }

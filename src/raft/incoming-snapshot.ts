@@ -5,7 +5,10 @@ import type { IncomingSnapshot } from './ports.js';
 export interface IncomingInstall {
   readonly marker: SnapshotMarker;
   readonly incoming: IncomingSnapshot;
-  /** Ends the wait of the transfer. Called after the snapshot was installed, or when the member stops. */
+  /**
+   * Ends the wait of the transfer. Called after the snapshot was installed, or when the member
+   * stops.
+   */
   readonly installed: () => void;
 }
 

@@ -2,8 +2,8 @@ import { TransferError } from './errors.js';
 import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * What only a leader keeps: the volatile state on leaders of Figure 2, and the requests that it has in hand. raft.ts holds one instance of
- * each class.
+ * What only a leader keeps: the volatile state on leaders of Figure 2, and the requests that it has
+ * in hand. raft.ts holds one instance of each class.
  */
 
 /**
@@ -13,34 +13,51 @@ import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 export class Progress {
   /** The next index to send. May move back. */
   nextIndex: LogIndex;
-  /** The highest index that the peer has on disk as in this log. Only grows within a term, unless the peer's disk loses entries. */
+  /**
+   * The highest index that the peer has on disk as in this log. Only grows within a term, unless
+   * the peer's disk loses entries.
+   */
   matchIndex: LogIndex = 0;
   /**
-   * As in etcd's raft. `probe`: nextIndex is a guess, so one message is sent at a time. `replicate`: the logs match up to nextIndex, so
-   * several messages are sent without waiting for replies. `snapshot`: the peer needs entries that were compacted, and gets a snapshot.
+   * As in etcd's raft. `probe`: nextIndex is a guess, so one message is sent at a time.
+   * `replicate`: the logs match up to nextIndex, so several messages are sent without waiting for
+   * replies. `snapshot`: the peer needs entries that were compacted, and gets a snapshot.
    */
   mode: 'probe' | 'replicate' | 'snapshot' = 'probe';
-  /** The peer's state machine is damaged. It stores entries, but cannot lead until it has installed a snapshot. */
+  /**
+   * The peer's state machine is damaged. It stores entries, but cannot lead until it has installed
+   * a snapshot.
+   */
   needsSnapshot = false;
   isSendingSnapshot = false;
   /** AppendEntries with entries that have no reply yet. */
   inflight = 0;
   /** When (clock, ms) the peer last replied in this term. Used by the quorum check. */
   lastAckAt: number;
-  /** When (clock, ms) the last heartbeat was sent. Entries do not replace one: they may need long on a slow link. */
+  /**
+   * When (clock, ms) the last heartbeat was sent. Entries do not replace one: they may need long on
+   * a slow link.
+   */
   heartbeatAt = -Infinity;
-  /** When (clock, ms) the latest message was sent that the peer has accepted. Unlike lastAckAt, it shows that a reply was read late. */
+  /**
+   * When (clock, ms) the latest message was sent that the peer has accepted. Unlike lastAckAt, it
+   * shows that a reply was read late.
+   */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
   /** The highest commit index sent to the peer, not counting what is beyond the entries it has. */
   sentCommitIndex: LogIndex = 0;
-  /** A client of the peer waits until this index is applied there, so the peer is informed of commits up to it at once. */
+  /**
+   * A client of the peer waits until this index is applied there, so the peer is informed of
+   * commits up to it at once.
+   */
   awaitedCommitIndex: LogIndex = 0;
 
   /**
-   * Index of the entry that removed the peer, or null. A removed peer does not count for any majority. It receives the log until it knows
-   * that this entry is committed, and so learns of its removal (thesis 4.2.2).
+   * Index of the entry that removed the peer, or null. A removed peer does not count for any
+   * majority. It receives the log until it knows that this entry is committed, and so learns of its
+   * removal (thesis 4.2.2).
    */
   leftAt: LogIndex | null = null;
   /** When (clock, ms) the leader stops sending the log to a removed peer. */
@@ -67,7 +84,10 @@ export class Progress {
     return this.sentCommitIndex >= Math.min(commitIndex, this.matchIndex);
   }
 
-  /** Whether a client of the peer waits for an entry that is committed and stored there, and the peer does not know that it is committed. */
+  /**
+   * Whether a client of the peer waits for an entry that is committed and stored there, and the
+   * peer does not know that it is committed.
+   */
   needsCommitIndex(commitIndex: LogIndex): boolean {
     return this.sentCommitIndex < Math.min(commitIndex, this.matchIndex, this.awaitedCommitIndex);
   }
@@ -103,7 +123,11 @@ interface Leader {
  *
  * @param nextIndex of the new members
  */
-export function trackMembers({ id, progress, log, options }: Leader, nextIndex: LogIndex, now: number): void {
+export function trackMembers(
+  { id, progress, log, options }: Leader,
+  nextIndex: LogIndex,
+  now: number,
+): void {
   const { voters, learners } = log.configuration;
   const others = [...voters, ...learners].filter((member) => member !== id);
   for (const peer of others) {
@@ -118,21 +142,33 @@ export function trackMembers({ id, progress, log, options }: Leader, nextIndex: 
   }
 }
 
-/** Whether a removed peer has replied with a higher term, because it starts elections. Such a term does not depose the leader (thesis 4.2.3). */
+/**
+ * Whether a removed peer has replied with a higher term, because it starts elections. Such a term
+ * does not depose the leader (thesis 4.2.3).
+ */
 export function isHigherTermOfRemovedPeer(
-  { currentTerm, progress }: { readonly currentTerm: Term; readonly progress: ReadonlyMap<MemberId, Progress> },
+  {
+    currentTerm,
+    progress,
+  }: { readonly currentTerm: Term; readonly progress: ReadonlyMap<MemberId, Progress> },
   peer: MemberId,
   term: Term,
 ): boolean {
   return term > currentTerm && (progress.get(peer)?.leftAt ?? null) !== null;
 }
 
-/** Confirmation rounds, and requests of a follower for one, that may be under way at once. Reads that arrive meanwhile share the next one. */
+/**
+ * Confirmation rounds, and requests of a follower for one, that may be under way at once. Reads
+ * that arrive meanwhile share the next one.
+ */
 export const MAX_READ_ROUNDS = 4;
 /** Reads that may wait for the next round. Further reads fail at once. */
 export const MAX_READS_PER_ROUND = 20_000;
 
-/** Called with the index that the read must wait for, or with null when no majority confirmed the leader. */
+/**
+ * Called with the index that the read must wait for, or with null when no majority confirmed the
+ * leader.
+ */
 export type ReadIndexDone = (readIndex: LogIndex | null) => void;
 
 interface Round {
@@ -142,9 +178,9 @@ interface Round {
 }
 
 /**
- * The linearizable reads of a leader (ReadIndex, thesis 6.4). A confirmation round serves all reads that wait: it records the commit index,
- * and is complete when a majority has replied to messages that were sent after it began. Each AppendEntries carries the number of the
- * latest round.
+ * The linearizable reads of a leader (ReadIndex, thesis 6.4). A confirmation round serves all reads
+ * that wait: it records the commit index, and is complete when a majority has replied to messages
+ * that were sent after it began. Each AppendEntries carries the number of the latest round.
  */
 export class ReadRounds {
   /** The latest round since this member became leader. */
@@ -218,7 +254,10 @@ export class LeadershipTransfer {
     this.underWay = { target, deadline, isTimeoutNowSent: false, settle };
   }
 
-  /** Called when this member is no longer the leader. The transfer has succeeded, even if another member than the target leads. */
+  /**
+   * Called when this member is no longer the leader. The transfer has succeeded, even if another
+   * member than the target leads.
+   */
   end(): void {
     const ended = this.underWay;
     this.underWay = null;

@@ -1,6 +1,6 @@
+import type { RaftLog } from './log.js';
 import type { HardState, LogIndex } from './messages.js';
 import type { Change, Clock, RaftStore } from './ports.js';
-import type { RaftLog } from './log.js';
 
 interface DiskOwner {
   readonly log: RaftLog;
@@ -44,9 +44,14 @@ export class LocalDisk {
     this.#save({ hardState: this.owner.hardState });
   }
 
-  /** Null when term, vote and the log through `index` are on disk. Otherwise a promise of the last write. */
+  /**
+   * Null when term, vote and the log through `index` are on disk. Otherwise a promise of the last
+   * write.
+   */
   untilSaved(index: LogIndex): Promise<void> | null {
-    return this.savedIndex >= index && this.#savedHardStates === this.#hardStates ? null : this.#lastSave;
+    return this.savedIndex >= index && this.#savedHardStates === this.#hardStates
+      ? null
+      : this.#lastSave;
   }
 
   /** The same for term and vote only. */
@@ -78,7 +83,8 @@ export class LocalDisk {
     const hardStates = this.#hardStates;
     this.#savesSince.push(ports.clock.now());
     this.#lastSave = ports.store.save(change).then(
-      () => this.owner.guard(() => this.#onSaved(epoch, change.entries ? lastIndex : 0, hardStates)),
+      () =>
+        this.owner.guard(() => this.#onSaved(epoch, change.entries ? lastIndex : 0, hardStates)),
       (error: unknown) => this.owner.fail(error),
     );
   }
@@ -87,7 +93,8 @@ export class LocalDisk {
   #onSaved(epoch: number, lastIndex: LogIndex, hardStates: number): void {
     this.#savesSince.shift();
     this.#savedHardStates = Math.max(this.#savedHardStates, hardStates);
-    // Entries were deleted since then, so this write says nothing about the log as it is now. The next one does.
+    // Entries were deleted since then, so this write says nothing about the log as it is now. The
+    // next one does.
     if (epoch !== this.owner.log.epoch || lastIndex <= this.savedIndex) return;
     this.savedIndex = lastIndex;
     this.owner.onSaved();

@@ -7,7 +7,10 @@ export class RaftLog {
   /** End positions of the marker and of each entry, in bytes since the log was opened. */
   #ends: number[] = [0];
   #marker: SnapshotMarker;
-  /** Rises whenever entries are deleted from the end. A write that began before can then be recognized. */
+  /**
+   * Rises whenever entries are deleted from the end. A write that began before can then be
+   * recognized.
+   */
   #epoch = 0;
   /** The entries that change the configuration, ascending. */
   #changes: Entry[] = [];
@@ -75,7 +78,10 @@ export class RaftLog {
 
   /** The configuration as of `index`, which is not before the marker. */
   configurationAt(index: LogIndex): Configuration {
-    return this.#changes.findLast((change) => change.index <= index)?.configuration ?? this.#marker.configuration;
+    return (
+      this.#changes.findLast((change) => change.index <= index)?.configuration ??
+      this.#marker.configuration
+    );
   }
 
   /** The entries after `index` that change the configuration, ascending. */
@@ -87,7 +93,9 @@ export class RaftLog {
   at(index: LogIndex): Entry {
     const entry = this.#entries[index - this.firstIndex];
     if (!entry) {
-      throw new InvariantError(`log holds ${this.firstIndex} to ${this.lastIndex}, entry ${index} was asked for`);
+      throw new InvariantError(
+        `log holds ${this.firstIndex} to ${this.lastIndex}, entry ${index} was asked for`,
+      );
     }
     return entry;
   }
@@ -100,13 +108,17 @@ export class RaftLog {
 
   /** Whether a log that ends in (term, index) is at least as up-to-date as this one (§5.4.1). */
   isUpToDate(lastLogTerm: Term, lastLogIndex: LogIndex): boolean {
-    return lastLogTerm > this.lastTerm || (lastLogTerm === this.lastTerm && lastLogIndex >= this.lastIndex);
+    return (
+      lastLogTerm > this.lastTerm ||
+      (lastLogTerm === this.lastTerm && lastLogIndex >= this.lastIndex)
+    );
   }
 
   append(entry: Entry): void {
     if (entry.index !== this.lastIndex + 1 || entry.term < this.lastTerm) {
       throw new InvariantError(
-        `entry (term ${entry.term}, index ${entry.index}) cannot follow (term ${this.lastTerm}, index ${this.lastIndex})`,
+        `entry (term ${entry.term}, index ${entry.index}) cannot follow (term ${this.lastTerm}, ` +
+          `index ${this.lastIndex})`,
       );
     }
     this.#ends.push(this.#endAt(this.lastIndex) + entry.record.length);
@@ -119,7 +131,9 @@ export class RaftLog {
   /** Deletes the entries from `index` on. */
   truncateFrom(index: LogIndex): void {
     if (index <= this.#marker.index) {
-      throw new InvariantError(`log cannot be cut at ${index}, it begins after ${this.#marker.index}`);
+      throw new InvariantError(
+        `log cannot be cut at ${index}, it begins after ${this.#marker.index}`,
+      );
     }
     this.#entries.length = index - this.firstIndex;
     this.#ends.length = index - this.#marker.index;
@@ -149,7 +163,10 @@ export class RaftLog {
     return this.#entries.slice(from - this.firstIndex, through - this.firstIndex + 1);
   }
 
-  /** The last index up to `index` whose term is at most `term`. A log with `term` at `index` cannot match this one after it. */
+  /**
+   * The last index up to `index` whose term is at most `term`. A log with `term` at `index` cannot
+   * match this one after it.
+   */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);
     while (candidate > this.#marker.index && this.at(candidate).term > term) candidate--;
@@ -186,8 +203,11 @@ export class RaftLog {
 
   #endAt(index: LogIndex): number {
     const end = this.#ends[index - this.#marker.index];
-    if (end === undefined)
-      throw new InvariantError(`log begins after ${this.#marker.index} and ends at ${this.lastIndex}, not at ${index}`);
+    if (end === undefined) {
+      throw new InvariantError(
+        `log begins after ${this.#marker.index} and ends at ${this.lastIndex}, not at ${index}`,
+      );
+    }
     return end;
   }
 }

@@ -4,37 +4,45 @@ import type { Entry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
 import type { Raft } from './raft.js';
 import { announceCommitIndex, replicateTo, sendHeartbeatTo } from './rpc/append-entries.js';
-import { discardNeedlessTransfer } from './rpc/install-snapshot.js';
 import { forwardWaiting } from './rpc/forward-proposals.js';
-import { requestReadIndex, beginReadRound } from './rpc/read-index.js';
+import { discardNeedlessTransfer } from './rpc/install-snapshot.js';
+import { beginReadRound, requestReadIndex } from './rpc/read-index.js';
 import { startElection } from './rpc/request-vote.js';
-import { transferToBestPeer, continueTransfer } from './rpc/timeout-now.js';
+import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
 
 /*
- * The three long-running loops of consensus, and the work at the end of a turn of the event loop. Everything else runs in the task of one
- * RPC (rpc/).
+ * The three long-running loops of consensus, and the work at the end of a turn of the event loop.
+ * Everything else runs in the task of one RPC (rpc/).
  */
 
-/** Starts an election when no message of a leader has arrived within the election timeout, or when the process of the leader has ended. */
+/**
+ * Starts an election when no message of a leader has arrived within the election timeout, or when
+ * the process of the leader has ended.
+ */
 export async function runElection(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
   while (!raft.stopped) {
     const asleepSince = clock.now();
     await clock.sleep(raft.options.pollIntervalMs);
-    // If this process was suspended, messages of the leader may still wait to be read. Read them before judging the leader.
+    // If this process was suspended, messages of the leader may still wait to be read. Read them
+    // before judging the leader.
     const asleepMs = clock.now() - asleepSince;
     if (raft.stopped) return;
-    if (asleepMs <= raft.options.electionTimeoutMs / 2) raft.guard(() => checkElectionTimeout(raft));
-    else
+    if (asleepMs <= raft.options.electionTimeoutMs / 2) {
+      raft.guard(() => checkElectionTimeout(raft));
+    } else {
       raft.ports.logger.warn(
         { ms: Math.round(asleepMs) },
         'this process did not run: suspended, or the machine is overloaded',
       );
+    }
   }
 }
 
 function checkElectionTimeout(raft: Raft): void {
-  if (raft.role === 'leader' || !raft.isParticipating || !raft.mayCampaign || raft.pendingInstall) return;
+  if (raft.role === 'leader' || !raft.isParticipating || !raft.mayCampaign || raft.pendingInstall) {
+    return;
+  }
   const { leaderId, lastHeardFromLeader } = raft;
   const { heartbeatIntervalMs } = raft.options;
   const now = raft.ports.clock.now();
@@ -49,7 +57,10 @@ function checkElectionTimeout(raft: Raft): void {
   raft.spawn(() => checkLeaderProcess(raft, leaderId));
 }
 
-/** If the process of the leader has ended, this member grants votes from now on, and soon starts an election. */
+/**
+ * If the process of the leader has ended, this member grants votes from now on, and soon starts an
+ * election.
+ */
 async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
   const { lastHeardFromLeader, options } = raft;
   const isDown = await raft.ports.transport.isDown(leader);
@@ -61,8 +72,9 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 }
 
 /**
- * While this member is the leader: sends heartbeats, steps down when no majority replies (thesis 6.2), and transfers leadership when its disk
- * does not respond. On every member: ends requests that have waited too long for a leader.
+ * While this member is the leader: sends heartbeats, steps down when no majority replies (thesis
+ * 6.2), and transfers leadership when its disk does not respond. On every member: ends requests
+ * that have waited too long for a leader.
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
@@ -87,8 +99,9 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   raft.transfer.expire(now);
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have stored the entries that the log was keeping for it
-  if (!wasSuspended && raft.disk.stallMs >= raft.options.electionTimeoutMs)
+  if (!wasSuspended && raft.disk.stallMs >= raft.options.electionTimeoutMs) {
     transferToBestPeer(raft, 'its disk does not respond');
+  }
   if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data are damaged');
   const { heartbeatIntervalMs, pollIntervalMs } = raft.options;
   for (const [peer, progress] of raft.progress) {
@@ -102,8 +115,9 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
 }
 
 /**
- * Applies committed entries that are on this member's disk, in order, and installs snapshots. Nothing else calls stateMachine.apply. No part
- * of consensus waits meanwhile: a slow state machine delays responses to clients, and never elections.
+ * Applies committed entries that are on this member's disk, in order, and installs snapshots.
+ * Nothing else calls stateMachine.apply. No part of consensus waits meanwhile: a slow state machine
+ * delays responses to clients, and never elections.
  */
 export async function runApplier(raft: Raft): Promise<void> {
   while (!raft.stopped) {
@@ -118,14 +132,19 @@ export async function runApplier(raft: Raft): Promise<void> {
     }
     await raft.ports.stateMachine.apply(entries);
     onApplied(raft, entries);
-    if (entries.length >= raft.options.maxApplyBatch)
+    if (entries.length >= raft.options.maxApplyBatch) {
       await new Promise<void>((resume) => raft.ports.clock.defer(resume));
+    }
   }
 }
 
 function nextBatch(raft: Raft): Entry[] {
   if (raft.neededSnapshot !== null) return [];
-  const through = Math.min(raft.commitIndex, raft.disk.savedIndex, raft.lastApplied + raft.options.maxApplyBatch);
+  const through = Math.min(
+    raft.commitIndex,
+    raft.disk.savedIndex,
+    raft.lastApplied + raft.options.maxApplyBatch,
+  );
   return through > raft.lastApplied ? raft.log.between(raft.lastApplied + 1, through) : [];
 }
 
@@ -152,12 +171,14 @@ async function installPending(raft: Raft): Promise<void> {
 }
 
 /**
- * Group commit. Runs once at the end of a turn of the event loop in which requests arrived: they share one log write, one AppendEntries per
- * peer and one confirmation round, or one message to the leader.
+ * Group commit. Runs once at the end of a turn of the event loop in which requests arrived: they
+ * share one log write, one AppendEntries per peer and one confirmation round, or one message to the
+ * leader.
  */
 export function endTurn(raft: Raft): void {
-  if (raft.role === 'leader') endLeaderTurn(raft);
-  else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.waiting.pausedUntil) {
+  if (raft.role === 'leader') {
+    endLeaderTurn(raft);
+  } else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.waiting.pausedUntil) {
     forwardWaiting(raft, raft.leaderId);
     requestReadIndex(raft, raft.leaderId);
   }
@@ -166,7 +187,8 @@ export function endTurn(raft: Raft): void {
 function endLeaderTurn(raft: Raft): void {
   if (stepDownIfRemoved(raft)) return;
   appendWaiting(raft);
-  // The peers come first, because a commit waits for their disks. The leader counts itself when its own write is complete.
+  // The peers come first, because a commit waits for their disks. The leader counts itself when its
+  // own write is complete.
   for (const peer of raft.progress.keys()) replicateTo(raft, peer);
   raft.disk.saveLog();
   beginReadRound(raft);

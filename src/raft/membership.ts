@@ -2,15 +2,16 @@ import { isOneStep } from './configuration.js';
 import type { Configuration, Entry } from './messages.js';
 import type { Raft } from './raft.js';
 import { sendHeartbeatTo } from './rpc/append-entries.js';
-import { sendTimeoutNow, bestSuccessor } from './rpc/timeout-now.js';
+import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
 
 /*
- * Membership changes, one server at a time (thesis, chapter 4). A configuration is a log entry, and is in force as soon as it is appended.
- * Majorities of two configurations that differ in one voter have a member in common, which makes this safe under these rules:
+ * Membership changes, one server at a time (thesis, chapter 4). A configuration is a log entry, and
+ * is in force as soon as it is appended. Majorities of two configurations that differ in one voter
+ * have a member in common, which makes this safe under these rules:
  *
  *   1. A change is appended only after the previous one was committed.
- *   2. A leader first commits an entry of its own term. Otherwise two leaders that each delete uncommitted changes of the other
- *      could count disjoint majorities.
+ *   2. A leader first commits an entry of its own term. Otherwise two leaders that each delete
+ *      uncommitted changes of the other could count disjoint majorities.
  *   3. A change adds or removes at most one voter.
  *   4. When an entry is deleted from the log, the configuration before it is in force again.
  *
@@ -22,14 +23,16 @@ export type ChangeRefusal = 'notLeader' | 'nothingCommittedInTerm' | 'changeUnde
 
 /** Null when a change can be appended. */
 export function changeRefusal(raft: Raft): ChangeRefusal | null {
-  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.underWay) return 'notLeader';
+  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.underWay) {
+    return 'notLeader';
+  }
   if (!raft.hasCommittedInTerm()) return 'nothingCommittedInTerm';
   return raft.log.configurationIndex > raft.commitIndex ? 'changeUnderWay' : null;
 }
 
 /**
- * Sends a heartbeat to all members. A peer is alive if its `ackedRound` reaches the returned number. Without this, the leader notices only
- * after an election timeout that a peer is down.
+ * Sends a heartbeat to all members. A peer is alive if its `ackedRound` reaches the returned
+ * number. Without this, the leader notices only after an election timeout that a peer is down.
  */
 export function beginRound(raft: Raft): number {
   const round = raft.readRounds.next();
@@ -38,24 +41,38 @@ export function beginRound(raft: Raft): number {
 }
 
 /** Appends a membership change. @param payload the command for the state machine */
-export function changeConfiguration(raft: Raft, next: Configuration, payload: Uint8Array): Entry | ChangeRefusal {
+export function changeConfiguration(
+  raft: Raft,
+  next: Configuration,
+  payload: Uint8Array,
+): Entry | ChangeRefusal {
   const refusal = changeRefusal(raft);
   if (refusal) return refusal;
-  raft.check(isOneStep(raft.configuration, next), () => 'a change of the configuration changes more than one voter');
+  raft.check(
+    isOneStep(raft.configuration, next),
+    () => 'a change of the configuration changes more than one voter',
+  );
   raft.scheduleTurn();
   return raft.appendToLog(payload, next);
 }
 
-/** Stops sending the log to removed peers that do not reply. The others are dropped when they know of their removal. */
+/**
+ * Stops sending the log to removed peers that do not reply. The others are dropped when they know
+ * of their removal.
+ */
 export function dropRemovedPeers(raft: Raft): void {
   const now = raft.ports.clock.now();
-  for (const [peer, { leftAt, leaveDeadline }] of raft.progress)
-    if (leftAt !== null && leftAt <= raft.commitIndex && leaveDeadline <= now) raft.progress.delete(peer);
+  for (const [peer, { leftAt, leaveDeadline }] of raft.progress) {
+    if (leftAt !== null && leftAt <= raft.commitIndex && leaveDeadline <= now) {
+      raft.progress.delete(peer);
+    }
+  }
 }
 
 /**
- * A removed leader stays leader until its removal is committed, without counting itself (thesis 4.2.2). Then it sends the commit index to the
- * peers, asks one of them to start an election, and steps down.
+ * A removed leader stays leader until its removal is committed, without counting itself (thesis
+ * 4.2.2). Then it sends the commit index to the peers, asks one of them to start an election, and
+ * steps down.
  *
  * @returns whether it has stepped down
  */

@@ -1,20 +1,28 @@
 import type * as wire from '../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
-/** A period with at most one leader (§5.1). Whole numbers, from 1; 0 is before the first election. */
+/**
+ * A period with at most one leader (§5.1). Whole numbers, from 1; 0 is before the first election.
+ */
 export type Term = number;
 /** A position in the log. The first entry has index 1; 0 is the empty log. Below 2^53. */
 export type LogIndex = number;
 /** 64 bits, never 0. Chosen by hashing, so it never fits a JavaScript number. */
 export type MemberId = bigint;
 
-/** A slot of the log. `record` is its one encoding, shared by disk and wire (entry-codec.ts); `payload` is a view into it. */
+/**
+ * A slot of the log. `record` is its one encoding, shared by disk and wire (entry-codec.ts);
+ * `payload` is a view into it.
+ */
 export interface Entry {
   readonly index: LogIndex;
   readonly term: Term;
   /** The command for the state machine. Empty for the no-op of a new leader (§8). */
   readonly payload: Buffer;
-  /** The members from this entry on, committed or not (thesis 4.1). Null unless it is a membership change. */
+  /**
+   * The members from this entry on, committed or not (thesis 4.1). Null unless it is a membership
+   * change.
+   */
   readonly configuration: Configuration | null;
   readonly record: Buffer;
 }
@@ -41,8 +49,12 @@ export interface SnapshotMarker {
 }
 
 // The messages of proto/raft.proto, as consensus uses them.
-export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & { readonly entries: readonly Entry[] };
-export type InstallSnapshotArgs = Omit<wire.InstallSnapshotArgs, 'snapshot'> & { readonly snapshot: SnapshotMarker };
+export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & {
+  readonly entries: readonly Entry[];
+};
+export type InstallSnapshotArgs = Omit<wire.InstallSnapshotArgs, 'snapshot'> & {
+  readonly snapshot: SnapshotMarker;
+};
 export type {
   AppendEntriesReply,
   ForwardedRequest,
@@ -61,7 +73,10 @@ export type {
 /** A pre-candidate asks for pre-votes, without a new term (thesis 9.6). */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
-/** Each election raises the term by one. With a thousand elections a second, an absent member misses this many in fifty days. */
+/**
+ * Each election raises the term by one. With a thousand elections a second, an absent member misses
+ * this many in fifty days.
+ */
 export const MAX_TERM_LEAP = 2 ** 32;
 
 /**

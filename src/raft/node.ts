@@ -15,18 +15,21 @@ import type {
 } from './messages.js';
 import { checkTerm } from './messages.js';
 import type { RaftOptions } from './options.js';
-import type { ProposalOutcome } from './waiting-requests.js';
 import type { Loaded, PeerHandler, RaftPorts } from './ports.js';
 import { Raft } from './raft.js';
 import { answerAppendEntries } from './rpc/append-entries.js';
-import { answerForwardRequest, forwardRequest } from './rpc/forward-request.js';
 import { answerForwardProposals } from './rpc/forward-proposals.js';
+import { answerForwardRequest, forwardRequest } from './rpc/forward-request.js';
 import { abandonTransfer, answerInstallSnapshot } from './rpc/install-snapshot.js';
 import { answerReadIndex } from './rpc/read-index.js';
 import { answerRequestVote } from './rpc/request-vote.js';
 import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeout-now.js';
+import type { ProposalOutcome } from './waiting-requests.js';
 
-/** The entry point of consensus: starts its loops, and passes requests of clients and peers to the Raft state. */
+/**
+ * The entry point of consensus: starts its loops, and passes requests of clients and peers to the
+ * Raft state.
+ */
 export class RaftNode {
   readonly raft: Raft;
   /** Handles the RPCs of peers. */
@@ -40,7 +43,9 @@ export class RaftNode {
 
   start(): void {
     const loops = [runElection, runHeartbeat, runApplier];
-    this.#loops = Promise.all(loops.map((run) => run(this.raft).catch((error: unknown) => this.raft.fail(error))));
+    this.#loops = Promise.all(
+      loops.map((run) => run(this.raft).catch((error: unknown) => this.raft.fail(error))),
+    );
   }
 
   /** Resolves when all loops have ended. Then consensus does not use the state machine any more. */
@@ -50,7 +55,9 @@ export class RaftNode {
     await abandonTransfer(this.raft);
   }
 
-  /** Proposes a command to the leader: this member or another one. `done` is called exactly once. */
+  /**
+   * Proposes a command to the leader: this member or another one. `done` is called exactly once.
+   */
   propose(payload: Buffer, deadline: number, done: (outcome: ProposalOutcome) => void): void {
     this.raft.waiting.addProposal({ payload, deadline, done });
     if (this.raft.stopped) this.raft.waiting.failAll();
@@ -58,7 +65,8 @@ export class RaftNode {
   }
 
   /**
-   * Calls `done` with an index that includes every write that was acknowledged before this call, or with null when no leader confirmed it in time.
+   * Calls `done` with an index that includes every write that was acknowledged before this call, or
+   * with null when no leader confirmed it in time.
    */
   readIndex(deadline: number, done: (readIndex: LogIndex | null) => void): void {
     this.raft.waiting.addRead({ deadline, done });
@@ -67,21 +75,25 @@ export class RaftNode {
   }
 
   /**
-   * Called at the start if the state machine's data are damaged. The member applies nothing until a snapshot of the leader has replaced them. Its log is
-   * intact, so it still votes and stores entries. If it is the leader, it transfers leadership.
+   * Called at the start if the state machine's data are damaged. The member applies nothing until a
+   * snapshot of the leader has replaced them. Its log is intact, so it still votes and stores
+   * entries. If it is the leader, it transfers leadership.
    */
   requestSnapshot(): void {
     this.raft.neededSnapshot ??= this.raft.ports.stateMachine.lastApplied;
   }
 
-  /** The response of the leader, which is another member. Undefined when there is none: the caller may repeat the request. */
+  /**
+   * The response of the leader, which is another member. Undefined when there is none: the caller
+   * may repeat the request.
+   */
   forwardRequest(request: ForwardedRequest['request']): Promise<ForwardedResponse['response']> {
     return forwardRequest(this.raft, request);
   }
 
   /**
-   * Resolves when this member does not lead any more. Rejects with TransferError when it does not lead, or when the target
-   * is unfit or too slow. Without a target: to the peer that needs least.
+   * Resolves when this member does not lead any more. Rejects with TransferError when it does not
+   * lead, or when the target is unfit or too slow. Without a target: to the peer that needs least.
    */
   transferLeadership(target?: MemberId): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -99,9 +111,11 @@ export class PeerReceiver implements PeerHandler {
 
   readonly requestVote = (args: RequestVoteArgs) => this.#answer(answerRequestVote, args);
   readonly appendEntries = (args: AppendEntriesArgs) => this.#answer(answerAppendEntries, args);
-  readonly installSnapshot = (args: InstallSnapshotArgs) => this.#answer(answerInstallSnapshot, args);
+  readonly installSnapshot = (args: InstallSnapshotArgs) =>
+    this.#answer(answerInstallSnapshot, args);
   readonly timeoutNow = (args: TimeoutNowArgs) => this.#answer(answerTimeoutNow, args);
-  readonly forwardProposals = (args: ForwardProposalsArgs) => this.#answer(answerForwardProposals, args);
+  readonly forwardProposals = (args: ForwardProposalsArgs) =>
+    this.#answer(answerForwardProposals, args);
   readonly readIndex = (args: ReadIndexArgs) => this.#answer(answerReadIndex, args);
   readonly forwardRequest = (args: ForwardedRequest) => this.#answer(answerForwardRequest, args);
 

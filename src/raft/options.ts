@@ -2,7 +2,10 @@
 export interface RaftOptions {
   /** Interval of a leader's heartbeats. */
   readonly heartbeatIntervalMs: number;
-  /** Minimum election timeout. Each election uses a random one from [electionTimeoutMs, 2 x electionTimeoutMs). */
+  /**
+   * Minimum election timeout. Each election uses a random one from [electionTimeoutMs, 2 x
+   * electionTimeoutMs).
+   */
   readonly electionTimeoutMs: number;
   /** How often the election loop and the heartbeat loop check what is due. */
   readonly pollIntervalMs: number;
@@ -13,8 +16,8 @@ export interface RaftOptions {
   /** Number of applied entries that compaction keeps for slow followers. */
   readonly snapshotCatchupEntries: number;
   /**
-   * A larger log is compacted at once, to half of this size unless peers need more. Also limits the entries that wait for the state
-   * machine.
+   * A larger log is compacted at once, to half of this size unless peers need more. Also limits the
+   * entries that wait for the state machine.
    */
   readonly maxLogBytes: number;
   /** Maximum size of the entries in one AppendEntries, unless it is a single larger one. */

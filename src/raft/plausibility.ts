@@ -1,7 +1,14 @@
 import { MalformedMessageError } from '../rpc/wire.js';
 import { isOneStep } from './configuration.js';
-import type { AppendEntriesArgs, Configuration, Entry, LogIndex, MemberId, Term } from './messages.js';
 import type { RaftLog } from './log.js';
+import type {
+  AppendEntriesArgs,
+  Configuration,
+  Entry,
+  LogIndex,
+  MemberId,
+  Term,
+} from './messages.js';
 import type { StateMachine } from './ports.js';
 
 /*
@@ -20,10 +27,15 @@ interface Receiver {
 }
 
 /** Checks the sender of AppendEntries and InstallSnapshot: a term has at most one leader (§5.2). */
-export function checkLeader({ currentTerm, leaderId }: Receiver, term: Term, sender: MemberId): void {
+export function checkLeader(
+  { currentTerm, leaderId }: Receiver,
+  term: Term,
+  sender: MemberId,
+): void {
   if (term !== currentTerm || leaderId === null || leaderId === sender) return;
   throw new MalformedMessageError(
-    `member ${sender.toString(16)} claims to lead term ${term}, whose leader is ${leaderId.toString(16)}`,
+    `member ${sender.toString(16)} claims to lead term ${term}, ` +
+      `whose leader is ${leaderId.toString(16)}`,
   );
 }
 
@@ -39,22 +51,32 @@ export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): vo
       before = log.configurationAt(index - 1);
     }
     if (configuration && !isOneStep(before, configuration)) {
-      throw new MalformedMessageError(`entry ${index} changes more than one voter, or has an invalid configuration`);
+      throw new MalformedMessageError(
+        `entry ${index} changes more than one voter, or has an invalid configuration`,
+      );
     }
     ports.stateMachine.checkEntry(entry, before);
     before = configuration ?? before;
   }
 }
 
-function checkFirstNewEntry(receiver: Receiver, args: AppendEntriesArgs, { index, term }: Entry): void {
+function checkFirstNewEntry(
+  receiver: Receiver,
+  args: AppendEntriesArgs,
+  { index, term }: Entry,
+): void {
   const previousTerm = receiver.log.termAt(index - 1) ?? 0;
   if (term === 0 || term < previousTerm) {
-    throw new MalformedMessageError(`entry ${index} of term ${term} cannot follow one of term ${previousTerm}`);
+    throw new MalformedMessageError(
+      `entry ${index} of term ${term} cannot follow one of term ${previousTerm}`,
+    );
   }
   // If the leader that this member already follows lacks a committed entry, their data differ.
   // This member must not serve reads with its own any more, so Raft.truncateFrom stops it.
   const isFollowed = args.term === receiver.currentTerm && args.leaderId === receiver.leaderId;
   if (index <= receiver.commitIndex && !isFollowed) {
-    throw new MalformedMessageError(`entry ${index} of term ${term} replaces one that is committed`);
+    throw new MalformedMessageError(
+      `entry ${index} of term ${term} replaces one that is committed`,
+    );
   }
 }

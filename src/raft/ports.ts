@@ -1,15 +1,16 @@
 import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import type { Random } from '../lib/random.js';
+import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type {
   AppendEntriesArgs,
   AppendEntriesReply,
   Configuration,
   Entry,
-  ForwardProposalsArgs,
-  ForwardProposalsReply,
   ForwardedRequest,
   ForwardedResponse,
+  ForwardProposalsArgs,
+  ForwardProposalsReply,
   HardState,
   InstallSnapshotArgs,
   InstallSnapshotReply,
@@ -23,7 +24,6 @@ import type {
   TimeoutNowArgs,
   TimeoutNowReply,
 } from './messages.js';
-import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 
 /** Everything a RaftStore holds. */
 export interface Loaded {
@@ -41,17 +41,24 @@ export interface Change {
   readonly entries?: readonly Entry[];
 }
 
-/** Stores log, term and vote (§5.1, thesis 3.8). Calls take effect in order, and may share one synced write. */
+/**
+ * Stores log, term and vote (§5.1, thesis 3.8). Calls take effect in order, and may share one
+ * synced write.
+ */
 export interface RaftStore {
   /** Called once, at the start. Rejects when the data are damaged. */
   load(): Promise<Loaded>;
   /** Resolves once `change` is on disk. Rejects with StorageError: the member must then stop. */
   save(change: Change): Promise<void>;
-  /** Deletes the entries through `marker.index`, which the state machine has durably applied. Resolves when that is on disk. */
+  /**
+   * Deletes the entries through `marker.index`, which the state machine has durably applied.
+   * Resolves when that is on disk.
+   */
   compact(marker: SnapshotMarker): Promise<void>;
   /**
-   * Switches to the snapshot that was received last, in one write: after a restart the state machine has its data, and the log starts at
-   * `marker`. With `keepFollowing` the entries after it are kept, otherwise the log is empty.
+   * Switches to the snapshot that was received last, in one write: after a restart the state
+   * machine has its data, and the log starts at `marker`. With `keepFollowing` the entries after it
+   * are kept, otherwise the log is empty.
    */
   install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void>;
   close(): Promise<void>;
@@ -68,7 +75,10 @@ export interface OutgoingSnapshot {
 /** A snapshot that is being received. It has no effect before RaftStore.install. */
 export interface IncomingSnapshot {
   write(data: Buffer): Promise<void>;
-  /** Called after the last chunk. Verifies the checksum and syncs. Rejects when the snapshot is damaged. */
+  /**
+   * Called after the last chunk. Verifies the checksum and syncs. Rejects when the snapshot is
+   * damaged.
+   */
   finish(): Promise<void>;
   /** Discards the chunks received so far. */
   abandon(): Promise<void>;
@@ -78,10 +88,14 @@ export interface IncomingSnapshot {
 export interface StateMachine {
   /** The last applied index when the member starts. */
   readonly lastApplied: LogIndex;
-  /** Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member stops. */
+  /**
+   * Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member
+   * stops.
+   */
   apply(entries: readonly Entry[]): void | Promise<void>;
   /**
-   * Checks a proposal of the member `origin`. Returns what is appended, which may have fewer permissions.
+   * Checks a proposal of the member `origin`. Returns what is appended, which may have fewer
+   * permissions.
    * @throws MalformedMessageError when it cannot be decoded, or `origin` may not propose it
    */
   admitProposal(payload: Buffer, origin: MemberId): Buffer;
@@ -100,23 +114,33 @@ export interface StateMachine {
 }
 
 /**
- * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null when there will be none: the connection has
- * ended, or the peer does not reply. Messages may arrive late or out of order. A request arrives at most once: forwarded proposals rely on
- * this. Never rejects.
+ * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null when
+ * there will be none: the connection has ended, or the peer does not reply. Messages may arrive
+ * late or out of order. A request arrives at most once: forwarded proposals rely on this. Never
+ * rejects.
  */
 export interface Transport {
   requestVote(peer: MemberId, args: RequestVoteArgs): Promise<RequestVoteReply | null>;
   appendEntries(peer: MemberId, args: AppendEntriesArgs): Promise<AppendEntriesReply | null>;
   installSnapshot(peer: MemberId, args: InstallSnapshotArgs): Promise<InstallSnapshotReply | null>;
   timeoutNow(peer: MemberId, args: TimeoutNowArgs): Promise<TimeoutNowReply | null>;
-  forwardProposals(peer: MemberId, args: ForwardProposalsArgs): Promise<ForwardProposalsReply | null>;
+  forwardProposals(
+    peer: MemberId,
+    args: ForwardProposalsArgs,
+  ): Promise<ForwardProposalsReply | null>;
   readIndex(peer: MemberId, args: ReadIndexArgs): Promise<ReadIndexReply | null>;
   forwardRequest(peer: MemberId, args: ForwardedRequest): Promise<ForwardedResponse | null>;
-  /** Whether the process of `peer` has ended: its machine responds, but nothing listens at its peer URLs. */
+  /**
+   * Whether the process of `peer` has ended: its machine responds, but nothing listens at its peer
+   * URLs.
+   */
   isDown(peer: MemberId): Promise<boolean>;
 }
 
-/** Handles the RPCs of peers. Resolves to null for no reply. Rejects with MalformedMessageError when no member would send the message. */
+/**
+ * Handles the RPCs of peers. Resolves to null for no reply. Rejects with MalformedMessageError when
+ * no member would send the message.
+ */
 export interface PeerHandler {
   requestVote(args: RequestVoteArgs): Promise<RequestVoteReply | null>;
   appendEntries(args: AppendEntriesArgs): Promise<AppendEntriesReply | null>;
@@ -134,16 +158,26 @@ export interface RaftPorts {
   readonly store: RaftStore;
   readonly transport: Transport;
   readonly stateMachine: StateMachine;
-  /** Answers requests that other members forward, while this member is leader. Resolves to undefined when it cannot answer now. */
-  readonly onForwardedRequest?: (request: ForwardedRequest['request']) => Promise<ForwardedResponse['response']>;
+  /**
+   * Answers requests that other members forward, while this member is leader. Resolves to undefined
+   * when it cannot answer now.
+   */
+  readonly onForwardedRequest?: (
+    request: ForwardedRequest['request'],
+  ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
   /** Called whenever another configuration is in force. */
   readonly onConfiguration?: () => void;
-  /** Called once, when the disk has failed or an invariant does not hold. The member has stopped. */
+  /**
+   * Called once, when the disk has failed or an invariant does not hold. The member has stopped.
+   */
   readonly onFailure: (error: Error) => void;
 }
 
-/** Calls a peer for purposes other than consensus. Resolves to null when there is no response. Never rejects. */
+/**
+ * Calls a peer for purposes other than consensus. Resolves to null when there is no response. Never
+ * rejects.
+ */
 export interface PeerClient {
   callPeer(peer: MemberId, request: PeerRequest, timeoutMs: number): Promise<PeerResponse | null>;
 }
@@ -161,15 +195,18 @@ export interface Start {
   readonly id: bigint;
 }
 
-/** Compares the starts of two members when a connection between them opens: src/member/membership/member-starts.ts. */
+/**
+ * Compares the starts of two members when a connection between them opens:
+ * src/member/membership/member-starts.ts.
+ */
 export interface StartCheck {
   /** The start of this process. */
   readonly own: Start;
   /** The latest start of `peer` that this member knows of. */
   latestOf(peer: MemberId): Start | undefined;
   /**
-   * Called with what the peer has introduced itself with: its start, and the latest start of this member that it knows of. This member stops if a later start
-   * of it exists.
+   * Called with what the peer has introduced itself with: its start, and the latest start of this
+   * member that it knows of. This member stops if a later start of it exists.
    *
    * @returns whether the connection may be used
    */

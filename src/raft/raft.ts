@@ -1,55 +1,89 @@
 import { Condition } from '../lib/condition.js';
+import { commitsAlone, committedAlone, hasQuorum, quorumReached } from './configuration.js';
 import { RaftCounts } from './counts.js';
-import { InvariantError } from './errors.js';
 import { makeEntry } from './entry-codec.js';
-import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
+import { InvariantError } from './errors.js';
 import type { IncomingInstall, IncomingTransfer } from './incoming-snapshot.js';
+import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
+import { LocalDisk } from './local-disk.js';
 import { RaftLog } from './log.js';
-import { committedAlone, hasQuorum, commitsAlone, quorumReached } from './configuration.js';
-import type { Configuration, Entry, HardState, LogIndex, MemberId, Role, SnapshotMarker, Term } from './messages.js';
+import type {
+  Configuration,
+  Entry,
+  HardState,
+  LogIndex,
+  MemberId,
+  Role,
+  SnapshotMarker,
+  Term,
+} from './messages.js';
 import type { RaftOptions } from './options.js';
 import type { Loaded, RaftPorts } from './ports.js';
 import { WaitingRequests } from './waiting-requests.js';
-import { LocalDisk } from './local-disk.js';
 
 /**
- * The consensus state of one member: the State box of Figure 2, in the paper's order, and the Rules for Servers.
+ * The consensus state of one member: the State box of Figure 2, in the paper's order, and the Rules
+ * for Servers.
  *
- * Every method is synchronous, so one turn of the event loop acts as the lock. An `await` releases the lock: the code after it calls
- * a method here, or a function of rpc/, that checks term and role again.
+ * Every method is synchronous, so one turn of the event loop acts as the lock. An `await` releases
+ * the lock: the code after it calls a method here, or a function of rpc/, that checks term and role
+ * again.
  */
 export class Raft {
   // Persistent: on disk before the member sends anything that depends on it (§5.1).
   /** Latest term seen. Starts at 0 and never decreases. */
   currentTerm: Term;
-  /** The candidate that got this member's vote in currentTerm, or null. Kept when the member steps down within a term. */
+  /**
+   * The candidate that got this member's vote in currentTerm, or null. Kept when the member steps
+   * down within a term.
+   */
   votedFor: MemberId | null;
   /** Entries after the last snapshot. The first index is 1; index 0 is the empty log. */
   readonly log: RaftLog;
 
   // Volatile on every member.
   role: Role = 'follower';
-  /** The leader of currentTerm, or null if it is not known. It may have been deposed in the meantime. */
+  /**
+   * The leader of currentTerm, or null if it is not known. It may have been deposed in the
+   * meantime.
+   */
   leaderId: MemberId | null = null;
-  /** Highest index known to be committed. Invariant: lastApplied <= commitIndex <= log.lastIndex. */
+  /**
+   * Highest index known to be committed. Invariant: lastApplied <= commitIndex <= log.lastIndex.
+   */
   commitIndex: LogIndex;
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
-  /** Set while the state machine's data are damaged: a snapshot through this index or later must replace them. */
+  /**
+   * Set while the state machine's data are damaged: a snapshot through this index or later must
+   * replace them.
+   */
   neededSnapshot: LogIndex | null = null;
   /** What of the state above is on this member's disk. */
   readonly disk: LocalDisk;
-  /** When (clock, ms) the member last heard from a leader, granted a vote or started an election. runElection polls it: there is no timer. */
+  /**
+   * When (clock, ms) the member last heard from a leader, granted a vote or started an election.
+   * runElection polls it: there is no timer.
+   */
   lastHeardFromLeader: number;
   /** When (clock, ms) runElection last checked whether the process of a silent leader has ended. */
   leaderCheckedAt = -Infinity;
-  /** After this long (ms) without a leader the member starts an election. Drawn at random for each election. */
+  /**
+   * After this long (ms) without a leader the member starts an election. Drawn at random for each
+   * election.
+   */
   randomizedElectionTimeoutMs = 0;
-  /** A complete snapshot that the applier is about to install. While it is set, the member acknowledges no entries. */
+  /**
+   * A complete snapshot that the applier is about to install. While it is set, the member
+   * acknowledges no entries.
+   */
   pendingInstall: IncomingInstall | null = null;
   /** A snapshot that is being received. */
   incomingTransfer: IncomingTransfer | null = null;
-  /** A chunk is being written. A repeated chunk that arrives meanwhile is answered with the current offset. */
+  /**
+   * A chunk is being written. A repeated chunk that arrives meanwhile is answered with the current
+   * offset.
+   */
   isReceivingSnapshot = false;
   /** Settles when the latest chunk was written or discarded. */
   chunkUnderWay: Promise<void> = Promise.resolve();
@@ -59,11 +93,16 @@ export class Raft {
 
   // Volatile on a leader, rebuilt at each election.
   readonly progress = new Map<MemberId, Progress>();
-  /** Snapshots that are being sent. Compaction keeps the entries after them, which those peers need next. */
+  /**
+   * Snapshots that are being sent. Compaction keeps the entries after them, which those peers need
+   * next.
+   */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
   readonly readRounds = new ReadRounds();
   readonly transfer = new LeadershipTransfer();
-  /** A message with the new commit index is about to be sent to the peers: see announceCommitIndex. */
+  /**
+   * A message with the new commit index is about to be sent to the peers: see announceCommitIndex.
+   */
   isAnnouncingCommit = false;
 
   isCompacting = false;
@@ -75,7 +114,10 @@ export class Raft {
   /** Requests to the leader without a reply. Each function ends one. */
   readonly #leaderRequests = new Set<() => void>();
 
-  /** Notified when commitIndex or disk.savedIndex grows, when a snapshot is ready to install, and at stop. */
+  /**
+   * Notified when commitIndex or disk.savedIndex grows, when a snapshot is ready to install, and at
+   * stop.
+   */
   readonly commitAdvanced = new Condition();
   /** Notified when lastApplied grows, and at stop. */
   readonly applied = new Condition();
@@ -84,8 +126,8 @@ export class Raft {
 
   readonly counts = new RaftCounts();
   /**
-   * While false, the member starts no election, and the requests of peers wait. src/member sets it until the peers had time to say that they
-   * know a later start of this member.
+   * While false, the member starts no election, and the requests of peers wait. src/member sets it
+   * until the peers had time to say that they know a later start of this member.
    */
   isParticipating = true;
   /** Notified when isParticipating becomes true, and at stop. */
@@ -115,7 +157,9 @@ export class Raft {
     this.drawElectionTimeout();
     this.check(
       this.lastApplied >= this.log.marker.index && this.lastApplied <= this.log.lastIndex,
-      () => `state machine has applied ${this.lastApplied}, log holds ${this.log.firstIndex} to ${this.log.lastIndex}`,
+      () =>
+        `state machine has applied ${this.lastApplied}, ` +
+        `log holds ${this.log.firstIndex} to ${this.log.lastIndex}`,
     );
   }
 
@@ -129,8 +173,9 @@ export class Raft {
   }
 
   /**
-   * Voters may start an election. So may a member that is removed by an entry which is not committed yet: it may have the only complete log.
-   * Its own vote does not count then (thesis 4.2.2).
+   * Voters may start an election. So may a member that is removed by an entry which is not
+   * committed yet: it may have the only complete log. Its own vote does not count then (thesis
+   * 4.2.2).
    */
   get mayCampaign(): boolean {
     return this.isVoter || this.log.configurationAt(this.commitIndex).voters.includes(this.id);
@@ -143,7 +188,9 @@ export class Raft {
 
   /** This member does not need a snapshot through `index`. */
   hasStateThrough(index: LogIndex): boolean {
-    return index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null;
+    return (
+      index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null
+    );
   }
 
   /** Bytes of log entries that are not committed. */
@@ -151,7 +198,9 @@ export class Raft {
     return this.log.bytesBetween(this.commitIndex, this.log.lastIndex);
   }
 
-  /** Entries that wait for the state machine fill the log. Accepting more would exhaust the memory. */
+  /**
+   * Entries that wait for the state machine fill the log. Accepting more would exhaust the memory.
+   */
   get isApplyingTooSlowly(): boolean {
     return this.log.bytesBetween(this.lastApplied, this.commitIndex) >= this.options.maxLogBytes;
   }
@@ -176,8 +225,9 @@ export class Raft {
       !(term === this.currentTerm && this.leaderId !== null && this.leaderId !== leaderId),
       () => `two leaders in term ${term}: ${this.leaderId} and ${leaderId}`,
     );
-    if (term > this.currentTerm || this.role !== 'follower' || this.leaderId !== leaderId)
+    if (term > this.currentTerm || this.role !== 'follower' || this.leaderId !== leaderId) {
       this.becomeFollower(term, leaderId);
+    }
     this.lastHeardFromLeader = this.ports.clock.now();
   }
 
@@ -206,9 +256,15 @@ export class Raft {
     this.#startCampaign('candidate');
   }
 
-  /** Called when a majority has voted for this member. The no-op entry lets it commit the entries of earlier terms at once (§8). */
+  /**
+   * Called when a majority has voted for this member. The no-op entry lets it commit the entries of
+   * earlier terms at once (§8).
+   */
   becomeLeader(): void {
-    this.check(this.role === 'candidate', () => `only a candidate becomes leader, this member is ${this.role}`);
+    this.check(
+      this.role === 'candidate',
+      () => `only a candidate becomes leader, this member is ${this.role}`,
+    );
     this.role = 'leader';
     this.leaderId = this.id;
     this.votes.clear();
@@ -219,7 +275,10 @@ export class Raft {
     this.#announceLeadership();
   }
 
-  /** Whether a majority has replied within the last election timeout. If not, the cluster may have elected another leader. */
+  /**
+   * Whether a majority has replied within the last election timeout. If not, the cluster may have
+   * elected another leader.
+   */
   hasFreshQuorum(): boolean {
     if (commitsAlone(this)) return true;
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
@@ -230,8 +289,9 @@ export class Raft {
   }
 
   /**
-   * Whether this leader knows everything that was committed until an election timeout ago. `hasFreshQuorum` is not enough: if this process was
-   * suspended, it reads old replies as if they had just arrived.
+   * Whether this leader knows everything that was committed until an election timeout ago.
+   * `hasFreshQuorum` is not enough: if this process was suspended, it reads old replies as if they
+   * had just arrived.
    */
   knowsRecentCommits(): boolean {
     if (this.role !== 'leader' || !this.hasCommittedInTerm()) return false;
@@ -242,10 +302,16 @@ export class Raft {
     );
   }
 
-  /** Whether this member has heard from a leader within the shortest election timeout. See handleRequestVote (thesis 4.2.3). */
+  /**
+   * Whether this member has heard from a leader within the shortest election timeout. See
+   * handleRequestVote (thesis 4.2.3).
+   */
   hasActiveLeader(): boolean {
     if (this.role === 'leader') return true;
-    return this.leaderId !== null && this.ports.clock.now() - this.lastHeardFromLeader < this.options.electionTimeoutMs;
+    return (
+      this.leaderId !== null &&
+      this.ports.clock.now() - this.lastHeardFromLeader < this.options.electionTimeoutMs
+    );
   }
 
   /** @param rangeMs between the shortest and the longest timeout */
@@ -254,7 +320,10 @@ export class Raft {
       this.options.electionTimeoutMs + this.ports.random.below(Math.max(1, Math.floor(rangeMs)));
   }
 
-  /** Resolves to the reply of the leader, or to null when the term ends first: that leader may have become unreachable. */
+  /**
+   * Resolves to the reply of the leader, or to null when the term ends first: that leader may have
+   * become unreachable.
+   */
   replyInTerm<Reply>(reply: Promise<Reply | null>): Promise<Reply | null> {
     return new Promise((resolve) => {
       const onTermEnd = (): void => resolve(null);
@@ -280,14 +349,20 @@ export class Raft {
 
   // Rules for Servers, leaders.
 
-  /** Appends an entry in currentTerm. `endTurn` writes it to disk and sends it to the peers, so the caller schedules a turn. */
+  /**
+   * Appends an entry in currentTerm. `endTurn` writes it to disk and sends it to the peers, so the
+   * caller schedules a turn.
+   */
   appendToLog(payload: Uint8Array, configuration: Configuration | null = null): Entry {
     const entry = makeEntry(this.log.lastIndex + 1, this.currentTerm, payload, configuration);
     this.log.append(entry);
     return entry;
   }
 
-  /** Commits what a majority has on disk, if it is of the leader's own term, together with everything before it (§5.3, §5.4.2). */
+  /**
+   * Commits what a majority has on disk, if it is of the leader's own term, together with
+   * everything before it (§5.3, §5.4.2).
+   */
   advanceCommitIndex(): void {
     if (this.role !== 'leader') return;
     const index = commitsAlone(this)
@@ -295,7 +370,8 @@ export class Raft {
       : quorumReached(this.configuration.voters, (voter) => this.#matchIndexOf(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
-      this.scheduleTurn(); // reads may wait for the first commit of the term, and peers for this commit index
+      // Reads may wait for the first commit of the term, and peers for this commit index.
+      this.scheduleTurn();
       this.advanceCommitIndex(); // later entries may need another majority: see commitsAlone
     }
   }
@@ -311,7 +387,10 @@ export class Raft {
     this.commitAdvanced.notifyAll();
   }
 
-  /** Whether this leader has committed an entry of its own term. Only then it knows which entries are committed (§8). */
+  /**
+   * Whether this leader has committed an entry of its own term. Only then it knows which entries
+   * are committed (§8).
+   */
   hasCommittedInTerm(): boolean {
     return this.log.termAt(this.commitIndex) === this.currentTerm;
   }
@@ -326,7 +405,9 @@ export class Raft {
   truncateFrom(index: LogIndex): void {
     this.check(
       index > this.commitIndex,
-      () => `entry ${index} conflicts with the leader's, but everything through ${this.commitIndex} is committed`,
+      () =>
+        `entry ${index} conflicts with the leader's, ` +
+        `but everything through ${this.commitIndex} is committed`,
     );
     this.ports.logger.warn(
       { fromIndex: index, lastIndex: this.log.lastIndex },
@@ -336,7 +417,10 @@ export class Raft {
     this.disk.onTruncated(index);
   }
 
-  /** Called after a snapshot was installed: the log starts at `marker` (§7), and is empty unless `keepFollowing` is set. */
+  /**
+   * Called after a snapshot was installed: the log starts at `marker` (§7), and is empty unless
+   * `keepFollowing` is set.
+   */
   restartLogAt(marker: SnapshotMarker, keepFollowing: boolean): void {
     this.log.restartAt(marker, keepFollowing);
     this.disk.onRestarted(marker.index, keepFollowing);
@@ -354,7 +438,9 @@ export class Raft {
     this.commitAdvanced.notifyAll();
   }
 
-  /** Schedules `endTurn` after everything that arrives in this turn of the event loop: group commit. */
+  /**
+   * Schedules `endTurn` after everything that arrives in this turn of the event loop: group commit.
+   */
   scheduleTurn(): void {
     if (this.#turnIsDue) return;
     this.#turnIsDue = true;
@@ -372,7 +458,10 @@ export class Raft {
 
   // Ends.
 
-  /** Runs code that changes the state. If it throws, the state may be inconsistent and the member stops. */
+  /**
+   * Runs code that changes the state. If it throws, the state may be inconsistent and the member
+   * stops.
+   */
   guard<T>(decide: () => T): T | undefined {
     try {
       return decide();
@@ -452,16 +541,25 @@ export class Raft {
   }
 }
 
-/** A member that has started begins no election for this many heartbeat intervals: a working leader would have sent one. */
+/**
+ * A member that has started begins no election for this many heartbeat intervals: a working leader
+ * would have sent one.
+ */
 export const HEARTBEATS_BEFORE_ELECTION = 3;
 
 /**
- * How much of the first election timeout counts as passed when the member starts. With pre-vote an early election does no harm. So a new
- * cluster elects its leader sooner, as in etcd. A single voter does not wait at all.
+ * How much of the first election timeout counts as passed when the member starts. With pre-vote an
+ * early election does no harm. So a new cluster elects its leader sooner, as in etcd. A single
+ * voter does not wait at all.
  */
-function headStartMs({ preVote, electionTimeoutMs, heartbeatIntervalMs }: RaftOptions, hasPeers: boolean): number {
+function headStartMs(
+  { preVote, electionTimeoutMs, heartbeatIntervalMs }: RaftOptions,
+  hasPeers: boolean,
+): number {
   if (!hasPeers) return Infinity;
-  return preVote ? Math.max(0, electionTimeoutMs - HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs) : 0;
+  return preVote
+    ? Math.max(0, electionTimeoutMs - HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs)
+    : 0;
 }
 
 function hexOrNull(id: MemberId | null): string | null {

@@ -1,6 +1,6 @@
 import { OverloadedError, StoppedError } from './errors.js';
-import type { LogIndex, Term } from './messages.js';
 import type { ReadIndexDone } from './leader-state.js';
+import type { LogIndex, Term } from './messages.js';
 
 /** Limit of proposals that wait for a leader, and of reads. */
 export const MAX_WAITING_REQUESTS = 20_000;
@@ -8,8 +8,9 @@ export const MAX_WAITING_REQUESTS = 20_000;
 export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 
 /**
- * `appended`: the proposal is in the leader's log, and may be committed. `refused`: it was certainly not appended. `unknown`: the leader of
- * `term` may have appended it. `expired`: its deadline passed before it was sent.
+ * `appended`: the proposal is in the leader's log, and may be committed. `refused`: it was
+ * certainly not appended. `unknown`: the leader of `term` may have appended it. `expired`: its
+ * deadline passed before it was sent.
  */
 export type ProposalOutcome =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }
@@ -29,12 +30,17 @@ export interface WaitingRead {
   readonly done: ReadIndexDone;
 }
 
-/** Proposals and reads of this member's clients that wait for a leader. At the end of a turn they go to the log, or to the leader. */
+/**
+ * Proposals and reads of this member's clients that wait for a leader. At the end of a turn they go
+ * to the log, or to the leader.
+ */
 export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
   #bytes = 0;
-  /** When (clock, ms) the next message to the leader may be sent, after the leader has rejected one. */
+  /**
+   * When (clock, ms) the next message to the leader may be sent, after the leader has rejected one.
+   */
   pausedUntil = -Infinity;
 
   get isEmpty(): boolean {
@@ -43,7 +49,9 @@ export class WaitingRequests {
 
   addProposal(proposal: WaitingProposal): void {
     if (this.#proposals.length >= MAX_WAITING_REQUESTS || this.#bytes >= MAX_WAITING_BYTES) {
-      const error = new OverloadedError(`${this.#proposals.length} proposals are waiting; try again later`);
+      const error = new OverloadedError(
+        `${this.#proposals.length} proposals are waiting; try again later`,
+      );
       proposal.done({ kind: 'refused', error });
       return;
     }

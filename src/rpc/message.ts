@@ -4,19 +4,34 @@ export const EMPTY: Buffer = Buffer.alloc(0);
 
 /** An enum of a proto file. */
 export interface EnumType {
-  /** The name in etcd's Go code, for errors of the JSON gateway: `etcdserverpb.Compare_CompareResult`. */
+  /**
+   * The name in etcd's Go code, for errors of the JSON gateway:
+   * `etcdserverpb.Compare_CompareResult`.
+   */
   readonly name: string;
   readonly values: Readonly<Record<string, number>>;
 }
 
-/** A field of a message type. The JSON gateway and the logs use it to process messages of any type. */
+/**
+ * A field of a message type. The JSON gateway and the logs use it to process messages of any type.
+ */
 export interface Field {
   /** The name in the proto file. */
   readonly name: string;
   /** The name in the TypeScript type and in JSON: lowerCamelCase. */
   readonly property: string;
   readonly number: number;
-  readonly kind: 'int64' | 'uint64' | 'int32' | 'uint32' | 'fixed64' | 'bool' | 'string' | 'bytes' | 'enum' | 'message';
+  readonly kind:
+    | 'int64'
+    | 'uint64'
+    | 'int32'
+    | 'uint32'
+    | 'fixed64'
+    | 'bool'
+    | 'string'
+    | 'bytes'
+    | 'enum'
+    | 'message';
   readonly isRepeated?: boolean;
   /** The property of the oneof that the field belongs to. */
   readonly oneof?: string;
@@ -28,7 +43,10 @@ export interface Field {
   readonly enumType?: EnumType;
 }
 
-/** A message to encode. Missing fields have their default value. Bytes may be an array of parts, which are joined. */
+/**
+ * A message to encode. Missing fields have their default value. Bytes may be an array of parts,
+ * which are joined.
+ */
 export type Input<T> = T extends Uint8Array
   ? Uint8Array | readonly Uint8Array[]
   : T extends readonly (infer One)[]
@@ -42,7 +60,10 @@ export type Input<T> = T extends Uint8Array
 interface MessageDefinition<T> {
   /** The full name: `etcdserverpb.PutRequest`. */
   readonly name: string;
-  /** In the order of the proto file. A function, since a message may refer to message types that are defined later. */
+  /**
+   * In the order of the proto file. A function, since a message may refer to message types that are
+   * defined later.
+   */
   fields(): readonly Field[];
   /** Reads the remaining fields of the current message. */
   read(reader: WireReader): T;

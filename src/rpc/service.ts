@@ -47,5 +47,15 @@ export function defineMethod<Request, Response>(
   }: MethodRules & Partial<Pick<Method, 'clientStreams' | 'serverStreams'>>,
 ): Method<Request, Response> {
   const [, service = '', name = ''] = path.split('/');
-  return { ...DEFAULTS, ...rules, path, service, name, request, response, clientStreams, serverStreams };
+  return {
+    ...DEFAULTS,
+    ...rules,
+    path,
+    service,
+    name,
+    request,
+    response,
+    clientStreams,
+    serverStreams,
+  };
 }

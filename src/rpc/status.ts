@@ -26,7 +26,10 @@ export const STATUS_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(Status).map(([name, code]) => [code, name]),
 );
 
-/** Texts by which clients recognise etcd's errors. Members must send exactly these: see `src/api/errors.ts` for all others. */
+/**
+ * Texts by which clients recognise etcd's errors. Members must send exactly these: see
+ * `src/api/errors.ts` for all others.
+ */
 export const EtcdError = {
   noLeader: 'etcdserver: no leader',
   notForLearners: 'etcdserver: rpc not supported for learner',

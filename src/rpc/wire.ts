@@ -1,5 +1,6 @@
 /*
- * The protobuf encoding, for the generated codecs (generated/) and the few that are written by hand.
+ * The protobuf encoding, for the generated codecs (generated/) and the few that are written by
+ * hand.
  */
 
 /** The wire types of protobuf. Groups (3 and 4) are obsolete, but unknown ones must be skipped. */
@@ -12,7 +13,10 @@ const FIXED32 = 5;
 
 const MAX_VARINT_BITS = 70;
 const TWO_TO_32 = 2 ** 32;
-/** The limit for nested messages, since decoding is recursive. It permits 256 nested transactions: each takes two levels. */
+/**
+ * The limit for nested messages, since decoding is recursive. It permits 256 nested transactions:
+ * each takes two levels.
+ */
 const MAX_DEPTH = 512;
 
 /** The bytes are not a valid message. The error text is the same as in etcd. */
@@ -26,8 +30,8 @@ export function tagOf(field: number, wireType: number): number {
 }
 
 /**
- * Decodes one message. As protobuf requires, fields may occur in any order and more than once. All methods throw MalformedMessageError
- * if the bytes are invalid.
+ * Decodes one message. As protobuf requires, fields may occur in any order and more than once. All
+ * methods throw MalformedMessageError if the bytes are invalid.
  */
 export class WireReader {
   readonly #bytes: Buffer;
@@ -40,7 +44,9 @@ export class WireReader {
   #depth = 0;
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#bytes = Buffer.isBuffer(bytes)
+      ? bytes
+      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     this.#end = bytes.length;
   }
 
@@ -76,7 +82,9 @@ export class WireReader {
       }
     }
     const tag = this.#tag(message);
-    if (tag % 8 === END_GROUP) throw malformed(`proto: ${message}: wiretype end group for non-group`);
+    if (tag % 8 === END_GROUP) {
+      throw malformed(`proto: ${message}: wiretype end group for non-group`);
+    }
     return tag;
   }
 
@@ -84,7 +92,9 @@ export class WireReader {
     this.#varint();
     const wireType = this.#low & 7;
     const field = this.#high === 0 ? this.#low >>> 3 : 0;
-    if (field === 0) throw malformed(`proto: ${message}: illegal tag ${field} (wire type ${wireType})`);
+    if (field === 0) {
+      throw malformed(`proto: ${message}: illegal tag ${field} (wire type ${wireType})`);
+    }
     return tagOf(field, wireType);
   }
 
@@ -142,7 +152,9 @@ export class WireReader {
 
   /** Reads an embedded message. */
   message<T>(type: { read(reader: WireReader): T }): T {
-    if (++this.#depth > MAX_DEPTH) throw malformed(`proto: messages are nested deeper than ${MAX_DEPTH} levels`);
+    if (++this.#depth > MAX_DEPTH) {
+      throw malformed(`proto: messages are nested deeper than ${MAX_DEPTH} levels`);
+    }
     const outerEnd = this.enter();
     const message = type.read(this);
     this.leave(outerEnd);
@@ -158,7 +170,10 @@ export class WireReader {
     return this.#bytes.subarray(start, this.#position);
   }
 
-  /** Reads bytes as a string with one character per byte (latin1). Such strings sort like the bytes and can be keys of a Map. */
+  /**
+   * Reads bytes as a string with one character per byte (latin1). Such strings sort like the bytes
+   * and can be keys of a Map.
+   */
   key(): string {
     const length = this.#length();
     const start = this.#position;
@@ -170,7 +185,9 @@ export class WireReader {
     return this.bytes().toString('utf8');
   }
 
-  /** Skips an unknown field, or a known one whose wire type is wrong. Go's protobuf ignores both. */
+  /**
+   * Skips an unknown field, or a known one whose wire type is wrong. Go's protobuf ignores both.
+   */
   skip(tag: number): void {
     if (tag % 8 !== START_GROUP) {
       this.#skipValue(tag % 8);
@@ -180,9 +197,13 @@ export class WireReader {
     const groups = [tag - START_GROUP];
     while (groups.length > 0) {
       const inner = this.#tag('group');
-      if (inner % 8 === START_GROUP) groups.push(inner - START_GROUP);
-      else if (inner % 8 !== END_GROUP) this.#skipValue(inner % 8);
-      else if (groups.pop() !== inner - END_GROUP) throw malformed('proto: mismatching end group marker');
+      if (inner % 8 === START_GROUP) {
+        groups.push(inner - START_GROUP);
+      } else if (inner % 8 !== END_GROUP) {
+        this.#skipValue(inner % 8);
+      } else if (groups.pop() !== inner - END_GROUP) {
+        throw malformed('proto: mismatching end group marker');
+      }
     }
   }
 
@@ -289,8 +310,8 @@ const INITIAL_CAPACITY = 256;
 const MAX_SCALAR_BYTES = 20;
 
 /**
- * Encodes one message, field by field. As in proto3, zero and empty values are omitted unless `isPresent` is set, for fields whose presence
- * has a meaning. `undefined` is always omitted.
+ * Encodes one message, field by field. As in proto3, zero and empty values are omitted unless
+ * `isPresent` is set, for fields whose presence has a meaning. `undefined` is always omitted.
  */
 export class WireWriter {
   #bytes = Buffer.allocUnsafe(INITIAL_CAPACITY);
@@ -338,7 +359,11 @@ export class WireWriter {
   }
 
   /** @param value an array of parts is joined */
-  bytes(field: number, value: Uint8Array | readonly Uint8Array[] | undefined, isPresent = false): this {
+  bytes(
+    field: number,
+    value: Uint8Array | readonly Uint8Array[] | undefined,
+    isPresent = false,
+  ): this {
     if (value === undefined || (value.length === 0 && !isPresent)) return this;
     return this.#content(field, value instanceof Uint8Array ? [value] : value);
   }
@@ -392,11 +417,12 @@ export class WireWriter {
     if (values.length === 0) return this;
     return this.#nested(field, () => {
       this.#reserve(MAX_SCALAR_BYTES * values.length);
-      for (const value of values)
+      for (const value of values) {
         this.#position =
           value < 0
             ? writeBigVarint(this.#bytes, this.#position, BigInt(value))
             : writeVarint(this.#bytes, this.#position, value);
+      }
     });
   }
 
@@ -404,7 +430,9 @@ export class WireWriter {
     if (values.length === 0) return this;
     return this.#nested(field, () => {
       this.#reserve(MAX_SCALAR_BYTES * values.length);
-      for (const value of values) this.#position = this.#bytes.writeBigUInt64LE(BigInt(value), this.#position);
+      for (const value of values) {
+        this.#position = this.#bytes.writeBigUInt64LE(BigInt(value), this.#position);
+      }
     });
   }
 

@@ -9,7 +9,10 @@ export class AuditFileError extends RaftkvError {
   readonly code = 'AUDIT_BAD_FILE';
 }
 
-/** A larger file is renamed to `<path>.1`, the previous `.1` to `.2`, and so on, and a new file is started. */
+/**
+ * A larger file is renamed to `<path>.1`, the previous `.1` to `.2`, and so on, and a new file is
+ * started.
+ */
 const MAX_FILE_BYTES = 100 * 1024 * 1024;
 /** How many renamed files are kept. */
 const KEPT_FILES = 5;
@@ -34,10 +37,17 @@ export class AuditLog {
 
   private constructor(private readonly options: AuditLogOptions) {
     const { path, logger } = options;
-    this.#file = destination({ dest: path, mode: 0o600, sync: false, maxLength: MAX_WAITING_BYTES });
+    this.#file = destination({
+      dest: path,
+      mode: 0o600,
+      sync: false,
+      maxLength: MAX_WAITING_BYTES,
+    });
     const log = new LimitedLog(logger);
     const warn = (reason: string) => log.warn('', { path, reason }, 'audit log cannot be written');
-    this.#file.on('error', (error: Error) => warn(error.message)).on('drop', () => warn('the disk is too slow'));
+    this.#file
+      .on('error', (error: Error) => warn(error.message))
+      .on('drop', () => warn('the disk is too slow'));
   }
 
   /** @throws AuditFileError when the file cannot be opened */
@@ -52,13 +62,16 @@ export class AuditLog {
       log.#fileBytes = size;
       return log;
     } catch (thrown) {
-      throw new AuditFileError(`${options.path}: ${asError(thrown).message}; name a file that can be written`);
+      throw new AuditFileError(
+        `${options.path}: ${asError(thrown).message}; name a file that can be written`,
+      );
     }
   }
 
   /** Never throws, and never waits. */
   readonly record = (entry: object): void => {
-    const line = `${JSON.stringify({ time: new Date().toISOString(), member: this.options.member, ...entry })}\n`;
+    const time = new Date().toISOString();
+    const line = `${JSON.stringify({ time, member: this.options.member, ...entry })}\n`;
     this.#file.write(line);
     this.#fileBytes += line.length;
     if (this.#fileBytes > (this.options.maxFileBytes ?? MAX_FILE_BYTES)) void this.#rotate();
@@ -85,7 +98,9 @@ export class AuditLog {
     const { path } = this.options;
     for (let age = KEPT_FILES; age > 0; age--) {
       // An older file may be missing.
-      await rename(age === 1 ? path : `${path}.${age - 1}`, `${path}.${age}`).catch(() => undefined);
+      await rename(age === 1 ? path : `${path}.${age - 1}`, `${path}.${age}`).catch(
+        () => undefined,
+      );
     }
     this.reopen();
   }

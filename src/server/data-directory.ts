@@ -1,14 +1,14 @@
+import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { accessSync, constants, existsSync, statSync } from 'node:fs';
-import { requireBootstrap, type Bootstrap, type ServerConfig } from '../config/server-config.js';
+import { ConfigError } from '../config/errors.js';
+import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { RaftkvError } from '../lib/errors.js';
+import { makeDirectory } from '../lib/files.js';
 import { RAFT_DATABASE } from '../storage/disk.js';
 import { LogElsewhereError } from '../storage/errors.js';
 import { exists, nullIfMissing } from '../storage/files.js';
 import { type MemberMarker, readMemberMarker } from '../storage/member-store.js';
-import { makeDirectory } from '../lib/files.js';
-import { ConfigError } from '../config/errors.js';
 
 /** Null when no member has started in the directory, or the directory cannot be read. */
 async function storedIdentity(path: string): Promise<MemberMarker | null> {
@@ -31,7 +31,8 @@ export async function hasData(path: string): Promise<boolean> {
 }
 
 /**
- * The ids with which a member will start: from its data directory or, without data, from the configuration.
+ * The ids with which a member will start: from its data directory or, without data, from the
+ * configuration.
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(config: ServerConfig): Promise<MemberMarker | Bootstrap> {
@@ -40,17 +41,24 @@ export async function identityAtStart(config: ServerConfig): Promise<MemberMarke
   // A new cluster in this directory would look to clients as if all keys had been deleted.
   if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
     throw new ConfigError(
-      `data directory ${config.dataDir} contains data of etcd; restore a backup to an empty directory with ` +
+      `data directory ${config.dataDir} contains data of etcd; ` +
+        'restore a backup to an empty directory with ' +
         '`raftkv snapshot restore`, see docs/migrating-from-etcd.md',
     );
   }
   return requireBootstrap(config);
 }
 
-/** Checks that a data directory with data finds a log in `walDir`. @throws LogElsewhereError, DamageError */
+/**
+ * Checks that a data directory with data finds a log in `walDir`.
+ *
+ * @throws LogElsewhereError, DamageError
+ */
 export async function requireLogDirectory(dataDir: string, walDir: string | null): Promise<void> {
   const path = join(walDir ?? dataDir, RAFT_DATABASE);
-  if ((await hasData(dataDir)) && !(await exists(path))) throw new LogElsewhereError(dataDir, `${path} does not exist`);
+  if ((await hasData(dataDir)) && !(await exists(path))) {
+    throw new LogElsewhereError(dataDir, `${path} does not exist`);
+  }
 }
 
 /** Creates the data directory if necessary, and checks that it is writable. @throws ConfigError */
@@ -69,10 +77,13 @@ export function isExposed(path: string): boolean {
 }
 
 function reasonOf(failure: NodeJS.ErrnoException, path: string): string {
-  if (failure.code === 'EEXIST' && !statSync(path).isDirectory())
+  if (failure.code === 'EEXIST' && !statSync(path).isDirectory()) {
     return 'is a file; use a directory, or remove the file';
+  }
   if (failure.code === 'ENOTDIR') return 'a parent is a file; use another directory';
-  if (failure.code === 'EACCES' || failure.code === 'EPERM') return 'is not writable for this user; change its owner';
+  if (failure.code === 'EACCES' || failure.code === 'EPERM') {
+    return 'is not writable for this user; change its owner';
+  }
   if (failure.code === 'EROFS') return 'is on a read-only file system; use another directory';
   return `cannot be used: ${failure.message}`;
 }

@@ -1,6 +1,6 @@
 /*
- * The HEALTHCHECK of the container image: requests /livez from the member in this container. Exits with 0 or 1. It finds the URL in the
- * RAFTKV_* environment variables, and prefers one without TLS.
+ * The HEALTHCHECK of the container image: requests /livez from the member in this container. Exits
+ * with 0 or 1. It finds the URL in the RAFTKV_* environment variables, and prefers one without TLS.
  */
 import { readFileSync } from 'node:fs';
 import { get as getPlain } from 'node:http';
@@ -10,7 +10,9 @@ const setting = (name: string): string => process.env[name] ?? '';
 
 const listenUrls = [
   setting('RAFTKV_LISTEN_METRICS_URLS'),
-  setting('RAFTKV_LISTEN_CLIENT_HTTP_URLS') || setting('RAFTKV_LISTEN_CLIENT_URLS') || 'http://127.0.0.1:2379',
+  setting('RAFTKV_LISTEN_CLIENT_HTTP_URLS') ||
+    setting('RAFTKV_LISTEN_CLIENT_URLS') ||
+    'http://127.0.0.1:2379',
 ]
   .flatMap((urls) => urls.split(','))
   .map((listen) => listen.trim())
@@ -22,7 +24,11 @@ const chosen = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
 const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen ?? '')?.[1];
 const url = new URL(
   '/livez',
-  socketPath === undefined ? chosen : /^unixs:/i.test(chosen ?? '') ? 'https://localhost' : 'http://localhost',
+  socketPath === undefined
+    ? chosen
+    : /^unixs:/i.test(chosen ?? '')
+      ? 'https://localhost'
+      : 'http://localhost',
 );
 if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = '127.0.0.1';
 

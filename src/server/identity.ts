@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { ConfigError } from '../config/errors.js';
-import { memberIdOf, initialClusterText } from '../config/initial-cluster.js';
-import { findOtherCluster, joinCluster, requireNewCluster } from './join-cluster.js';
+import { initialClusterText, memberIdOf } from '../config/initial-cluster.js';
+import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
+import { hexId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
@@ -10,7 +10,7 @@ import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import type { PeerSecurity } from '../transport/dial.js';
-import { hexId } from '../lib/ids.js';
+import { findOtherCluster, joinCluster, requireNewCluster } from './join-cluster.js';
 
 /** The identity with which a member starts. */
 export interface OwnIdentity {
@@ -25,8 +25,8 @@ export interface OwnIdentity {
 }
 
 /**
- * Reads the identity from the data directory. A member without data bootstraps a new cluster or joins an existing one, according to
- * --initial-cluster-state.
+ * Reads the identity from the data directory. A member without data bootstraps a new cluster or
+ * joins an existing one, according to --initial-cluster-state.
  * @throws DamageError, ConfigError, and the errors of joinCluster and requireNewCluster
  */
 export async function ownIdentity(
@@ -58,7 +58,9 @@ export async function ownIdentity(
   return { memberId, clusterId, initialMembers, joinedMembers: [], hasData: false };
 }
 
-/** Logs bootstrap options that differ from the stored data. They are ignored, except for the name. */
+/**
+ * Logs bootstrap options that differ from the stored data. They are ignored, except for the name.
+ */
 export function logIgnoredOptions(
   config: ServerConfig,
   { memberId }: Pick<OwnIdentity, 'memberId'>,
@@ -72,14 +74,19 @@ export function logIgnoredOptions(
   if (own.name !== '' && own.name !== name) {
     logger.info({ dataDir, formerName: own.name, name }, 'changing the name of the member');
   }
-  const ignored: { readonly option: string; readonly given: string; readonly stored?: string }[] = [];
+  const ignored: { readonly option: string; readonly given: string; readonly stored?: string }[] =
+    [];
   const compare = (option: string, given: readonly string[], stored: readonly string[]): void => {
     if (given.toSorted().join() !== stored.toSorted().join()) {
       ignored.push({ option, given: given.join(), stored: stored.join() });
     }
   };
   if (initialCluster instanceof ConfigError) {
-    ignored.push({ option: '--initial-cluster', given: initialCluster.message, stored: initialClusterText(members) });
+    ignored.push({
+      option: '--initial-cluster',
+      given: initialCluster.message,
+      stored: initialClusterText(members),
+    });
   } else if (initialCluster !== null) {
     const urlsOf = (all: readonly { readonly peerURLs: readonly string[] }[]) =>
       all.flatMap(({ peerURLs }) => peerURLs);
@@ -93,15 +100,19 @@ export function logIgnoredOptions(
   }
   if (discoverySrv !== '') ignored.push({ option: '--discovery-srv', given: discoverySrv });
   if (ignored.length === 0) return;
-  logger.info({ dataDir, ignored }, 'ignoring bootstrap options, the member has already been started');
+  logger.info(
+    { dataDir, ignored },
+    'ignoring bootstrap options, the member has already been started',
+  );
 }
 
 /** Without a leader for this many election timeouts, a member asks its peers for their cluster. */
 const LEADERLESS_TIMEOUTS = 5;
 
 /**
- * Resolves to null when the member has a leader or stops. Resolves to an error when its peers belong to another cluster, so that it can
- * never have a majority: the member was started with the wrong data directory.
+ * Resolves to null when the member has a leader or stops. Resolves to an error when its peers
+ * belong to another cluster, so that it can never have a majority: the member was started with the
+ * wrong data directory.
  */
 export async function otherClusterError(
   { dataDir, electionTimeoutMs }: Pick<ServerConfig, 'dataDir' | 'electionTimeoutMs'>,
@@ -118,8 +129,10 @@ export async function otherClusterError(
     if (member.isStopped || member.status().leaderId !== null) return null;
     const otherId = hexId(other.description.clusterId);
     return new OtherMemberError(
-      `data directory ${dataDir} belongs to member ${hexId(memberId)} of cluster ${hexId(clusterId)}, but the other members' ` +
-        `addresses, such as ${other.url}, belong to cluster ${otherId}; start this member with its data directory of cluster ${otherId}, ` +
+      `data directory ${dataDir} belongs to member ${hexId(memberId)} of cluster ` +
+        `${hexId(clusterId)}, but the other members' ` +
+        `addresses, such as ${other.url}, belong to cluster ${otherId}; ` +
+        `start this member with its data directory of cluster ${otherId}, ` +
         'or add a new member with `raftkv member add` and start it with an empty data directory',
     );
   }

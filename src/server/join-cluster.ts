@@ -1,19 +1,25 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { requireBootstrap, type Bootstrap, type ServerConfig } from '../config/server-config.js';
 import { ConfigError } from '../config/errors.js';
+import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
+import { hexId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import { majorityOf } from '../raft/configuration.js';
-import type { ClusterDescription, ClusterDescription_Member } from '../rpc/generated/raftkv.raft.js';
+import type {
+  ClusterDescription,
+  ClusterDescription_Member,
+} from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeCluster } from '../transport/transport.js';
-import { hexId } from '../lib/ids.js';
 
 const DESCRIBE_TIMEOUT_MS = 2_000;
-/** How long to retry after the first answers: the peers may be busy, or may not have applied the addition of this member yet. */
+/**
+ * How long to retry after the first answers: the peers may be busy, or may not have applied the
+ * addition of this member yet.
+ */
 const JOIN_TIMEOUT_MS = 2_000;
 const RETRY_PAUSE_MS = 250;
 /** The identity that a cluster has assigned to a new member. */
@@ -31,21 +37,32 @@ interface Answer {
 }
 
 /**
- * Gets the cluster from the other members in --initial-cluster, and compares it with the flag, as etcd does.
- * @throws MemberError MEMBER_CANNOT_JOIN, MEMBER_OUTDATED, or MEMBER_DATA_LOST when this member has started before
+ * Gets the cluster from the other members in --initial-cluster, and compares it with the flag, as
+ * etcd does.
+ * @throws MemberError MEMBER_CANNOT_JOIN, MEMBER_OUTDATED, or MEMBER_DATA_LOST when this member has
+ *   started before
  * @throws ConfigError when the flag contains no other member
  */
-export async function joinCluster(config: ServerConfig, security: PeerSecurity, logger: Logger): Promise<Joined> {
+export async function joinCluster(
+  config: ServerConfig,
+  security: PeerSecurity,
+  logger: Logger,
+): Promise<Joined> {
   const bootstrap = requireBootstrap(config);
   const urls = otherPeerUrls(config);
   if (urls.length === 0) {
     throw new ConfigError(
-      '--initial-cluster-state is existing, but --initial-cluster has no other member; use the value that `member add` has printed',
+      '--initial-cluster-state is existing, but --initial-cluster has no other member; ' +
+        'use the value that `member add` has printed',
     );
   }
   let deadline = Infinity;
   for (;;) {
-    const { joined, why } = findOwnCluster(bootstrap, config.name, await askMembers(urls, security, logger));
+    const { joined, why } = findOwnCluster(
+      bootstrap,
+      config.name,
+      await askMembers(urls, security, logger),
+    );
     if (joined) {
       requireUpToDate(joined.commandVersion);
       requireUnstarted(joined.own);
@@ -59,11 +76,15 @@ export async function joinCluster(config: ServerConfig, security: PeerSecurity, 
 }
 
 /**
- * For a member without data and --initial-cluster-state new: checks that the other members in --initial-cluster do not belong to a
- * running cluster.
+ * For a member without data and --initial-cluster-state new: checks that the other members in
+ * --initial-cluster do not belong to a running cluster.
  * @throws MemberError MEMBER_DATA_LOST, MEMBER_REMOVED or MEMBER_CANNOT_JOIN
  */
-export async function requireNewCluster(config: ServerConfig, security: PeerSecurity, logger: Logger): Promise<void> {
+export async function requireNewCluster(
+  config: ServerConfig,
+  security: PeerSecurity,
+  logger: Logger,
+): Promise<void> {
   const { memberId, clusterId, members } = requireBootstrap(config);
   const ownUrls = config.initialAdvertisePeerUrls.map(({ url }) => url);
   const answers = await askMembers(otherPeerUrls(config), security, logger);
@@ -71,21 +92,26 @@ export async function requireNewCluster(config: ServerConfig, security: PeerSecu
   const isRunning = outnumber(running, members);
   for (const { description } of answers) {
     const isSame = description.clusterId === clusterId;
-    const own = description.members.find(({ id, peerURLs }) => id === memberId || hasSameUrls(peerURLs, ownUrls));
+    const own = description.members.find(
+      ({ id, peerURLs }) => id === memberId || hasSameUrls(peerURLs, ownUrls),
+    );
     if (own?.name === '' && !(isSame && own.id === memberId)) {
       throw new MemberError(
         'MEMBER_CANNOT_JOIN',
-        `member ${hexId(own.id)} was added to cluster ${hexId(description.clusterId)}, which is already running; ` +
+        `member ${hexId(own.id)} was added to cluster ${hexId(description.clusterId)}, ` +
+          'which is already running; ' +
           'start it with --initial-cluster-state existing',
       );
     }
     // Ignore a single old member of another cluster.
     if (!isSame && !isRunning) continue;
-    if (own) requireUnstarted(own);
-    else if (description.removedIds.includes(memberId)) {
+    if (own) {
+      requireUnstarted(own);
+    } else if (description.removedIds.includes(memberId)) {
       throw new MemberError(
         'MEMBER_REMOVED',
-        `member ${hexId(memberId)} was removed from cluster ${hexId(description.clusterId)}; ${HOW_TO_JOIN}`,
+        `member ${hexId(memberId)} was removed from cluster ${hexId(description.clusterId)}; ` +
+          `${HOW_TO_JOIN}`,
       );
     }
   }
@@ -93,14 +119,19 @@ export async function requireNewCluster(config: ServerConfig, security: PeerSecu
   if (!isRunning || other === undefined) return;
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
-    `the members in --initial-cluster already run in cluster ${hexId(other.description.clusterId)}; ${HOW_TO_JOIN}`,
+    'the members in --initial-cluster already run in cluster ' +
+      `${hexId(other.description.clusterId)}; ${HOW_TO_JOIN}`,
   );
 }
 
 const HOW_TO_JOIN =
-  'to join it, add this member with `raftkv member add` and start it with --initial-cluster-state existing';
+  'to join it, add this member with `raftkv member add` and start it with ' +
+  '--initial-cluster-state existing';
 
-/** Gets the latest description of the cluster `clusterId` from the members at `urls`. Null when none of them answers. */
+/**
+ * Gets the latest description of the cluster `clusterId` from the members at `urls`. Null when none
+ * of them answers.
+ */
 export async function latestDescription(
   urls: readonly string[],
   clusterId: bigint,
@@ -111,14 +142,15 @@ export async function latestDescription(
     ({ description }) => description.clusterId === clusterId,
   );
   // Each membership change adds a member or a removed id.
-  const changes = ({ members, removedIds }: ClusterDescription) => members.length + 2 * removedIds.length;
+  const changes = ({ members, removedIds }: ClusterDescription) =>
+    members.length + 2 * removedIds.length;
   const [latest] = answers.toSorted((a, b) => changes(b.description) - changes(a.description));
   return latest?.description ?? null;
 }
 
 /**
- * Checks whether so many addresses of the other members belong to another cluster that `members` cannot have a majority.
- * Returns one of the answers, and null when a majority is possible.
+ * Checks whether so many addresses of the other members belong to another cluster that `members`
+ * cannot have a majority. Returns one of the answers, and null when a majority is possible.
  */
 export async function findOtherCluster(
   { clusterId, memberId }: Pick<Joined, 'clusterId' | 'memberId'>,
@@ -133,7 +165,10 @@ export async function findOtherCluster(
 }
 
 /** Whether `members` have no majority without those that answer for another cluster. */
-function outnumber(others: readonly Answer[], members: readonly Pick<MemberRecord, 'peerURLs'>[]): boolean {
+function outnumber(
+  others: readonly Answer[],
+  members: readonly Pick<MemberRecord, 'peerURLs'>[],
+): boolean {
   const lost = members.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
   return members.length - lost.length < majorityOf(members.length);
 }
@@ -142,44 +177,71 @@ function requireUnstarted({ id, name }: ClusterDescription_Member): void {
   if (name === '') return;
   throw new MemberError(
     'MEMBER_DATA_LOST',
-    `member ${id.toString(16)} (${name}) has already been bootstrapped, but its data directory is empty. ` +
+    `member ${id.toString(16)} (${name}) has already been bootstrapped, ` +
+      'but its data directory is empty. ' +
       'Restore its data directory, or remove the member and add a new one',
   );
 }
 
-/** Finds the cluster that this member was added to. @throws MemberError when the answers are from several clusters */
+/**
+ * Finds the cluster that this member was added to.
+ *
+ * @throws MemberError when the answers are from several clusters
+ */
 function findOwnCluster(
   bootstrap: Bootstrap,
   name: string,
   answers: readonly Answer[],
 ): { joined: (ClusterDescription & { own: ClusterDescription_Member }) | null; why: string } {
   let why =
-    'cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs; check that their members run, ' +
+    'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
+    'given URLs; check that their members run, ' +
     'and that this member has the same --peer-secret-file or TLS options';
   let joined: (ClusterDescription & { own: ClusterDescription_Member }) | null = null;
   for (const { url, description } of answers) {
     const found = ownMemberIn(bootstrap, name, description);
-    if (typeof found === 'string')
-      why = `--initial-cluster does not match the cluster at ${url}, which is ${textOf(description)}: ${found}`;
-    else if (!isAt(description, url)) why = `another member than the expected one answers at ${url}`;
-    else if (joined !== null && joined.clusterId !== description.clusterId)
-      throw new MemberError('MEMBER_CANNOT_JOIN', 'the members in --initial-cluster belong to different clusters');
-    else joined = { ...description, own: found };
+    if (typeof found === 'string') {
+      why =
+        `--initial-cluster does not match the cluster at ${url}, ` +
+        `which is ${textOf(description)}: ${found}`;
+    } else if (!isAt(description, url)) {
+      why = `another member than the expected one answers at ${url}`;
+    } else if (joined !== null && joined.clusterId !== description.clusterId) {
+      throw new MemberError(
+        'MEMBER_CANNOT_JOIN',
+        'the members in --initial-cluster belong to different clusters',
+      );
+    } else {
+      joined = { ...description, own: found };
+    }
   }
   return { joined, why };
 }
 
-/** Skips members that do not answer, and members that do not belong to the cluster that they describe. */
-async function askMembers(urls: readonly string[], security: PeerSecurity, logger: Logger): Promise<readonly Answer[]> {
+/**
+ * Skips members that do not answer, and members that do not belong to the cluster that they
+ * describe.
+ */
+async function askMembers(
+  urls: readonly string[],
+  security: PeerSecurity,
+  logger: Logger,
+): Promise<readonly Answer[]> {
   const answers = await Promise.all(
     urls.map(async (url) => {
       try {
         const description = await describeCluster(url, security, DESCRIBE_TIMEOUT_MS);
         const { memberId, members, clusterId } = description;
         if (members.some(({ id }) => id === memberId)) return { url, description };
-        logger.warn({ url, clusterId: clusterId.toString(16) }, 'ignoring a peer that does not belong to its cluster');
+        logger.warn(
+          { url, clusterId: clusterId.toString(16) },
+          'ignoring a peer that does not belong to its cluster',
+        );
       } catch (thrown) {
-        logger.info({ url, reason: asError(thrown).message }, 'failed to get the cluster from a peer');
+        logger.info(
+          { url, reason: asError(thrown).message },
+          'failed to get the cluster from a peer',
+        );
       }
       return null;
     }),
@@ -193,16 +255,24 @@ function isAt({ memberId, members }: ClusterDescription, url: string): boolean {
 }
 
 /** The peer URLs of the other members in --initial-cluster. Empty when the flag is invalid. */
-export function otherPeerUrls({ bootstrap, name }: Pick<ServerConfig, 'bootstrap' | 'name'>): string[] {
+export function otherPeerUrls({
+  bootstrap,
+  name,
+}: Pick<ServerConfig, 'bootstrap' | 'name'>): string[] {
   if (bootstrap instanceof ConfigError) return [];
-  return bootstrap.members.filter((member) => member.name !== name).flatMap(({ peerURLs }) => peerURLs);
+  return bootstrap.members
+    .filter((member) => member.name !== name)
+    .flatMap(({ peerURLs }) => peerURLs);
 }
 
 function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
   return one.toSorted().join() === other.toSorted().join();
 }
 
-/** Compares --initial-cluster with the cluster. Returns this member, or the difference in the words of etcd. */
+/**
+ * Compares --initial-cluster with the cluster. Returns this member, or the difference in the words
+ * of etcd.
+ */
 function ownMemberIn(
   { members: named }: Bootstrap,
   name: string,
@@ -212,15 +282,25 @@ function ownMemberIn(
   const sorted = members.toSorted((a, b) => (a.peerURLs.join() < b.peerURLs.join() ? -1 : 1));
   for (const { id, peerURLs } of sorted) {
     if (named.some((local) => hasSameUrls(local.peerURLs, peerURLs))) continue;
-    return `PeerURLs: no match found for existing member (${id.toString(16)}, [${peerURLs.join(' ')}])`;
+    return (
+      `PeerURLs: no match found for existing member (${id.toString(16)}, ` +
+      `[${peerURLs.join(' ')}])`
+    );
   }
   const own = named.find((local) => local.name === name)?.peerURLs ?? [];
-  return members.find(({ peerURLs }) => hasSameUrls(peerURLs, own)) ?? `no member has the peer URLs [${own.join(' ')}]`;
+  return (
+    members.find(({ peerURLs }) => hasSameUrls(peerURLs, own)) ??
+    `no member has the peer URLs [${own.join(' ')}]`
+  );
 }
 
-/** In the format of `--initial-cluster`. A member that has not started has its id instead of a name. */
+/**
+ * In the format of `--initial-cluster`. A member that has not started has its id instead of a name.
+ */
 function textOf({ members }: ClusterDescription): string {
   return members
-    .flatMap(({ id, name, peerURLs }) => peerURLs.map((url) => `${name === '' ? id.toString(16) : name}=${url}`))
+    .flatMap(({ id, name, peerURLs }) =>
+      peerURLs.map((url) => `${name === '' ? id.toString(16) : name}=${url}`),
+    )
     .join(',');
 }

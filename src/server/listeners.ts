@@ -1,11 +1,12 @@
 import type { LoginCounts } from '../api/auth/passwords.js';
-import { CallMeters } from '../http2/call-meters.js';
-import { listenForClients, listenForHttp } from '../api/http/listen.js';
-import type { ClientRequests } from '../api/interceptors/interceptors.js';
-import type { ServiceTable } from '../http2/handlers.js';
 import type { HttpAccess } from '../api/http/access.js';
+import { listenForClients, listenForHttp } from '../api/http/listen.js';
 import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.js';
+import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ServerConfig } from '../config/server-config.js';
+import { type HostPort, withPort } from '../config/urls.js';
+import { CallMeters } from '../http2/call-meters.js';
+import type { ServiceTable } from '../http2/handlers.js';
 import { assertCanListen, ConnectionBudget, type ConnectionLimits } from '../lib/listener.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
@@ -13,9 +14,8 @@ import type { Member } from '../member/member.js';
 import type { Account } from '../net/account.js';
 import type { DiskMeters } from '../storage/level-disk.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import type { BackupCounts } from './scheduled-backups.js';
 import type { PeerMeters } from '../transport/peer-meters.js';
-import { withPort, type HostPort } from '../config/urls.js';
+import type { BackupCounts } from './scheduled-backups.js';
 
 /** What the listeners serve. */
 export interface ListenerParts {
@@ -46,7 +46,8 @@ export interface ClientListeners {
 }
 
 /**
- * Starts the servers for gRPC, HTTP and metrics. An embedded member may have none of them, and does not load their modules.
+ * Starts the servers for gRPC, HTTP and metrics. An embedded member may have none of them, and does
+ * not load their modules.
  * @param onOpened called with a function that closes a server
  * @throws ListenError
  */
@@ -105,7 +106,13 @@ export async function openClientListeners(
   });
   onOpened(() => metricsServer.close(0));
 
-  const shared = { tables, maxRequestBytes: config.maxRequestBytes, meters: calls, logger, serving };
+  const shared = {
+    tables,
+    maxRequestBytes: config.maxRequestBytes,
+    meters: calls,
+    logger,
+    serving,
+  };
   const gateway = new Gateway(shared);
   const console = config.console === 'off' ? null : consolePages(config.console);
   // The console uses the JSON API.
@@ -146,7 +153,12 @@ export async function openClientListeners(
 
 function httpAccess(config: ServerConfig): HttpAccess {
   const { advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
-  const ownUrls = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
+  const ownUrls = [
+    ...advertiseClientUrls,
+    ...listenClientUrls,
+    ...listenClientHttpUrls,
+    ...listenMetricsUrls,
+  ];
   return {
     origins: new Set(config.cors),
     hosts: config.hostWhitelist && new Set(config.hostWhitelist.map((host) => host.toLowerCase())),
@@ -157,7 +169,12 @@ function httpAccess(config: ServerConfig): HttpAccess {
 /** @throws ListenError when a port to listen on is in use */
 export async function requireFreePorts(config: ServerConfig): Promise<void> {
   const { listenPeerUrls, listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  for (const { url } of [...listenPeerUrls, ...listenClientUrls, ...listenMetricsUrls, ...listenClientHttpUrls]) {
+  for (const { url } of [
+    ...listenPeerUrls,
+    ...listenClientUrls,
+    ...listenMetricsUrls,
+    ...listenClientHttpUrls,
+  ]) {
     await assertCanListen(url);
   }
 }
@@ -168,8 +185,9 @@ export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfi
   const portOfHost = new Map<string, number>();
   const listenClientUrls: HostPort[] = [];
   for (const at of config.listenClientUrls) {
-    if (!needsPort(at)) listenClientUrls.push(at);
-    else {
+    if (!needsPort(at)) {
+      listenClientUrls.push(at);
+    } else {
       const port = portOfHost.get(at.host) ?? (await freePort(at.url));
       portOfHost.set(at.host, port);
       listenClientUrls.push(withPort(at, port));
@@ -181,7 +199,13 @@ export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfi
   });
   const listenMetricsUrls = await withFreePorts(config.listenMetricsUrls);
   const listenClientHttpUrls = await withFreePorts(config.listenClientHttpUrls);
-  return { ...config, listenClientUrls, listenMetricsUrls, listenClientHttpUrls, advertiseClientUrls };
+  return {
+    ...config,
+    listenClientUrls,
+    listenMetricsUrls,
+    listenClientHttpUrls,
+    advertiseClientUrls,
+  };
 }
 
 function needsPort({ port, socketPath }: HostPort): boolean {

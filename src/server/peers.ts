@@ -1,5 +1,5 @@
 import type { ServerConfig } from '../config/server-config.js';
-import { silentLogger, type Logger } from '../lib/logger.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { Account } from '../net/account.js';
@@ -9,7 +9,7 @@ import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { PeerMeters } from '../transport/peer-meters.js';
-import { urlsById, type PeerUrls } from '../transport/peer-urls.js';
+import { type PeerUrls, urlsById } from '../transport/peer-urls.js';
 import { startPeerServer } from '../transport/server.js';
 import { GrpcTransport } from '../transport/transport.js';
 import type { OwnIdentity } from './identity.js';
@@ -63,7 +63,10 @@ export class PeerNetwork {
     return { tls: this.#tls?.client ?? null, secret: this.secret };
   }
 
-  /** Connects to the peers of a member whose data has been loaded. Its data, not the configuration, has their current URLs. */
+  /**
+   * Connects to the peers of a member whose data has been loaded. Its data, not the configuration,
+   * has their current URLs.
+   */
   async connect(member: Member): Promise<void> {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#starts = member.starts;
@@ -86,10 +89,16 @@ export class PeerNetwork {
   }
 
   /** Starts the server for peer traffic. @throws ListenError */
-  listen(member: Member, maxConnections: number, account: Account): ReturnType<typeof startPeerServer> {
-    const peerUrlsOf = (id: bigint) => member.members().find((record) => record.id === id)?.peerURLs ?? [];
+  listen(
+    member: Member,
+    maxConnections: number,
+    account: Account,
+  ): ReturnType<typeof startPeerServer> {
+    const peerUrlsOf = (id: bigint) =>
+      member.members().find((record) => record.id === id)?.peerURLs ?? [];
     const { listenPeerUrls } = this.config;
-    // An embedded member without listen URLs uses its advertised ones when its cluster has other members.
+    // An embedded member without listen URLs uses its advertised ones when its cluster has other
+    // members.
     const isConfigured = listenPeerUrls.length > 0 || peersOf(member).length === 0;
     return startPeerServer(this.transport, {
       listenUrls: isConfigured ? listenPeerUrls.map(({ url }) => url) : peerUrlsOf(member.memberId),
@@ -108,12 +117,21 @@ export class PeerNetwork {
   }
 }
 
-/** The answer to a member that wants to join the cluster. Null while this member has no member list yet. */
+/**
+ * The answer to a member that wants to join the cluster. Null while this member has no member list
+ * yet.
+ */
 function descriptionOf(member: Member): ClusterDescription | null {
   const { clusterId, memberId, membership } = member;
   const members = member.members();
   if (members.length === 0) return null;
-  return { clusterId, members, removedIds: [...membership.removed], memberId, commandVersion: member.commandVersion };
+  return {
+    clusterId,
+    members,
+    removedIds: [...membership.removed],
+    memberId,
+    commandVersion: member.commandVersion,
+  };
 }
 
 function peersOf(member: Pick<Member, 'memberId' | 'members'>): readonly MemberRecord[] {

@@ -26,11 +26,16 @@ export interface Restore extends BackupReading {
   readonly name: string;
   readonly members: readonly InitialMember[];
   readonly clusterToken: string;
-  /** How much to increase the latest revision. Marks all earlier revisions as compacted. Default: 0. */
+  /**
+   * How much to increase the latest revision. Marks all earlier revisions as compacted. Default: 0.
+   */
   readonly bumpRevision?: number;
 }
 
-/** An empty directory may contain these: from a new file system, and from a restore that wrote nothing. */
+/**
+ * An empty directory may contain these: from a new file system, and from a restore that wrote
+ * nothing.
+ */
 const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
 
 /**
@@ -95,7 +100,11 @@ async function requireEmpty(path: string, paths: readonly string[]): Promise<voi
 }
 
 /** Locks the directories while `fill` runs. Empties them if it fails. */
-async function fillOrEmpty(dataDir: string, walDir: string | null, fill: (disk: Disk) => Promise<void>): Promise<void> {
+async function fillOrEmpty(
+  dataDir: string,
+  walDir: string | null,
+  fill: (disk: Disk) => Promise<void>,
+): Promise<void> {
   const directory = await openDataDirectory(dataDir, { logDir: walDir });
   const { disk } = directory;
   try {

@@ -16,20 +16,28 @@ import { CHECKPOINT_FILE } from '../storage/raft-store.js';
 import { hasData } from './data-directory.js';
 
 /**
- * Writes a backup of a stopped member. Works on a copy beside `backup`, because LevelDB deletes what
- * it cannot read.
+ * Writes a backup of a stopped member. Works on a copy beside `backup`, because LevelDB deletes
+ * what it cannot read.
  *
  * @throws ConfigError, DirectoryLockedError, LogElsewhereError, and DamageError for the key space
  */
-export async function saveDirectory(dataDir: string, walDir: string | null, backup: string): Promise<SavedDirectory> {
-  if (!(await hasData(dataDir))) throw new ConfigError(`--data-dir ${dataDir} is not the data directory of a member`);
+export async function saveDirectory(
+  dataDir: string,
+  walDir: string | null,
+  backup: string,
+): Promise<SavedDirectory> {
+  if (!(await hasData(dataDir))) {
+    throw new ConfigError(`--data-dir ${dataDir} is not the data directory of a member`);
+  }
   const original = new LevelDisk(dataDir, walDir ?? dataDir);
   const copy = new LevelDisk(await mkdtemp(`${backup}${PARTIAL}-`), undefined, false);
   let log: LogRemains | string | undefined;
   try {
     const unlock = await lockUnlessReadOnly(dataDir);
     try {
-      for (const name of KV_DATABASES) if (await original.exists(name)) await copyPart(original, copy, name);
+      for (const name of KV_DATABASES) {
+        if (await original.exists(name)) await copyPart(original, copy, name);
+      }
       log = await copyLog(original, copy);
     } finally {
       await unlock();
@@ -70,8 +78,12 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
     for (const name of [RAFT_DATABASE, CHECKPOINT_FILE]) await copyPart(original, copy, name);
     return await LogRemains.open(copy);
   } catch (thrown) {
-    const isLost = thrown instanceof DamageError || ['ENOENT', 'EIO'].includes(errorCode(thrown) ?? '');
+    const isLost =
+      thrown instanceof DamageError || ['ENOENT', 'EIO'].includes(errorCode(thrown) ?? '');
     if (!isLost) throw thrown;
-    return asError(thrown).message.replaceAll(copy.locationOf(RAFT_DATABASE), original.locationOf(RAFT_DATABASE));
+    return asError(thrown).message.replaceAll(
+      copy.locationOf(RAFT_DATABASE),
+      original.locationOf(RAFT_DATABASE),
+    );
   }
 }

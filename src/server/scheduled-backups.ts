@@ -4,8 +4,8 @@ import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import type { Member } from '../member/member.js';
 import { verifyBackup } from '../member/etcd-backup.js';
+import type { Member } from '../member/member.js';
 import { BackupDirectory } from '../storage/backup-files.js';
 
 /** Time before a failed backup is retried, unless the interval is shorter. */
@@ -26,7 +26,10 @@ export interface BackupPorts {
   readonly logger: Logger;
 }
 
-/** Writes backups on a schedule. The interval starts at the latest existing backup, so that restarts do not affect it. */
+/**
+ * Writes backups on a schedule. The interval starts at the latest existing backup, so that restarts
+ * do not affect it.
+ */
 export class ScheduledBackups {
   readonly counts: BackupCounts = { completed: 0, failed: 0, latestTime: null, latestBytes: 0 };
   readonly #directory: BackupDirectory;
@@ -34,7 +37,10 @@ export class ScheduledBackups {
   #running: Promise<boolean> | null = null;
 
   constructor(
-    private readonly member: Pick<Member, 'clusterId' | 'linearizableRead' | 'openBackup' | 'applier' | 'maintenance'>,
+    private readonly member: Pick<
+      Member,
+      'clusterId' | 'linearizableRead' | 'openBackup' | 'applier' | 'maintenance'
+    >,
     name: string,
     private readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
@@ -100,15 +106,22 @@ export class ScheduledBackups {
       this.counts.completed++;
       this.counts.latestTime = time;
       this.counts.latestBytes = sizeBytes;
-      logger.info({ path: kept.path, revision, sizeBytes, durationMs: clock.now() - begunAt }, 'wrote backup');
-      const gone = this.plan.retention === 0 ? [] : await this.#directory.prune(this.plan.retention, kept);
+      logger.info(
+        { path: kept.path, revision, sizeBytes, durationMs: clock.now() - begunAt },
+        'wrote backup',
+      );
+      const gone =
+        this.plan.retention === 0 ? [] : await this.#directory.prune(this.plan.retention, kept);
       if (gone.length > 0) logger.info({ files: gone }, 'removed old backups');
       return true;
     } catch (thrown) {
       await this.#directory.discard().catch(() => undefined); // the next backup overwrites it
       if (this.#isStopped) return false;
       this.counts.failed++;
-      logger.error({ err: asError(thrown), directory: this.#directory.path }, 'backup failed, retrying later');
+      logger.error(
+        { err: asError(thrown), directory: this.#directory.path },
+        'backup failed, retrying later',
+      );
       return false;
     }
   }
@@ -120,9 +133,15 @@ export class ScheduledBackups {
   async #requireCurrentData(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       // A stop does not wait for the timeout of the read.
-      const forget = onAbort(this.#stopping.signal, () => reject(new Error('the member is stopping')));
+      const forget = onAbort(this.#stopping.signal, () =>
+        reject(new Error('the member is stopping')),
+      );
       const onFailure = (cause: unknown) => {
-        reject(new Error('no leader has confirmed that this member is up to date; see `raftkv status`', { cause }));
+        reject(
+          new Error('no leader has confirmed that this member is up to date; see `raftkv status`', {
+            cause,
+          }),
+        );
       };
       void this.member.linearizableRead().then(resolve, onFailure).finally(forget);
     });

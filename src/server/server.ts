@@ -3,35 +3,35 @@ import { getHeapStatistics } from 'node:v8';
 import type { TokenScheme } from '../api/auth/simple-tokens.js';
 import type { Tracing } from '../api/interceptors/tracing.js';
 import { type ClientServices, clientServices } from '../api/services.js';
-import type { AuditLog } from './audit-log.js';
-import { readJwtKeys, type JwtKeys } from '../config/auth-token.js';
+import { type JwtKeys, readJwtKeys } from '../config/auth-token.js';
 import { readPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
 import type { ServiceTable } from '../http2/handlers.js';
-import { TICK_MS, TickClock, SystemClock } from '../lib/clock.js';
-import { asError } from '../lib/errors.js';
 import { ReceiveLimit } from '../http2/limits.js';
-import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
+import { SystemClock, TICK_MS, TickClock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../lib/listener.js';
 import type { Logger } from '../lib/logger.js';
+import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
+import { isPublished } from '../member/background-tasks.js';
 import { checkBeforeStart } from '../member/corruption-check.js';
 import { Member } from '../member/member.js';
-import { isPublished } from '../member/background-tasks.js';
+import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
-import { openDataDirectory } from '../storage/level-disk.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
+import { openDataDirectory } from '../storage/level-disk.js';
+import type { AuditLog } from './audit-log.js';
 import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
-import { logIgnoredOptions, otherClusterError, ownIdentity, type OwnIdentity } from './identity.js';
+import { logIgnoredOptions, otherClusterError, type OwnIdentity, ownIdentity } from './identity.js';
 import { otherPeerUrls } from './join-cluster.js';
 import { chooseFreePorts, openClientListeners, requireFreePorts } from './listeners.js';
 import { PeerNetwork } from './peers.js';
 import { ScheduledBackups } from './scheduled-backups.js';
 import { openClientTls, openPeerTls } from './tls.js';
-import { onAbort } from '../lib/on-abort.js';
 
 const API = { component: 'api' };
 const TRANSPORT = { component: 'transport' };
@@ -45,8 +45,9 @@ const MAX_READY_WAIT_MS = 5_000;
 const MIN_FREE_BYTES = 128 * 1024 * 1024;
 
 /**
- * Keys and leases may need this part of V8's old generation, less PROGRAM_MIB. The deletion of all of them in one request needs as much
- * again, and a snapshot is loaded while the old keys are still in memory.
+ * Keys and leases may need this part of V8's old generation, less PROGRAM_MIB. The deletion of all
+ * of them in one request needs as much again, and a snapshot is loaded while the old keys are still
+ * in memory.
  */
 const KEY_MEMORY_PART = 0.4;
 /** The part of the old generation that the account of the clients may have. */
@@ -56,7 +57,10 @@ const MIN_LARGEST_REQUESTS = 16;
 const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
-/** The default of `--max-semi-space-size` in Node.js 20 and 22. That of Node.js 24 is larger, but small beside its default heap. */
+/**
+ * The default of `--max-semi-space-size` in Node.js 20 and 22. That of Node.js 24 is larger, but
+ * small beside its default heap.
+ */
 const SEMI_SPACE_MIB = 16;
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
@@ -69,8 +73,8 @@ export interface Server {
   readonly httpUrls: readonly string[];
   readonly peerUrls: readonly string[];
   /**
-   * Resolves when the member has published its name and client URLs, and has applied all entries that were committed before. Never
-   * resolves after `stop`.
+   * Resolves when the member has published its name and client URLs, and has applied all entries
+   * that were committed before. Never resolves after `stop`.
    */
   readonly ready: Promise<void>;
   /** Whether a peer has answered recently. */
@@ -78,14 +82,17 @@ export interface Server {
   /** Reopens the audit log, after it was rotated. */
   reopenFiles(): void;
   /**
-   * Transfers the leadership, waits up to `--shutdown-grace` for requests in progress, and closes the data directory. Can be called
-   * several times.
+   * Transfers the leadership, waits up to `--shutdown-grace` for requests in progress, and closes
+   * the data directory. Can be called several times.
    */
   stop(): Promise<void>;
 }
 
 export interface ServerHooks {
-  /** Called once when the member fails, for example after a disk error. It does not serve requests any more. */
+  /**
+   * Called once when the member fails, for example after a disk error. It does not serve requests
+   * any more.
+   */
   readonly onFailure: (error: Error) => void;
   /** Cancels the start. Ignored once `startServer` has resolved. */
   readonly signal?: AbortSignal | undefined;
@@ -114,7 +121,11 @@ class Resources {
 }
 
 /** Starts a member and its listeners. When it rejects, everything has been closed again. */
-export async function startServer(config: ServerConfig, logger: Logger, hooks: ServerHooks): Promise<Server> {
+export async function startServer(
+  config: ServerConfig,
+  logger: Logger,
+  hooks: ServerHooks,
+): Promise<Server> {
   const resources = new Resources();
   try {
     hooks.signal?.throwIfAborted();
@@ -134,7 +145,10 @@ interface Startup extends ServerHooks {
   readonly resources: Resources;
 }
 
-/** Each step needs the results of those before it. A stop closes in the reverse order: clients, peers, member, data. */
+/**
+ * Each step needs the results of those before it. A stop closes in the reverse order: clients,
+ * peers, member, data.
+ */
 async function start(startup: Startup): Promise<Server> {
   const { config, logger, resources, signal } = startup;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
@@ -182,7 +196,10 @@ async function openData({ config, logger, resources, signal }: Startup, { peerTl
   await applyForceNewCluster(config, directory.disk, logger);
   const security = { tls: peerTls?.client ?? null, secret };
   const identity = await ownIdentity(config, directory.disk, security, logger.child(TRANSPORT));
-  const ids = { memberId: identity.memberId.toString(16), clusterId: identity.clusterId.toString(16) };
+  const ids = {
+    memberId: identity.memberId.toString(16),
+    clusterId: identity.clusterId.toString(16),
+  };
   logger.info(ids, 'starting as member of a cluster');
   signal?.throwIfAborted();
   const audit = await openAudit(config, logger);
@@ -191,7 +208,11 @@ async function openData({ config, logger, resources, signal }: Startup, { peerTl
 }
 
 /** Starts the member and connects it to its peers. `failed` is aborted when it fails. */
-async function startMember(startup: Startup, { peerTls, secret }: Keys, { directory, identity }: Data) {
+async function startMember(
+  startup: Startup,
+  { peerTls, secret }: Keys,
+  { directory, identity }: Data,
+) {
   const { config, logger, resources, signal } = startup;
   const failed = new AbortController();
   // A peer can report the removal while the member is still starting.
@@ -200,7 +221,14 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
       ({ membership }) => membership.onRemoved(),
       () => undefined,
     );
-  const peers = new PeerNetwork(config, identity, peerTls, secret, onRemoved, logger.child(TRANSPORT));
+  const peers = new PeerNetwork(
+    config,
+    identity,
+    peerTls,
+    secret,
+    onRemoved,
+    logger.child(TRANSPORT),
+  );
   const { transport } = peers;
   resources.add(() => transport.close());
   const starting = Member.start(memberOptions(config, identity), {
@@ -217,7 +245,9 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
     },
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
-      if (config.initialCorruptCheck && !loaded.applier.isDamaged) await checkBeforeStart(loaded, transport);
+      if (config.initialCorruptCheck && !loaded.applier.isDamaged) {
+        await checkBeforeStart(loaded, transport);
+      }
     },
   });
   const member = await starting;
@@ -225,7 +255,9 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
   signal?.throwIfAborted();
   if (identity.hasData) {
     logIgnoredOptions(config, identity, member.members(), logger);
-    void otherClusterError(config, member, peers.security).then((error) => error && member.leave(error));
+    void otherClusterError(config, member, peers.security).then(
+      (error) => error && member.leave(error),
+    );
   }
   const account = clientAccount(config, member, logger.child(API));
   const peerServer = await peers.listen(member, connectionLimitsOfProcess().peers, account);
@@ -233,11 +265,25 @@ async function startMember(startup: Startup, { peerTls, secret }: Keys, { direct
   return { member, peers, account, peerUrls: peerServer.addresses, failed: failed.signal };
 }
 
-/** Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the member fails. */
-async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data: Data, running: Running) {
+/**
+ * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
+ * member fails.
+ */
+async function serveClients(
+  startup: Startup,
+  { clientTls, jwtKeys }: Keys,
+  data: Data,
+  running: Running,
+) {
   const { config, logger, resources } = startup;
   const { member, peers, account, failed } = running;
-  const services = await openServices(config, member, { audit: data.audit, jwtKeys }, resources, logger.child(API));
+  const services = await openServices(
+    config,
+    member,
+    { audit: data.audit, jwtKeys },
+    resources,
+    logger.child(API),
+  );
   const backups = scheduledBackups(config, member, logger);
   const ready = untilReady(member);
   const parts = {
@@ -252,7 +298,9 @@ async function serveClients(startup: Startup, { clientTls, jwtKeys }: Keys, data
     limits: connectionLimits(),
     account,
   };
-  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) => resources.add(close));
+  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
+    resources.add(close),
+  );
   resources.add(() => backups?.stop());
   backups?.start();
   onAbort(failed, () => {
@@ -342,7 +390,10 @@ function memberOptions(
       ...defaultRaftOptions,
       heartbeatIntervalMs: config.heartbeatIntervalMs,
       // As seldom as possible, because each check wakes up an idle process.
-      pollIntervalMs: Math.min(TICK_MS, Math.max(defaultRaftOptions.pollIntervalMs, config.heartbeatIntervalMs)),
+      pollIntervalMs: Math.min(
+        TICK_MS,
+        Math.max(defaultRaftOptions.pollIntervalMs, config.heartbeatIntervalMs),
+      ),
       electionTimeoutMs: config.electionTimeoutMs,
       preVote: config.preVote,
       snapshotCount: config.snapshotCount,
@@ -351,7 +402,11 @@ function memberOptions(
   };
 }
 
-function scheduledBackups({ backups, name }: ServerConfig, member: Member, logger: Logger): ScheduledBackups | null {
+function scheduledBackups(
+  { backups, name }: ServerConfig,
+  member: Member,
+  logger: Logger,
+): ScheduledBackups | null {
   if (backups === null) return null;
   const clock = new SystemClock();
   return new ScheduledBackups(member, name, backups, { clock, wallClock: Date.now, logger });
@@ -364,7 +419,11 @@ async function jwtTokens(member: Member, keys: JwtKeys, logger: Logger): Promise
 }
 
 /** The modules are loaded only when they are used. */
-async function openTracing(config: ServerConfig, resources: Resources, logger: Logger): Promise<Tracing | undefined> {
+async function openTracing(
+  config: ServerConfig,
+  resources: Resources,
+  logger: Logger,
+): Promise<Tracing | undefined> {
   if (!config.enableDistributedTracing) return undefined;
   const [{ Tracing }, { TraceExporter }] = await Promise.all([
     import('../api/interceptors/tracing.js'),
@@ -378,13 +437,19 @@ async function openTracing(config: ServerConfig, resources: Resources, logger: L
 }
 
 /** The module is loaded only when it is used. @throws AuditFileError */
-async function openAudit({ auditLog, name }: ServerConfig, logger: Logger): Promise<AuditLog | null> {
+async function openAudit(
+  { auditLog, name }: ServerConfig,
+  logger: Logger,
+): Promise<AuditLog | null> {
   if (auditLog === null) return null;
   const { AuditLog } = await import('./audit-log.js');
   return AuditLog.open({ path: auditLog, member: name, logger });
 }
 
-/** With a transfer, the next leader takes over within a round trip instead of after an election timeout. */
+/**
+ * With a transfer, the next leader takes over within a round trip instead of after an election
+ * timeout.
+ */
 async function transferLeadership(member: Member, logger: Logger): Promise<void> {
   const { role, memberId } = member.status();
   const hasOthers = member.members().some(({ id, isLearner }) => id !== memberId && !isLearner);
@@ -397,8 +462,8 @@ async function transferLeadership(member: Member, logger: Logger): Promise<void>
 }
 
 /**
- * Resolves when clients can be served: when the member is ready, or when it has data but no leader for some time. Never resolves after
- * `stop`.
+ * Resolves when clients can be served: when the member is ready, or when it has data but no leader
+ * for some time. Never resolves after `stop`.
  */
 async function untilServing(member: Member, ready: Promise<void>, logger: Logger): Promise<void> {
   let isReady = false;
@@ -430,11 +495,15 @@ function canRead(member: Member): Promise<boolean> {
   );
 }
 
-/** The limit of V8 for long-lived objects. V8 reports only its sum with the young generation, which is three semi-spaces. */
+/**
+ * The limit of V8 for long-lived objects. V8 reports only its sum with the young generation, which
+ * is three semi-spaces.
+ */
 function oldGenerationMib(): number {
   const { NODE_OPTIONS } = process.env;
   const options = [NODE_OPTIONS, ...process.execArgv].join(' ').replaceAll('_', '-');
-  const given = (flag: string) => Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
+  const given = (flag: string) =>
+    Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
   const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
   const limitMib = getHeapStatistics().heap_size_limit / 2 ** 20;
   // An application may have changed NODE_OPTIONS since its start.

@@ -60,15 +60,30 @@ export class TraceExporter {
 
   /** Spans that cannot be sent are lost. */
   #export(spans: readonly Span[]): Promise<void> {
-    const resourceSpans = [{ resource: { attributes: attributesOf(this.resource) }, scopeSpans: [{ spans }] }];
+    const resourceSpans = [
+      { resource: { attributes: attributesOf(this.resource) }, scopeSpans: [{ spans }] },
+    ];
     const request = ExportTraceServiceRequest.encode({ resourceSpans });
     return new Promise((resolve) => {
-      this.#client.makeUnaryRequest(EXPORT, asIs, asIs, request, { deadline: Date.now() + TIMEOUT_MS }, (error) => {
-        this.#sending = null;
-        const { address } = this;
-        if (error) this.#log.warn('', { address, spans: spans.length, reason: error.message }, 'failed to send traces');
-        resolve();
-      });
+      this.#client.makeUnaryRequest(
+        EXPORT,
+        asIs,
+        asIs,
+        request,
+        { deadline: Date.now() + TIMEOUT_MS },
+        (error) => {
+          this.#sending = null;
+          const { address } = this;
+          if (error) {
+            this.#log.warn(
+              '',
+              { address, spans: spans.length, reason: error.message },
+              'failed to send traces',
+            );
+          }
+          resolve();
+        },
+      );
     });
   }
 }

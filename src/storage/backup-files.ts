@@ -93,9 +93,9 @@ export class BackupDirectory {
   }
 
   /**
-   * Keeps the latest `count` backups, and the `count` with the highest revisions. These are the same
-   * unless the cluster has lost data. Never removes `kept`, even if the clock was changed, nor a
-   * backup with a higher revision.
+   * Keeps the latest `count` backups, and the `count` with the highest revisions. These are the
+   * same unless the cluster has lost data. Never removes `kept`, even if the clock was changed, nor
+   * a backup with a higher revision.
    *
    * @returns the removed files
    */
@@ -104,7 +104,9 @@ export class BackupDirectory {
     const byTime = [...others, kept];
     const byRevision = byTime.toSorted((a, b) => a.revision - b.revision);
     const staying = new Set([...byTime.slice(-count), ...byRevision.slice(-count)]);
-    const gone = others.filter((backup) => !staying.has(backup) && backup.revision <= kept.revision);
+    const gone = others.filter(
+      (backup) => !staying.has(backup) && backup.revision <= kept.revision,
+    );
     for (const { path } of gone) await removeDurably(path);
     return gone.map(({ path }) => basename(path));
   }
@@ -149,17 +151,25 @@ export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Bu
   yield hash.digest();
 }
 
-/** Verifies the SHA-256 at the end of a backup. @throws SnapshotStreamError, or an error of the file system */
+/**
+ * Verifies the SHA-256 at the end of a backup.
+ *
+ * @throws SnapshotStreamError, or an error of the file system
+ */
 export async function checkHash(path: string): Promise<void> {
   const { size } = await stat(path);
   const contentBytes = size - (size % BLOCK_BYTES);
   if (size === contentBytes) {
     throw new SnapshotStreamError(
-      'it has no SHA-256 at its end; add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
+      'it has no SHA-256 at its end; ' +
+        'add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
     );
   }
   const hash = createHash('sha256');
-  const content: AsyncIterable<Buffer> = createReadStream(path, { end: contentBytes - 1, highWaterMark: READ_BYTES });
+  const content: AsyncIterable<Buffer> = createReadStream(path, {
+    end: contentBytes - 1,
+    highWaterMark: READ_BYTES,
+  });
   for await (const data of content) hash.update(data);
   if (!hash.digest().equals(await buffer(createReadStream(path, { start: contentBytes })))) {
     throw new SnapshotStreamError('the backup is damaged: its SHA-256 is wrong');

@@ -1,11 +1,11 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
-import { SnapshotStreamError } from './errors.js';
 import { crc32c } from './crc32c.js';
+import { SnapshotStreamError } from './errors.js';
 
 /*
- * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta pages; the valid one with the
- * higher transaction id is the current one. It names the root of a B+ tree whose values are buckets, each a B+ tree of its own.
- * Numbers are little-endian.
+ * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta
+ * pages; the valid one with the higher transaction id is the current one. It names the root of a B+
+ * tree whose values are buckets, each a B+ tree of its own. Numbers are little-endian.
  *
  *   page     0   8  id
  *            8   2  kind: 1 branch, 2 leaf, 4 meta, 16 free list
@@ -29,8 +29,11 @@ const META = 4;
 const ELEMENT_BYTES = 16;
 const BUCKET_HEAD_BYTES = 16;
 
-/* In a meta page, after its head: magic (4), version (4), page size (4), flags (4), root bucket (16), free list (8), number of pages (8),
- * transaction id (8), FNV-1a hash of everything before (8). */
+/*
+ * In a meta page, after its head: magic (4), version (4), page size (4), flags (4), root bucket
+ * (16), free list (8), number of pages (8), transaction id (8), FNV-1a hash of everything before
+ * (8).
+ */
 const MAGIC = 0xed0cdaed;
 const VERSION = 2;
 const META_HASHED_BYTES = 56;
@@ -57,12 +60,15 @@ interface Page {
   readonly bytes: Buffer;
 }
 
-/** A bit for each page that one walk through the file has read. In a tree, none is reached twice. */
+/**
+ * A bit for each page that one walk through the file has read. In a tree, none is reached twice.
+ */
 type Visited = Uint8Array;
 
 /**
- * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter. Reads synchronously: pages are small, and
- * only commands that do nothing else read more than a few.
+ * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter.
+ * Reads synchronously: pages are small, and only commands that do nothing else read more than a
+ * few.
  *
  * Everything throws SnapshotStreamError if the file is damaged.
  */
@@ -73,7 +79,9 @@ export class BboltFile {
   /** The file must not change until close(). */
   constructor(path: string) {
     // Opening a pipe would wait for its writer.
-    if (!statSync(path).isFile()) throw new SnapshotStreamError('this is no backup: it is not a regular file');
+    if (!statSync(path).isFile()) {
+      throw new SnapshotStreamError('this is no backup: it is not a regular file');
+    }
     this.#file = openSync(path, 'r');
     try {
       this.#meta = this.#currentMeta();
@@ -91,7 +99,10 @@ export class BboltFile {
     return this.#rootOf(bucket, this.#noneVisited()) !== null;
   }
 
-  /** The pairs of a bucket in the order of their keys, page by page. None if there is no such bucket. */
+  /**
+   * The pairs of a bucket in the order of their keys, page by page. None if there is no such
+   * bucket.
+   */
   *pages(bucket: string): Iterable<readonly Pair[]> {
     const visited = this.#noneVisited();
     const root = this.#rootOf(bucket, visited);
@@ -149,7 +160,9 @@ export class BboltFile {
     for (const pairs of this.#leaves(root, 0, visited)) {
       for (const [key] of pairs) {
         if (key.length === 0) throw damaged('a key is empty');
-        if (last !== null && Buffer.compare(last, key) >= 0) throw damaged('its keys are not in order');
+        if (last !== null && Buffer.compare(last, key) >= 0) {
+          throw damaged('its keys are not in order');
+        }
         last = key;
       }
       yield pairs;
@@ -162,17 +175,23 @@ export class BboltFile {
       return;
     }
     if (depth === MAX_DEPTH) throw damaged(`its pages are nested deeper than ${MAX_DEPTH} levels`);
-    for (const child of childrenOf(page)) yield* this.#leaves(this.#page(child, visited), depth + 1, visited);
+    for (const child of childrenOf(page)) {
+      yield* this.#leaves(this.#page(child, visited), depth + 1, visited);
+    }
   }
 
   #page(id: number, visited: Visited): Page {
     const { pageBytes, pageCount } = this.#meta;
-    if (id < 2 || id >= pageCount) throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
+    if (id < 2 || id >= pageCount) {
+      throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
+    }
     const first = this.#read(id * pageBytes, pageBytes);
     if (pageNumber(first, 0) !== id) throw damaged(`page ${id} is another page`);
     const more = first.readUInt32LE(12);
     if (id + more >= pageCount) throw damaged(`page ${id} has ${more} more pages, beyond the end`);
-    if (more * pageBytes > MAX_NODE_BYTES) throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
+    if (more * pageBytes > MAX_NODE_BYTES) {
+      throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
+    }
     for (let one = id; one <= id + more; one++) {
       const at = Math.floor(one / 8);
       const bit = 1 << (one % 8);
@@ -195,13 +214,20 @@ export class BboltFile {
   #currentMeta(): Meta {
     const metas: Meta[] = [];
     const { size } = fstatSync(this.#file);
-    // The second meta page is at the end of the first, whose size is unknown if the first is damaged.
-    for (let at = 0; at <= MAX_PAGE_BYTES && at + MIN_PAGE_BYTES <= size; at = Math.max(2 * at, MIN_PAGE_BYTES)) {
+    // The second meta page is at the end of the first, whose size is unknown if the first is
+    // damaged.
+    for (
+      let at = 0;
+      at <= MAX_PAGE_BYTES && at + MIN_PAGE_BYTES <= size;
+      at = Math.max(2 * at, MIN_PAGE_BYTES)
+    ) {
       const meta = metaOf(this.#read(at + PAGE_HEAD_BYTES, META_BYTES));
       if (meta !== null && (at === 0 || at === meta.pageBytes)) metas.push(meta);
     }
     const [current] = metas.sort((a, b) => (a.transactionId > b.transactionId ? -1 : 1));
-    if (current === undefined) throw new SnapshotStreamError('this is no backup: it has no meta page of bbolt');
+    if (current === undefined) {
+      throw new SnapshotStreamError('this is no backup: it has no meta page of bbolt');
+    }
     if (current.pageCount * current.pageBytes > size) {
       throw damaged(`it ends at byte ${size}, before the last of its ${current.pageCount} pages`);
     }
@@ -212,7 +238,9 @@ export class BboltFile {
 /** Null if it is damaged. */
 function metaOf(bytes: Buffer): Meta | null {
   if (bytes.readUInt32LE(0) !== MAGIC || bytes.readUInt32LE(4) !== VERSION) return null;
-  if (fnv1a(bytes.subarray(0, META_HASHED_BYTES)) !== bytes.readBigUInt64LE(META_HASHED_BYTES)) return null;
+  if (fnv1a(bytes.subarray(0, META_HASHED_BYTES)) !== bytes.readBigUInt64LE(META_HASHED_BYTES)) {
+    return null;
+  }
   const pageBytes = bytes.readUInt32LE(8);
   if (pageBytes < MIN_PAGE_BYTES || pageBytes > MAX_PAGE_BYTES) return null;
   return {
@@ -231,7 +259,9 @@ function fnv1a(bytes: Buffer): bigint {
 
 function kindOf({ id, bytes }: Page): typeof BRANCH | typeof LEAF {
   const kind = bytes.readUInt16LE(8);
-  if (kind !== BRANCH && kind !== LEAF) throw damaged(`page ${id} has kind ${kind}, expected a branch or a leaf`);
+  if (kind !== BRANCH && kind !== LEAF) {
+    throw damaged(`page ${id} has kind ${kind}, expected a branch or a leaf`);
+  }
   return kind;
 }
 
@@ -284,16 +314,22 @@ export interface Bucket {
 }
 
 const PAGE_BYTES = 4096;
-/** A leaf takes many pages, so that the unused rest of its last one does not matter. bbolt splits it when it changes it. */
+/**
+ * A leaf takes many pages, so that the unused rest of its last one does not matter. bbolt splits it
+ * when it changes it.
+ */
 const MIN_LEAF_BYTES = 128 * 1024;
 /** One branch names all leaves of a bucket, and its number of elements has 16 bits. */
 const MAX_LEAVES = 60_000;
 
 /**
- * Writes a bbolt file from its first byte to its last, and reads each pair once. The meta pages come first and must name the root, so the
- * root is placed after the most pages that the buckets can need. The pages that remain before it are free.
+ * Writes a bbolt file from its first byte to its last, and reads each pair once. The meta pages
+ * come first and must name the root, so the root is placed after the most pages that the buckets
+ * can need. The pages that remain before it are free.
  */
-export async function* bboltChunks(buckets: Readonly<Record<string, Bucket>>): AsyncIterable<Buffer> {
+export async function* bboltChunks(
+  buckets: Readonly<Record<string, Bucket>>,
+): AsyncIterable<Buffer> {
   const root = Object.values(buckets).reduce((sum, bucket) => sum + layoutOf(bucket).maxPages, 2);
   yield Buffer.concat([encodeMeta(0, root), encodeMeta(1, root)]);
   let next = 2;
@@ -310,7 +346,9 @@ export async function* bboltChunks(buckets: Readonly<Record<string, Bucket>>): A
     for await (const pairs of leavesOf(buckets[name]!)) {
       yield append('leaf', pairs);
       // Copies, because views would keep their pages in memory.
-      if (pairs[0]) children.push([Buffer.copyBytesFrom(pairs[0][0]), Buffer.copyBytesFrom(head, 0, 8)]);
+      if (pairs[0]) {
+        children.push([Buffer.copyBytesFrom(pairs[0][0]), Buffer.copyBytesFrom(head, 0, 8)]);
+      }
     }
     if (children.length > 1) yield append('branch', children);
     named.push([Buffer.from(name), head]);
@@ -327,12 +365,17 @@ export function bboltBytes(firstChunk: Buffer): number {
   return meta.pageCount * meta.pageBytes;
 }
 
-function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): { leafBytes: number; maxPages: number } {
+function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): {
+  leafBytes: number;
+  maxPages: number;
+} {
   const bytes = maxPairs * ELEMENT_BYTES + maxBytes;
   const leafBytes = Math.max(MIN_LEAF_BYTES, bytes / MAX_LEAVES);
   const leaves = Math.floor(bytes / leafBytes) + 1;
   const leafPages = Math.floor((bytes + leaves * PAGE_HEAD_BYTES) / PAGE_BYTES) + leaves;
-  const branchPages = Math.ceil((PAGE_HEAD_BYTES + leaves * (ELEMENT_BYTES + maxKeyBytes)) / PAGE_BYTES);
+  const branchPages = Math.ceil(
+    (PAGE_HEAD_BYTES + leaves * (ELEMENT_BYTES + maxKeyBytes)) / PAGE_BYTES,
+  );
   return { leafBytes, maxPages: leafPages + (leaves > 1 ? branchPages : 0) };
 }
 
@@ -356,10 +399,17 @@ async function* leavesOf(bucket: Bucket): AsyncIterable<Pair[]> {
 }
 
 /** The values of a branch are the ids of pages. `buckets` is a leaf whose values are buckets. */
-function encodePage(id: number, kind: 'leaf' | 'branch' | 'buckets', pairs: readonly Pair[]): Buffer {
+function encodePage(
+  id: number,
+  kind: 'leaf' | 'branch' | 'buckets',
+  pairs: readonly Pair[],
+): Buffer {
   const isBranch = kind === 'branch';
   let dataAt = PAGE_HEAD_BYTES + pairs.length * ELEMENT_BYTES;
-  const size = pairs.reduce((sum, [key, value]) => sum + key.length + (isBranch ? 0 : value.length), dataAt);
+  const size = pairs.reduce(
+    (sum, [key, value]) => sum + key.length + (isBranch ? 0 : value.length),
+    dataAt,
+  );
   const page = emptyPage(id, isBranch ? BRANCH : LEAF, size);
   page.writeUInt16LE(pairs.length, 10);
   let at = PAGE_HEAD_BYTES;

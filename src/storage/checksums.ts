@@ -4,8 +4,9 @@ import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';
 
 /*
- * LevelDB does not compare its own checksums when it reads a table. So a value is stored with the CRC-32 of its key and itself behind it
- * (4 bytes, big-endian). Entries of the log have their checksums already: raft/entry-codec.ts.
+ * LevelDB does not compare its own checksums when it reads a table. So a value is stored with the
+ * CRC-32 of its key and itself behind it (4 bytes, big-endian). Entries of the log have their
+ * checksums already: raft/entry-codec.ts.
  */
 const CHECKSUM_BYTES = 4;
 
@@ -24,19 +25,34 @@ export function unseal(sealed: Buffer, keyChecksum = 0): Buffer | null {
   return sealed.readUInt32BE(value.length) === crc32(value, keyChecksum) ? value : null;
 }
 
-/** Replaces a small file of the data directory. Its last field is the checksum of the others. Ids must have names that end with `Id`. */
+/**
+ * Replaces a small file of the data directory. Its last field is the checksum of the others. Ids
+ * must have names that end with `Id`.
+ */
 export function writeJsonFile(disk: Disk, name: string, fields: object): Promise<void> {
-  const json = JSON.stringify(fields, (_field, value: unknown) => (typeof value === 'bigint' ? hexId(value) : value));
+  const json = JSON.stringify(fields, (_field, value: unknown) =>
+    typeof value === 'bigint' ? hexId(value) : value,
+  );
   const text = json.slice(0, -1);
   return disk.writeFile(name, Buffer.from(`${text},"crc32":${crc32(Buffer.from(text))}}\n`));
 }
 
-/** The fields that writeJsonFile has written, or null if there is no such file. @throws DamageError */
-export async function readJsonFile<T>(disk: Pick<Disk, 'path' | 'readFile'>, name: string): Promise<T | null> {
+/**
+ * The fields that writeJsonFile has written, or null if there is no such file.
+ *
+ * @throws DamageError
+ */
+export async function readJsonFile<T>(
+  disk: Pick<Disk, 'path' | 'readFile'>,
+  name: string,
+): Promise<T | null> {
   const content = await disk.readFile(name);
   if (content === null) return null;
   const [, text = '', checksum] = /^(.+),"crc32":(\d+)\}\n$/.exec(content.toString()) ?? [];
-  if (Number(checksum) !== crc32(Buffer.from(text)))
+  if (Number(checksum) !== crc32(Buffer.from(text))) {
     throw new DamageError(`${disk.path}/${name}`, 'its checksum is wrong');
-  return JSON.parse(`${text}}`, (field, value: string) => (field.endsWith('Id') ? BigInt(`0x${value}`) : value)) as T;
+  }
+  return JSON.parse(`${text}}`, (field, value: string) =>
+    field.endsWith('Id') ? BigInt(`0x${value}`) : value,
+  ) as T;
 }

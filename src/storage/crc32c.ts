@@ -1,12 +1,15 @@
-/** The reflected Castagnoli polynomial, which the hash of a backup uses. Node's zlib supports only the IEEE polynomial. */
+/**
+ * The reflected Castagnoli polynomial, which the hash of a backup uses. Node's zlib supports only
+ * the IEEE polynomial.
+ */
 const POLYNOMIAL = 0x82f63b78;
 
 /** Eight tables: TABLES[n * 256 + byte] is the checksum of `byte` followed by n zero bytes. */
 const TABLES = makeTables();
 
 /**
- * Returns the CRC-32C of bytes [start, end), unsigned 32 bits. Processes eight bytes per step, because whole databases
- * are checked.
+ * Returns the CRC-32C of bytes [start, end), unsigned 32 bits. Processes eight bytes per step,
+ * because whole databases are checked.
  *
  * @param previous the checksum of the bytes before, to continue it
  */

@@ -1,7 +1,10 @@
 /** The database with term, vote and log. */
 export const RAFT_DATABASE = 'raft';
 
-/** The database with the key space. A snapshot is written to that of the next generation, so two names take turns. */
+/**
+ * The database with the key space. A snapshot is written to that of the next generation, so two
+ * names take turns.
+ */
 export function kvDatabase(generation: number): string {
   return `kv-${generation % 2}`;
 }
@@ -29,15 +32,16 @@ export interface ScanRange {
 /**
  * One LevelDB, or the simulator's model of one.
  *
- * A crash leaves all completed writes, and all or nothing of the one under way. A damaged database may lack any write without an error:
- * its user has to detect that.
+ * A crash leaves all completed writes, and all or nothing of the one under way. A damaged database
+ * may lack any write without an error: its user has to detect that.
  */
 export interface Database {
   /** Synchronous. The value is a copy that the caller may keep. */
   get(key: Buffer): Buffer | undefined;
   /**
-   * Atomic, and in call order. The write is on disk when it resolves. After one write has failed, all later
-   * ones fail: after a failed sync it is unknown what the disk contains. `operations` is read once.
+   * Atomic, and in call order. The write is on disk when it resolves. After one write has failed,
+   * all later ones fail: after a failed sync it is unknown what the disk contains. `operations` is
+   * read once.
    */
   write(operations: Iterable<BatchOperation>): Promise<void>;
   /** A consistent view that does not show later writes. */
@@ -48,7 +52,8 @@ export interface Database {
   sizeOf(range: ScanRange): Promise<number>;
   /**
    * Rewrites a range of at most PART_BYTES without its deleted and replaced values, unless a view
-   * is older than their removal. Reads and writes continue. Neither bound may be the key of a record.
+   * is older than their removal. Reads and writes continue. Neither bound may be the key of a
+   * record.
    */
   compact(range: ScanRange): Promise<void>;
   /** Waits for writes under way. Also closes open views. */
@@ -76,14 +81,18 @@ export interface UnreadableEnd {
 /**
  * The data directory of one member: databases and small files, by name.
  *
- * A crash may leave a database that cannot be opened, only removed: after `remove`, and between its creation and its first write.
+ * A crash may leave a database that cannot be opened, only removed: after `remove`, and between its
+ * creation and its first write.
  */
 export interface Disk {
   /** For messages. */
   readonly path: string;
   /** Path of a database, for messages. */
   locationOf(name: string): string;
-  /** Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing or unreadable. */
+  /**
+   * Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing
+   * or unreadable.
+   */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
   /** What `open` would discard without an error. The database must be closed. Changes nothing. */
   unreadableEnds(name: string): Promise<UnreadableEnd[]>;

@@ -1,6 +1,9 @@
 import { RaftkvError } from '../lib/errors.js';
 
-/** Data on disk are damaged or missing. The member must not start: it may have lost votes and acknowledged entries. */
+/**
+ * Data on disk are damaged or missing. The member must not start: it may have lost votes and
+ * acknowledged entries.
+ */
 export class DamageError extends RaftkvError {
   readonly code = 'STORAGE_DAMAGE';
 
@@ -23,7 +26,10 @@ export class DirectoryLockedError extends RaftkvError {
   readonly code = 'STORAGE_LOCKED';
 
   constructor(path: string, holder: string) {
-    super(`data directory ${path} is in use by ${holder}; stop that one first or give this member another`);
+    super(
+      `data directory ${path} is in use by ${holder}; ` +
+        'stop that one first or give this member another',
+    );
   }
 }
 
@@ -32,7 +38,10 @@ export class LogElsewhereError extends RaftkvError {
   readonly code = 'STORAGE_LOG_ELSEWHERE';
 
   constructor(dataDir: string, found: string) {
-    super(`the log of data directory ${dataDir} is missing: ${found}; check --wal-dir. If the log is lost, ${WAY_OUT}`);
+    super(
+      `the log of data directory ${dataDir} is missing: ${found}; check --wal-dir. ` +
+        `If the log is lost, ${WAY_OUT}`,
+    );
   }
 }
 
@@ -42,7 +51,8 @@ export class IncompleteRestoreError extends RaftkvError {
 
   constructor(dataDir: string) {
     super(
-      `the restore of a backup to ${dataDir} is not complete; if it has ended, run \`raftkv snapshot restore\` again`,
+      `the restore of a backup to ${dataDir} is not complete; if it has ended, ` +
+        `run \`raftkv snapshot restore\` again`,
     );
   }
 }
@@ -62,7 +72,10 @@ export class NoRoomError extends RaftkvError {
   readonly code = 'STORAGE_NO_ROOM';
 
   constructor(path: string, freeBytes: number, wantedBytes: number) {
-    super(`${path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; make room there`);
+    super(
+      `${path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
+        'make room there',
+    );
   }
 }
 

@@ -38,8 +38,9 @@ const POLL_MS = 1_000;
 const POLLS_PER_LOG_LINE = 60;
 
 /**
- * Resolves when the disk has enough free space to start. So a member that has stopped because of a full disk, and is restarted automatically,
- * continues when there is space again. Rejects with the reason of `signal`.
+ * Resolves when the disk has enough free space to start. So a member that has stopped because of a
+ * full disk, and is restarted automatically, continues when there is space again. Rejects with the
+ * reason of `signal`.
  *
  * @param makeRoom called before each wait, until it resolves to true
  */
@@ -57,7 +58,10 @@ export async function waitForDiskSpace(
     const freeBytes = await measure();
     if (freeBytes >= MIN_FREE_BYTES_TO_START) return;
     if (polls % POLLS_PER_LOG_LINE === 0) {
-      logger.error({ dataDir, freeBytes, neededBytes: MIN_FREE_BYTES_TO_START }, 'the disk is full, waiting for space');
+      logger.error(
+        { dataDir, freeBytes, neededBytes: MIN_FREE_BYTES_TO_START },
+        'the disk is full, waiting for space',
+      );
     }
     await sleep(POLL_MS, undefined, signal && { signal });
   }

@@ -1,18 +1,25 @@
 import type { KvStore, KvWrite, Revision, Table } from '../kv/ports.js';
 import { crc32 } from '../lib/crc32.js';
 import { seal, unseal } from './checksums.js';
-import { type BatchOperation, type Database, type DatabaseView, type Disk, PART_BYTES } from './disk.js';
+import {
+  type BatchOperation,
+  type Database,
+  type DatabaseView,
+  type Disk,
+  PART_BYTES,
+} from './disk.js';
 import { DamageError } from './errors.js';
 
 /*
- * A key of the database is one byte, the position of its table in TABLES plus one, and the key within the table. Every value has a
- * checksum, which reveals changed bytes.
+ * A key of the database is one byte, the position of its table in TABLES plus one, and the key
+ * within the table. Every value has a checksum, which reveals changed bytes.
  *
- * LevelDB also skips damaged batches and blocks without an error. Then records are missing, or older ones are back. So every batch contains
- * a sum over the records of each table (4 bytes each, big-endian), and every scan compares it with what it has read.
+ * LevelDB also skips damaged batches and blocks without an error. Then records are missing, or
+ * older ones are back. So every batch contains a sum over the records of each table (4 bytes each,
+ * big-endian), and every scan compares it with what it has read.
  *
- * Everything else follows the newest revisions. So a new file of LevelDB does not overlap those with older revisions, and LevelDB need not
- * rewrite them.
+ * Everything else follows the newest revisions. So a new file of LevelDB does not overlap those
+ * with older revisions, and LevelDB need not rewrite them.
  */
 export const TABLES: readonly Table[] = ['revision', 'alarm', 'auth', 'lease', 'member', 'meta'];
 const SUMS_KEY = Buffer.of(0xfe);
@@ -25,10 +32,14 @@ export function tableKey(table: Table, key: Buffer): Buffer {
   return prefixed;
 }
 
-/** What a record adds to the sum of its table. In `revision` values never change, so the key is enough, and a removal needs no read. */
+/**
+ * What a record adds to the sum of its table. In `revision` values never change, so the key is
+ * enough, and a removal needs no read.
+ */
 function summandOf(table: Table, keyChecksum: number, value: Buffer | null): number {
   const checksum = table === 'revision' || value === null ? keyChecksum : crc32(value, keyChecksum);
-  // A CRC is linear, so equal changes of many similar records could cancel each other out. Multiplications prevent that.
+  // A CRC is linear, so equal changes of many similar records could cancel each other out.
+  // Multiplications prevent that.
   const mixed = Math.imul(checksum, 0x9e3779b1);
   return Math.imul(mixed ^ (mixed >>> 15), 0x9e3779b1);
 }
@@ -56,7 +67,9 @@ class KvReader<Source extends Database | DatabaseView> {
 
   protected verified(key: Buffer, keyChecksum: number, sealed: Buffer): Buffer {
     const value = unseal(sealed, keyChecksum);
-    if (value === null) throw new DamageError(this.path, `the value of key ${key.toString('hex')} is damaged`);
+    if (value === null) {
+      throw new DamageError(this.path, `the value of key ${key.toString('hex')} is damaged`);
+    }
     return value;
   }
 }
@@ -66,7 +79,10 @@ export class KvView extends KvReader<DatabaseView> {
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
     const position = TABLES.indexOf(table);
     let rest = this.sums().readUInt32BE(position * SUM_BYTES);
-    for await (const page of this.source.pages({ gte: Buffer.of(position + 1), lt: Buffer.of(position + 2) })) {
+    for await (const page of this.source.pages({
+      gte: Buffer.of(position + 1),
+      lt: Buffer.of(position + 2),
+    })) {
       yield page.map(([key, sealed]) => {
         const keyChecksum = crc32(key);
         const value = this.verified(key, keyChecksum, sealed);
@@ -74,7 +90,9 @@ export class KvView extends KvReader<DatabaseView> {
         return [key.subarray(1), value];
       });
     }
-    if (rest !== 0) throw new DamageError(this.path, `records of table ${table} are missing or outdated`);
+    if (rest !== 0) {
+      throw new DamageError(this.path, `records of table ${table} are missing or outdated`);
+    }
   }
 
   close(): Promise<void> {
@@ -109,13 +127,22 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   #lastWrite: Promise<void> = Promise.resolve();
 
   /** @throws DamageError when it cannot be opened, or is missing without `create` */
-  static async open(disk: Disk, name: string, options: { readonly create: boolean }): Promise<KvStoreOnDisk> {
+  static async open(
+    disk: Disk,
+    name: string,
+    options: { readonly create: boolean },
+  ): Promise<KvStoreOnDisk> {
     return new KvStoreOnDisk(disk.locationOf(name), await disk.open(name, options));
   }
 
-  /** One at a time, because each reads what the last one has written. After a write has failed, all later ones fail. */
+  /**
+   * One at a time, because each reads what the last one has written. After a write has failed, all
+   * later ones fail.
+   */
   write(writes: Iterable<KvWrite>): Promise<void> {
-    return (this.#lastWrite = this.#lastWrite.then(() => this.source.write(this.#operationsOf(writes))));
+    return (this.#lastWrite = this.#lastWrite.then(() =>
+      this.source.write(this.#operationsOf(writes)),
+    ));
   }
 
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
@@ -143,7 +170,12 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     for (let from = 0n; from < end;) {
       const { to, fileBytes } = await this.#endOfPart(from, end);
       const range = { gte: boundAt(from), lt: boundAt(to) };
-      yield { from: revisionAt(from), to: revisionAt(to), fileBytes, compact: () => this.source.compact(range) };
+      yield {
+        from: revisionAt(from),
+        to: revisionAt(to),
+        fileBytes,
+        compact: () => this.source.compact(range),
+      };
       from = to;
     }
   }
@@ -160,7 +192,10 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
 
   /** Compacts everything but the revisions. */
   compactOtherTables(): Promise<void> {
-    return this.source.compact({ gte: Buffer.of(TABLES.indexOf('revision') + 2), lt: Buffer.of(0xff) });
+    return this.source.compact({
+      gte: Buffer.of(TABLES.indexOf('revision') + 2),
+      lt: Buffer.of(0xff),
+    });
   }
 
   /** Waits for writes under way. */
@@ -178,7 +213,9 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
       if (table !== 'revision') {
         const replaced = this.read(prefixed);
         if (replaced) change -= summandOf(table, keyChecksum, replaced);
-      } else if (value === null) change -= summandOf(table, keyChecksum, null);
+      } else if (value === null) {
+        change -= summandOf(table, keyChecksum, null);
+      }
       const at = TABLES.indexOf(table) * SUM_BYTES;
       sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);
       this.writtenBytes += prefixed.length + (value?.length ?? 0);

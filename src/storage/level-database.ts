@@ -1,16 +1,19 @@
 import { statSync } from 'node:fs';
 import type { Level } from 'level';
 import { asError, RaftkvError } from '../lib/errors.js';
-import { StorageError } from '../raft/errors.js';
-import type { Database, DatabaseView, ScanRange, BatchOperation } from './disk.js';
-import { DamageError, DirectoryLockedError } from './errors.js';
 import { syncFile } from '../lib/files.js';
 import { Histogram } from '../lib/histogram.js';
+import { StorageError } from '../raft/errors.js';
+import type { BatchOperation, Database, DatabaseView, ScanRange } from './disk.js';
+import { DamageError, DirectoryLockedError } from './errors.js';
 import { errorCode } from './files.js';
 
 /** Keys and values are buffers. */
 export type BufferLevel = Level<Buffer, Buffer>;
-/** Methods of `level` that exist everywhere except in browsers, and are therefore missing in its types. */
+/**
+ * Methods of `level` that exist everywhere except in browsers, and are therefore missing in its
+ * types.
+ */
 interface Compactable {
   compactRange(start: Buffer, end: Buffer): Promise<void>;
   approximateSize(start: Buffer, end: Buffer): Promise<number>;
@@ -28,12 +31,15 @@ const FIRST_KEY = Buffer.of(0x00);
 const OPERATIONS_PER_TURN = 1000;
 
 /**
- * After a change this recent, another one could have the same modification time, because of the resolution of the file
- * system's clock.
+ * After a change this recent, another one could have the same modification time, because of the
+ * resolution of the file system's clock.
  */
 const CLOCK_TICK_MS = 20;
 
-/** An open LevelDB. Writes one batch at a time, in the order of the calls, and syncs each (docs/decisions/0001). */
+/**
+ * An open LevelDB. Writes one batch at a time, in the order of the calls, and syncs each
+ * (docs/decisions/0001).
+ */
 export class LevelDatabase implements Database {
   readonly #level: BufferLevel;
   readonly #location: string;
@@ -44,8 +50,8 @@ export class LevelDatabase implements Database {
   #syncedChangeMs = 0;
 
   /**
-   * @param isSynced false with `--unsafe-no-fsync`: then a power failure can lose writes, but a crash of the process
-   * cannot
+   * @param isSynced false with `--unsafe-no-fsync`: then a power failure can lose writes, but a
+   *   crash of the process cannot
    */
   constructor(
     level: BufferLevel,
@@ -134,7 +140,8 @@ export class LevelDatabase implements Database {
     try {
       await this.#writeBatch(operations);
       if (!this.isSynced) return;
-      // LevelDB does not sync the name of a new write-ahead log. The modification time of the directory shows that there is a new file.
+      // LevelDB does not sync the name of a new write-ahead log. The modification time of the
+      // directory shows that there is a new file.
       const changeMs = statSync(this.#location).mtimeMs;
       if (changeMs !== this.#syncedChangeMs) await this.#syncNames(changeMs);
       this.syncSeconds.observe((performance.now() - begunAt) / 1000);
@@ -147,7 +154,9 @@ export class LevelDatabase implements Database {
   async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
     const batch = this.#level.batch();
     for (const { key, value } of operations) {
-      if (batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1) await new Promise(setImmediate);
+      if (batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1) {
+        await new Promise(setImmediate);
+      }
       if (value === null) batch.del(key);
       else batch.put(key, value);
     }
@@ -188,10 +197,18 @@ class LevelView implements DatabaseView {
     }
   }
 
-  /** Each page has its own iterator, because an open iterator keeps all files that LevelDB replaces. */
-  async #page(range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer }): Promise<[Buffer, Buffer][]> {
+  /**
+   * Each page has its own iterator, because an open iterator keeps all files that LevelDB replaces.
+   */
+  async #page(
+    range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer },
+  ): Promise<[Buffer, Buffer][]> {
     try {
-      const iterator = this.#level.iterator({ ...range, snapshot: this.#snapshot, highWaterMarkBytes: PAGE_BYTES });
+      const iterator = this.#level.iterator({
+        ...range,
+        snapshot: this.#snapshot,
+        highWaterMarkBytes: PAGE_BYTES,
+      });
       return await iterator.nextv(PAGE_PAIRS).finally(() => iterator.close());
     } catch (thrown) {
       throw storageFailure(this.#level.location, 'read', thrown);
@@ -203,7 +220,10 @@ class LevelView implements DatabaseView {
   }
 }
 
-/** Converts errors of Level, LevelDB and the file system. `doing` completes the text "database X cannot be". */
+/**
+ * Converts errors of Level, LevelDB and the file system. `doing` completes the text "database X
+ * cannot be".
+ */
 export function storageFailure(
   location: string,
   doing: 'opened' | 'read' | 'written' | 'compacted',
@@ -212,16 +232,24 @@ export function storageFailure(
   if (thrown instanceof RaftkvError) return thrown;
   const error = asError(thrown);
   // Level wraps LevelDB's errors during open.
-  const cause = errorCode(error) === 'LEVEL_DATABASE_NOT_OPEN' ? asError(error.cause ?? error) : error;
+  const cause =
+    errorCode(error) === 'LEVEL_DATABASE_NOT_OPEN' ? asError(error.cause ?? error) : error;
   const code = errorCode(cause);
   if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another process');
-  // A bad sector, or a table that is cut off. A disk with write errors is failing, so replacing its data is not worth it.
+  // A bad sector, or a table that is cut off. A disk with write errors is failing, so replacing its
+  // data is not worth it.
   const isUnreadable =
-    doing !== 'written' && (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));
-  if (code === 'LEVEL_CORRUPTION' || isUnreadable)
+    doing !== 'written' &&
+    (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));
+  if (code === 'LEVEL_CORRUPTION' || isUnreadable) {
     return new DamageError(location, cause.message, undefined, { cause });
-  return new StorageError(`database ${location} cannot be ${doing}: ${cause.message}; check the disk, then restart`, {
-    cause,
-    isFull: code === 'ENOSPC' || /No space left on device/.test(cause.message), // the latter is LevelDB's
-  });
+  }
+  return new StorageError(
+    `database ${location} cannot be ${doing}: ${cause.message}; check the disk, then restart`,
+    {
+      cause,
+      // The latter is LevelDB's.
+      isFull: code === 'ENOSPC' || /No space left on device/.test(cause.message),
+    },
+  );
 }

@@ -1,4 +1,4 @@
-import { readFile, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Level } from 'level';
 import { asError } from '../lib/errors.js';
@@ -14,13 +14,26 @@ import { unreadableEndOf } from './write-ahead-log.js';
 const MIB = 1024 * 1024;
 
 const COMMON = { compression: false, keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
-/** The log is written once, read once at start and thrown away: big buffers so that most of it never becomes a table. */
-const RAFT_TUNING = { writeBufferSize: 16 * MIB, maxFileSize: 16 * MIB, cacheSize: MIB, maxOpenFiles: 64 };
+/**
+ * The log is written once, read once at start and thrown away: big buffers so that most of it never
+ * becomes a table.
+ */
+const RAFT_TUNING = {
+  writeBufferSize: 16 * MIB,
+  maxFileSize: 16 * MIB,
+  cacheSize: MIB,
+  maxOpenFiles: 64,
+};
 /**
  * The state machine's values are read at random behind a cache of their own. One merge of LevelDB
  * covers up to 25 files, so their size limits how long it takes and how much free space it needs.
  */
-const KV_TUNING = { writeBufferSize: 8 * MIB, maxFileSize: 2 * MIB, cacheSize: 32 * MIB, maxOpenFiles: 1000 };
+const KV_TUNING = {
+  writeBufferSize: 8 * MIB,
+  maxFileSize: 2 * MIB,
+  cacheSize: 32 * MIB,
+  maxOpenFiles: 1000,
+};
 
 /** The buckets of etcd, in seconds. */
 const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);
@@ -47,8 +60,15 @@ export interface DataDirectory {
   close(): Promise<void>;
 }
 
-/** Creates (mode 0700) and locks the data directory and that of the log. @throws DirectoryLockedError */
-export async function openDataDirectory(path: string, options: DirectoryOptions = {}): Promise<DataDirectory> {
+/**
+ * Creates (mode 0700) and locks the data directory and that of the log.
+ *
+ * @throws DirectoryLockedError
+ */
+export async function openDataDirectory(
+  path: string,
+  options: DirectoryOptions = {},
+): Promise<DataDirectory> {
   const disk = new LevelDisk(path, options.logDir ?? path, options.isSynced);
   const unlocks: (() => Promise<void>)[] = [];
   const close = async () => {
@@ -85,7 +105,11 @@ export class LevelDisk implements Disk {
     const isLog = name === RAFT_DATABASE;
     const open = async (): Promise<BufferLevel> => {
       const tuning = isLog ? RAFT_TUNING : KV_TUNING;
-      const level = new Level<Buffer, Buffer>(location, { ...COMMON, ...tuning, createIfMissing: create });
+      const level = new Level<Buffer, Buffer>(location, {
+        ...COMMON,
+        ...tuning,
+        createIfMissing: create,
+      });
       await level.open();
       return level;
     };
@@ -134,7 +158,9 @@ export class LevelDisk implements Disk {
     const location = this.locationOf(name);
     const files = (await readdir(location).catch(nullIfMissing)) ?? [];
     let bytes = 0;
-    for (const file of files) bytes += (await stat(join(location, file)).catch(nullIfMissing))?.size ?? 0;
+    for (const file of files) {
+      bytes += (await stat(join(location, file)).catch(nullIfMissing))?.size ?? 0;
+    }
     return bytes;
   }
 
@@ -144,11 +170,15 @@ export class LevelDisk implements Disk {
 }
 
 /**
- * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old files, without a sync before the
- * removals. After a power failure CURRENT can name the old MANIFEST although its write-ahead log is gone, and LevelDB does not notice.
- * So this ignores CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
+ * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old
+ * files, without a sync before the removals. After a power failure CURRENT can name the old
+ * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. So this ignores
+ * CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
  */
-async function withNewestManifest(location: string, open: () => Promise<BufferLevel>): Promise<BufferLevel> {
+async function withNewestManifest(
+  location: string,
+  open: () => Promise<BufferLevel>,
+): Promise<BufferLevel> {
   const names = (await readdir(location).catch(nullIfMissing)) ?? [];
   const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
   let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
@@ -158,7 +188,8 @@ async function withNewestManifest(location: string, open: () => Promise<BufferLe
       return await open();
     } catch (thrown) {
       failure = thrown;
-      // After another error the MANIFEST may be complete. LevelDB would replace it if it opened an older one.
+      // After another error the MANIFEST may be complete. LevelDB would replace it if it opened an
+      // older one.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
     }
   }

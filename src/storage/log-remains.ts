@@ -6,7 +6,9 @@ import { DamageError } from './errors.js';
 import { chunksAfter } from './raft-chunks.js';
 import { assertOwnLog, decodeState, readCheckpoint, STATE_KEY } from './raft-store.js';
 
-/** Reads what is readable of a log that may be damaged. Opening it discards the rest, so use a copy. */
+/**
+ * Reads what is readable of a log that may be damaged. Opening it discards the rest, so use a copy.
+ */
 export class LogRemains {
   private constructor(
     private readonly database: Database,
@@ -15,14 +17,19 @@ export class LogRemains {
     readonly hasLostWrites: boolean,
   ) {}
 
-  /** @throws DamageError if nothing is readable, LogElsewhereError if it is the log of another member */
+  /**
+   * @throws DamageError if nothing is readable, LogElsewhereError if it is the log of another
+   *   member
+   */
   static async open(disk: Disk): Promise<LogRemains> {
     const path = disk.locationOf(RAFT_DATABASE);
     const hasUnreadableEnd = (await disk.unreadableEnds(RAFT_DATABASE)).length > 0;
     const database = await disk.open(RAFT_DATABASE, { create: false });
     try {
       const state = decodeState(database.get(STATE_KEY) ?? Buffer.alloc(0));
-      if (state === null) throw new DamageError(path, 'the record of term and vote is missing or damaged');
+      if (state === null) {
+        throw new DamageError(path, 'the record of term and vote is missing or damaged');
+      }
       const checkpoint = await readCheckpoint(disk);
       assertOwnLog(disk, state, checkpoint);
       return new LogRemains(database, state, hasUnreadableEnd || state.writes < checkpoint.writes);

@@ -25,7 +25,10 @@ export interface MemberMarker {
 /** The member was started with `--force-new-cluster`. */
 interface ForcedMark {
   readonly formerClusterId: bigint;
-  /** `begun`: the ids are new, but the other members may not be removed yet. `over`: the option may be used again. */
+  /**
+   * `begun`: the ids are new, but the other members may not be removed yet. `over`: the option may
+   * be used again.
+   */
   readonly stage: 'begun' | 'done' | 'over';
 }
 
@@ -52,7 +55,8 @@ async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const { format, ...marker } = content;
   if (format === FORMAT) return marker;
   throw new NewerFormatError(
-    `data directory ${disk.path} has format ${format}, this version reads ${FORMAT}; nothing was changed; use the version that wrote it`,
+    `data directory ${disk.path} has format ${format}, this version reads ${FORMAT}; ` +
+      'nothing was changed; use the version that wrote it',
   );
 }
 
@@ -69,11 +73,17 @@ export interface NewMember {
   readonly knownMembers: readonly KnownMember[];
   /** Its data come from a backup. After a crash, only another restore may use the directory. */
   readonly isRestored?: boolean;
-  /** Writes the first data of the state machine. Its applied index is `snapshot.index` afterwards. */
+  /**
+   * Writes the first data of the state machine. Its applied index is `snapshot.index` afterwards.
+   */
   fill(kv: KvStore): Promise<void>;
 }
 
-/** Creates the databases of a member. After a crash meanwhile, the next call begins again. @throws the errors of assertNoData */
+/**
+ * Creates the databases of a member. After a crash meanwhile, the next call begins again.
+ *
+ * @throws the errors of assertNoData
+ */
 export async function createMemberStore(disk: Disk, member: NewMember): Promise<void> {
   const { memberId, clusterId } = member;
   await assertNoData(disk);
@@ -86,9 +96,15 @@ export async function createMemberStore(disk: Disk, member: NewMember): Promise<
   await writeMemberMarker(disk, { memberId, clusterId, created: true });
 }
 
-/** Checks that createMemberStore would remove nothing but the rest of an interrupted call. @throws DamageError */
+/**
+ * Checks that createMemberStore would remove nothing but the rest of an interrupted call.
+ *
+ * @throws DamageError
+ */
 export async function assertNoData(disk: Disk): Promise<void> {
-  if ((await readAnyMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) return;
+  if ((await readAnyMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) {
+    return;
+  }
   for (const name of [kvDatabase(0), kvDatabase(1), RAFT_DATABASE]) {
     if (!(await disk.exists(name))) continue;
     throw new DamageError(

@@ -5,9 +5,9 @@ import { crc32c } from './crc32c.js';
 import { nullIfMissing } from './files.js';
 
 /*
- * LevelDB removes obsolete files when it opens a database, but writes new ones first. On a full disk
- * it never gets that far. So this reads the MANIFEST, which lists the files that are in use. For its
- * format, see doc/log_format.md and db/version_edit.cc of LevelDB.
+ * LevelDB removes obsolete files when it opens a database, but writes new ones first. On a full
+ * disk it never gets that far. So this reads the MANIFEST, which lists the files that are in use.
+ * For its format, see doc/log_format.md and db/version_edit.cc of LevelDB.
  */
 const BLOCK_BYTES = 32 * 1024;
 /** Checksum (4 bytes), length (2), type (1). */
@@ -38,7 +38,9 @@ const FIELDS: Readonly<Record<number, string>> = {
  */
 export async function removeObsoleteFiles(location: string): Promise<void> {
   const names = (await readdir(location).catch(nullIfMissing)) ?? [];
-  const manifests = names.filter((name) => name.startsWith('MANIFEST-')).map((name) => join(location, name));
+  const manifests = names
+    .filter((name) => name.startsWith('MANIFEST-'))
+    .map((name) => join(location, name));
   const [manifest] = manifests;
   if (manifest === undefined || manifests.length > 1) return;
   const used = usedFiles(await readFile(manifest));
@@ -57,8 +59,12 @@ export async function removeObsoleteFiles(location: string): Promise<void> {
   }
 }
 
-/** The numbers of the tables, and that of the oldest write-ahead log. Null: the MANIFEST is damaged. */
-function usedFiles(manifest: Buffer): { readonly tables: ReadonlySet<number>; readonly logNumber: number } | null {
+/**
+ * The numbers of the tables, and that of the oldest write-ahead log. Null: the MANIFEST is damaged.
+ */
+function usedFiles(
+  manifest: Buffer,
+): { readonly tables: ReadonlySet<number>; readonly logNumber: number } | null {
   const records = recordsOf(manifest);
   if (records === null) return null;
   const tables = new Set<number>();
@@ -100,9 +106,13 @@ function recordsOf(file: Buffer): Buffer[] | null {
     if (end > file.length) break;
     const typeAt = at + HEADER_BYTES - 1;
     const checksum = crc32c(file, typeAt, end);
-    if ((((checksum >>> 15) | (checksum << 17)) + CHECKSUM_MASK) >>> 0 !== file.readUInt32LE(at)) return null;
+    if ((((checksum >>> 15) | (checksum << 17)) + CHECKSUM_MASK) >>> 0 !== file.readUInt32LE(at)) {
+      return null;
+    }
     fragments.push(file.subarray(at + HEADER_BYTES, end));
-    if (file[typeAt] === FULL || file[typeAt] === LAST) records.push(Buffer.concat(fragments.splice(0)));
+    if (file[typeAt] === FULL || file[typeAt] === LAST) {
+      records.push(Buffer.concat(fragments.splice(0)));
+    }
     const leftInBlock = BLOCK_BYTES - (end % BLOCK_BYTES);
     at = leftInBlock < HEADER_BYTES ? end + leftInBlock : end;
   }

@@ -3,7 +3,10 @@ import { CorruptRecordError } from '../raft/errors.js';
 import type { Entry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
 
-/** A chunk is the records of consecutive entries. Its key is `e` and the last index (8 bytes, big-endian). */
+/**
+ * A chunk is the records of consecutive entries. Its key is `e` and the last index (8 bytes,
+ * big-endian).
+ */
 const CHUNK_RANGE = { gte: Buffer.from('e'), lt: Buffer.from('f') };
 
 export function chunkKey(lastIndex: LogIndex): Buffer {
@@ -23,9 +26,15 @@ interface Chunk {
   readonly checksum: number;
 }
 
-/** The chunks of the log on disk. Collects changes, and converts them to the operations of one batch. */
+/**
+ * The chunks of the log on disk. Collects changes, and converts them to the operations of one
+ * batch.
+ */
 export class RaftChunks {
-  /** Of the checksums of all chunks, 32 bits. It reveals chunks that are missing, and replaced ones that are back. */
+  /**
+   * Of the checksums of all chunks, 32 bits. It reveals chunks that are missing, and replaced ones
+   * that are back.
+   */
   sum = 0;
   readonly #database: Database;
   /** In order and without a gap, as on disk after the next write. */
@@ -95,7 +104,11 @@ export class RaftChunks {
   }
 
   #cutFrom(index: LogIndex): void {
-    for (let chunk = this.#chunks.at(-1); chunk && chunk.last >= index; chunk = this.#chunks.at(-1)) {
+    for (
+      let chunk = this.#chunks.at(-1);
+      chunk && chunk.last >= index;
+      chunk = this.#chunks.at(-1)
+    ) {
       this.#chunks.pop();
       this.#delete(chunk);
       if (chunk.first >= index) continue;
@@ -154,5 +167,7 @@ function decodeChunk(key: Buffer, records: Buffer | undefined): Entry[] {
   const entries = records ? decodeRecords(records) : [];
   const last = entries.at(-1);
   if (last && chunkKey(last.index).equals(key)) return entries;
-  throw new CorruptRecordError(`chunk ${key.toString('hex')} ends with entry ${last?.index ?? 'none'}`);
+  throw new CorruptRecordError(
+    `chunk ${key.toString('hex')} ends with entry ${last?.index ?? 'none'}`,
+  );
 }

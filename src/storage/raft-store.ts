@@ -8,7 +8,13 @@ import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
-import { type BatchOperation, type Database, type Disk, RAFT_DATABASE, type UnreadableEnd } from './disk.js';
+import {
+  type BatchOperation,
+  type Database,
+  type Disk,
+  RAFT_DATABASE,
+  type UnreadableEnd,
+} from './disk.js';
 import { DamageError, LogElsewhereError } from './errors.js';
 import { RaftChunks } from './raft-chunks.js';
 import { findValues } from './write-ahead-log.js';
@@ -18,9 +24,10 @@ export const STATE_KEY = Buffer.from('s');
 const MEMBERS_KEY = Buffer.from('m');
 
 /**
- * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So this file
- * in the data directory records how many writes the log has at least. It is replaced before a change of term, vote, starts or generation is
- * acknowledged, and when the store is closed. For entries that would cost too much: docs/decisions/0003.
+ * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So
+ * this file in the data directory records how many writes the log has at least. It is replaced
+ * before a change of term, vote, starts or generation is acknowledged, and when the store is
+ * closed. For entries that would cost too much: docs/decisions/0003.
  */
 export const CHECKPOINT_FILE = 'log.json';
 type Checkpoint = Pick<LogState, 'serial' | 'writes'>;
@@ -62,12 +69,15 @@ interface Pending {
 }
 
 /**
- * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is under way share the next one: a synced batch with one
- * chunk of entries and one state record (group commit).
+ * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is under way
+ * share the next one: a synced batch with one chunk of entries and one state record (group commit).
  */
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
-  /** Includes changes that are not on disk yet. Copied for each change, so it lacks the fields that every entry changes. */
+  /**
+   * Includes changes that are not on disk yet. Copied for each change, so it lacks the fields that
+   * every entry changes.
+   */
   #state: RareState;
   #lastIndex: LogIndex;
   #writes: number;
@@ -91,12 +101,21 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /** Creates a log that begins after `marker`. */
-  static async create(disk: Disk, marker: SnapshotMarker, members: readonly KnownMember[]): Promise<void> {
+  static async create(
+    disk: Disk,
+    marker: SnapshotMarker,
+    members: readonly KnownMember[],
+  ): Promise<void> {
     const state = { ...fieldsOf(marker), currentTerm: marker.term, lastIndex: marker.index };
     const checkpoint = { serial: randomInt(2 ** 47, 2 ** 48), writes: 0 };
     const database = await disk.open(RAFT_DATABASE, { create: true });
-    const stateOperation = { key: STATE_KEY, value: seal(LogState.encode({ ...state, ...checkpoint })) };
-    await database.write([stateOperation, membersOperation(members)]).finally(() => database.close());
+    const stateOperation = {
+      key: STATE_KEY,
+      value: seal(LogState.encode({ ...state, ...checkpoint })),
+    };
+    await database
+      .write([stateOperation, membersOperation(members)])
+      .finally(() => database.close());
     await writeJsonFile(disk, CHECKPOINT_FILE, checkpoint);
   }
 
@@ -115,29 +134,42 @@ export class RaftStoreOnDisk implements RaftStore {
   static async open(disk: Disk, logger: Logger = silentLogger): Promise<RaftStoreOnDisk> {
     const path = disk.locationOf(RAFT_DATABASE);
     const checkpoint = await readCheckpoint(disk);
-    if (!(await disk.exists(RAFT_DATABASE))) throw new LogElsewhereError(disk.path, `${path} does not exist`);
+    if (!(await disk.exists(RAFT_DATABASE))) {
+      throw new LogElsewhereError(disk.path, `${path} does not exist`);
+    }
     // First, because LevelDB deletes these files when it opens the database.
     for (const end of await disk.unreadableEnds(RAFT_DATABASE)) {
       assertOnlyLastWrite(end, checkpoint.serial);
       logger.warn(
         { path: end.path, offset: end.offset, sizeBytes: end.sizeBytes },
-        'discarding the unreadable end of the log. A crash during a write causes this, and then nothing ' +
+        'discarding the unreadable end of the log. A crash during a write causes this, ' +
+          'and then nothing ' +
           'acknowledged is lost. If the disk is damaged, acknowledged writes may be lost: check it',
       );
     }
     const database = await disk.open(RAFT_DATABASE, { create: false });
     const read = (key: Buffer, what: string): Buffer => {
       const record = unseal(database.get(key) ?? Buffer.alloc(0));
-      if (record === null) throw new DamageError(path, `the record of ${what} is missing or damaged`);
+      if (record === null) {
+        throw new DamageError(path, `the record of ${what} is missing or damaged`);
+      }
       return record;
     };
     try {
       const state = LogState.decode(read(STATE_KEY, 'term and vote'));
       assertOwnLog(disk, state, checkpoint);
       if (state.writes < checkpoint.writes) {
-        throw new DamageError(path, `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`);
+        throw new DamageError(
+          path,
+          `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`,
+        );
       }
-      return new RaftStoreOnDisk(disk, database, state, KnownMembers.decode(read(MEMBERS_KEY, 'the members')).members);
+      return new RaftStoreOnDisk(
+        disk,
+        database,
+        state,
+        KnownMembers.decode(read(MEMBERS_KEY, 'the members')).members,
+      );
     } catch (thrown) {
       await database.close();
       throw thrown;
@@ -147,7 +179,14 @@ export class RaftStoreOnDisk implements RaftStore {
   /** Reads and verifies the entries. @throws DamageError */
   async load(): Promise<Loaded> {
     const path = this.disk.locationOf(RAFT_DATABASE);
-    const { currentTerm, candidateId, snapshotIndex: index, snapshotTerm: term, voters, learners } = this.#state;
+    const {
+      currentTerm,
+      candidateId,
+      snapshotIndex: index,
+      snapshotTerm: term,
+      voters,
+      learners,
+    } = this.#state;
     const stored = await this.#chunks.load().catch((thrown: unknown) => {
       throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
     });
@@ -155,7 +194,10 @@ export class RaftStoreOnDisk implements RaftStore {
     const entries = stored.filter((entry) => entry.index > index);
     const { chunkSum, lastIndex } = this.opened;
     if (this.#chunks.sum !== chunkSum || index + entries.length !== lastIndex) {
-      throw new DamageError(path, `some of the entries ${index + 1} to ${lastIndex} are missing or outdated`);
+      throw new DamageError(
+        path,
+        `some of the entries ${index + 1} to ${lastIndex} are missing or outdated`,
+      );
     }
     const hardState = { currentTerm, votedFor: candidateId === 0n ? null : candidateId };
     return { hardState, snapshot: { index, term, configuration: { voters, learners } }, entries };
@@ -200,7 +242,8 @@ export class RaftStoreOnDisk implements RaftStore {
     if (!keepFollowing) this.#lastIndex = marker.index;
     this.#state = { ...this.#state, generation: this.generation + 1 };
     this.#moveMarker(marker);
-    const stage = () => (keepFollowing ? this.#chunks.dropThrough(marker.index) : this.#chunks.dropAll());
+    const stage = () =>
+      keepFollowing ? this.#chunks.dropThrough(marker.index) : this.#chunks.dropAll();
     return this.#enqueue({ stage, needsCheckpoint: true });
   }
 
@@ -224,17 +267,36 @@ export class RaftStoreOnDisk implements RaftStore {
     const first = entries[0]!;
     const last = entries.at(-1)!;
     const { snapshotIndex, currentTerm } = this.#state;
-    assert(first.index > snapshotIndex, `entry ${first.index} is in the snapshot through ${snapshotIndex}`);
-    assert(first.index <= this.#lastIndex + 1, `entry ${first.index} leaves a gap after ${this.#lastIndex}`);
-    assert.equal(last.index, first.index + entries.length - 1, 'the entries of a change are consecutive');
-    assert(last.term <= currentTerm, `entry ${last.index} has term ${last.term}, beyond the current term`);
+    assert(
+      first.index > snapshotIndex,
+      `entry ${first.index} is in the snapshot through ${snapshotIndex}`,
+    );
+    assert(
+      first.index <= this.#lastIndex + 1,
+      `entry ${first.index} leaves a gap after ${this.#lastIndex}`,
+    );
+    assert.equal(
+      last.index,
+      first.index + entries.length - 1,
+      'the entries of a change are consecutive',
+    );
+    assert(
+      last.term <= currentTerm,
+      `entry ${last.index} has term ${last.term}, beyond the current term`,
+    );
     this.#lastIndex = last.index;
   }
 
   #moveMarker(marker: SnapshotMarker): void {
     const { snapshotIndex } = this.#state;
-    assert(marker.index >= snapshotIndex, `the log begins at ${snapshotIndex}, the marker is ${marker.index}`);
-    assert(marker.index <= this.#lastIndex, `the log ends with ${this.#lastIndex}, before the marker ${marker.index}`);
+    assert(
+      marker.index >= snapshotIndex,
+      `the log begins at ${snapshotIndex}, the marker is ${marker.index}`,
+    );
+    assert(
+      marker.index <= this.#lastIndex,
+      `the log ends with ${this.#lastIndex}, before the marker ${marker.index}`,
+    );
     this.#state = { ...this.#state, ...fieldsOf(marker) };
   }
 
@@ -269,7 +331,11 @@ export class RaftStoreOnDisk implements RaftStore {
       for (const { write } of group) write.stage?.(operations);
       for (const operation of this.#chunks.takeOperations()) operations.push(operation);
       const { state, lastIndex } = group.at(-1)!;
-      const complete = Object.assign(state, { lastIndex, writes: this.#writes + 1, chunkSum: this.#chunks.sum });
+      const complete = Object.assign(state, {
+        lastIndex,
+        writes: this.#writes + 1,
+        chunkSum: this.#chunks.sum,
+      });
       operations.push({ key: STATE_KEY, value: seal(LogState.encode(complete)) });
       await this.database.write(operations);
       this.#writes++;
@@ -283,13 +349,18 @@ export class RaftStoreOnDisk implements RaftStore {
 
   #saveCheckpoint(): Promise<void> {
     this.#checkpointWrites = this.#writes;
-    return writeJsonFile(this.disk, CHECKPOINT_FILE, { serial: this.#state.serial, writes: this.#writes });
+    return writeJsonFile(this.disk, CHECKPOINT_FILE, {
+      serial: this.#state.serial,
+      writes: this.#writes,
+    });
   }
 
   /** It is unknown what the disk contains now, so all later changes fail too. */
   #fail(group: readonly Pending[], cause: Error): void {
     const failure =
-      cause instanceof StorageError ? cause : new StorageError(`the log cannot be saved: ${cause.message}`, { cause });
+      cause instanceof StorageError
+        ? cause
+        : new StorageError(`the log cannot be saved: ${cause.message}`, { cause });
     this.#failure = failure;
     for (const pending of [...group, ...this.#queue.splice(0)]) pending.reject(failure);
   }
@@ -298,21 +369,27 @@ export class RaftStoreOnDisk implements RaftStore {
 /** @throws DamageError */
 export async function readCheckpoint(disk: Disk): Promise<Checkpoint> {
   const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
-  if (checkpoint === null) throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+  if (checkpoint === null) {
+    throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+  }
   return checkpoint;
 }
 
 export function assertOwnLog(disk: Disk, state: LogState, checkpoint: Checkpoint): void {
   if (state.serial === checkpoint.serial) return;
-  throw new LogElsewhereError(disk.path, `${disk.locationOf(RAFT_DATABASE)} is that of another one`);
+  throw new LogElsewhereError(
+    disk.path,
+    `${disk.locationOf(RAFT_DATABASE)} is that of another one`,
+  );
 }
 
 /**
- * A write begins when the one before it is synced. So a crash can leave only the last one incomplete,
- * which was not acknowledged. If a later one follows, the disk has damaged a synced write.
+ * A write begins when the one before it is synced. So a crash can leave only the last one
+ * incomplete, which was not acknowledged. If a later one follows, the disk has damaged a synced
+ * write.
  *
- * Each write contains its number in a LogState. No value of a client passes for one, because clients
- * do not know the serial number.
+ * Each write contains its number in a LogState. No value of a client passes for one, because
+ * clients do not know the serial number.
  */
 function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
   const writesIn = (batches: Buffer): number[] => {
@@ -327,7 +404,9 @@ function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, ser
   const last = later.at(-1) ?? 0;
   const firstUnreadable = lastIntact === undefined ? (later[0] ?? 0) : lastIntact + 1;
   if (last <= firstUnreadable) return;
-  const found = `the write at byte ${offset} is damaged, and at least ${last - firstUnreadable} more follow it`;
+  const found =
+    `the write at byte ${offset} is damaged, ` +
+    `and at least ${last - firstUnreadable} more follow it`;
   throw new DamageError(path, `${found}, so acknowledged writes would be lost`);
 }
 

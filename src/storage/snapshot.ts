@@ -5,18 +5,29 @@ import type { Disk } from './disk.js';
 import { SnapshotStreamError } from './errors.js';
 import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
 
-/** A key space as a leader sends it: messages SnapshotChunk, each with a checksum. @throws DamageError before the last one */
+/**
+ * A key space as a leader sends it: messages SnapshotChunk, each with a checksum.
+ *
+ * @throws DamageError before the last one
+ */
 export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {
   for (const table of TABLES) {
     for await (const page of view.scan(table)) {
-      const chunk = { table, keys: page.map(([key]) => key), values: page.map(([, value]) => value) };
+      const chunk = {
+        table,
+        keys: page.map(([key]) => key),
+        values: page.map(([, value]) => value),
+      };
       yield seal(SnapshotChunk.encode(chunk));
     }
   }
   yield seal(SnapshotChunk.encode({ sums: view.sums() }));
 }
 
-/** Writes the chunks of a snapshot to a new database. Rejects with SnapshotStreamError when they are damaged or incomplete. */
+/**
+ * Writes the chunks of a snapshot to a new database. Rejects with SnapshotStreamError when they are
+ * damaged or incomplete.
+ */
 export class SnapshotWriter implements IncomingSnapshot {
   #isComplete = false;
   #closing: Promise<void> | null = null;
@@ -27,25 +38,41 @@ export class SnapshotWriter implements IncomingSnapshot {
     private readonly check: (store: KvStoreOnDisk) => Promise<void>,
   ) {}
 
-  /** Removes the rest of an earlier transfer. @param check rejects if the complete data must not be installed */
+  /**
+   * Removes the rest of an earlier transfer.
+   *
+   * @param check rejects if the complete data must not be installed
+   */
   static async open(
     disk: Disk,
     name: string,
     check: SnapshotWriter['check'] = async () => {},
   ): Promise<SnapshotWriter> {
     await disk.remove(name);
-    return new SnapshotWriter(await KvStoreOnDisk.open(disk, name, { create: true }), () => disk.remove(name), check);
+    return new SnapshotWriter(
+      await KvStoreOnDisk.open(disk, name, { create: true }),
+      () => disk.remove(name),
+      check,
+    );
   }
 
   async write(data: Buffer): Promise<void> {
     const content = unseal(data);
-    if (content === null) throw new SnapshotStreamError('the checksum of a chunk of the snapshot is wrong');
+    if (content === null) {
+      throw new SnapshotStreamError('the checksum of a chunk of the snapshot is wrong');
+    }
     const { table: name, keys, values, sums } = SnapshotChunk.decode(content);
     if (keys.length !== values.length) {
-      throw new SnapshotStreamError(`a chunk of the snapshot has ${keys.length} keys and ${values.length} values`);
+      throw new SnapshotStreamError(
+        `a chunk of the snapshot has ${keys.length} keys and ${values.length} values`,
+      );
     }
     const table = TABLES.find((known) => known === name);
-    if (table) await this.store.write(keys.map((key, position) => ({ table, key, value: values[position]! })));
+    if (table) {
+      await this.store.write(
+        keys.map((key, position) => ({ table, key, value: values[position]! })),
+      );
+    }
     this.#isComplete = sums.equals(this.store.sums());
   }
 

@@ -2,9 +2,10 @@ import { crc32c } from './crc32c.js';
 import type { UnreadableEnd } from './disk.js';
 
 /*
- * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or several
- * if it crosses the end of a block. A record begins with a checksum (4 bytes, little-endian), its
- * length (2) and its type (1). The rest of a block that is too short for this header is unused.
+ * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or
+ * several if it crosses the end of a block. A record begins with a checksum (4 bytes,
+ * little-endian), its length (2) and its type (1). The rest of a block that is too short for this
+ * header is unused.
  */
 const BLOCK_BYTES = 32 * 1024;
 const LENGTH_AT = 4;
@@ -30,7 +31,12 @@ function endOfIntactBatches(content: Buffer): number {
   let intact = 0;
   for (let at = 0, end; at + HEADER_BYTES <= content.length; at = nextRecordAt(end)) {
     end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
-    if (end > content.length || content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) break;
+    if (
+      end > content.length ||
+      content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))
+    ) {
+      break;
+    }
     const type = content[at + TYPE_AT];
     if (type === WHOLE_BATCH || type === END_OF_BATCH) intact = end;
   }
@@ -51,7 +57,9 @@ function masked(checksum: number): number {
 function joinBlocks(content: Buffer, start: number, end: number): Buffer {
   const parts: Buffer[] = [];
   for (let block = start - (start % BLOCK_BYTES); block < end; block += BLOCK_BYTES) {
-    parts.push(content.subarray(Math.max(start, block + HEADER_BYTES), Math.min(end, block + BLOCK_BYTES)));
+    parts.push(
+      content.subarray(Math.max(start, block + HEADER_BYTES), Math.min(end, block + BLOCK_BYTES)),
+    );
   }
   return Buffer.concat(parts);
 }
@@ -69,7 +77,10 @@ const PUT = 1;
 export function* findValues(batches: Buffer, key: Buffer, maxBytes: number): Iterable<Buffer> {
   const put = Buffer.concat([Buffer.of(PUT, key.length), key]);
   for (let at = batches.indexOf(put); at >= 0; at = batches.indexOf(put, at + 1)) {
-    const [low = 0, high = 0] = batches.subarray(at + put.length, at + put.length + MAX_LENGTH_BYTES);
+    const [low = 0, high = 0] = batches.subarray(
+      at + put.length,
+      at + put.length + MAX_LENGTH_BYTES,
+    );
     const length = low < 0x80 ? low : (low & 0x7f) + high * 0x80;
     const start = at + put.length + (low < 0x80 ? 1 : MAX_LENGTH_BYTES);
     if (length <= maxBytes) yield batches.subarray(start, start + length);

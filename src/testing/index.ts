@@ -1,9 +1,12 @@
-/** The public API of `raftkv/testing`: a cluster in memory with simulated time, for tests of applications. */
+/**
+ * The public API of `raftkv/testing`: a cluster in memory with simulated time, for tests of
+ * applications.
+ */
 import { TestCluster, type TestClusterOptions } from './test-cluster.js';
 
 /**
- * Starts a cluster and waits, in simulated time, for its first leader. The same seed and the same calls give the same
- * run.
+ * Starts a cluster and waits, in simulated time, for its first leader. The same seed and the same
+ * calls give the same run.
  */
 export function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   return TestCluster.start(options);

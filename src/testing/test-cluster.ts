@@ -1,16 +1,16 @@
-import { RaftkvError } from '../lib/errors.js';
-import { ClusterClient } from '../client/cluster-client.js';
-import { createCoordinator, type CoordinatorOptions } from '../coordination/coordinator.js';
-import type { Coordinator } from '../coordination/types.js';
 import { LocalChannel } from '../api/local-channel.js';
+import { ClusterClient } from '../client/cluster-client.js';
+import { type CoordinatorOptions, createCoordinator } from '../coordination/coordinator.js';
+import type { Coordinator } from '../coordination/types.js';
 import type { Clock } from '../lib/clock.js';
+import { RaftkvError } from '../lib/errors.js';
 import { defaultMemberOptions } from '../member/options.js';
-import { TestMember } from './test-member.js';
+import { SimulationClock } from './simulation/clock.js';
 import { Links, type NetworkFaults, perfectNetwork } from './simulation/links.js';
 import { Network } from './simulation/network.js';
-import { Machine, Scheduler } from './simulation/scheduler.js';
 import { SeededRandom } from './simulation/random.js';
-import { SimulationClock } from './simulation/clock.js';
+import { Machine, Scheduler } from './simulation/scheduler.js';
+import { TestMember } from './test-member.js';
 
 /**
  * | code              | meaning                                                                   |
@@ -32,8 +32,15 @@ export interface TestClusterOptions {
   readonly members?: number;
   /** Seed of all random decisions. Default: 1. */
   readonly seed?: number;
-  /** Applies to every request and response between members. Default: 1 ms mean delay, no loss and no duplicates. */
-  readonly network?: { readonly meanDelayMs?: number; readonly loss?: number; readonly duplication?: number };
+  /**
+   * Applies to every request and response between members. Default: 1 ms mean delay, no loss and no
+   * duplicates.
+   */
+  readonly network?: {
+    readonly meanDelayMs?: number;
+    readonly loss?: number;
+    readonly duplication?: number;
+  };
   /** Default: as in a real member, 1000 and 100. */
   readonly electionTimeoutMs?: number;
   readonly heartbeatIntervalMs?: number;
@@ -50,9 +57,10 @@ const CLUSTER_ID = 0xc0ff_ee00_0000_0001n;
 const FIRST_MEMBER_ID = 0x8e9e_05c5_2164_6900n;
 
 /**
- * A cluster of real members in memory: real consensus, state machine, storage formats and services, with simulated
- * time, disks and network. A seed determines everything random. Time passes only during advance(), run(), until() and
- * settle(). An `await` of anything else that needs the cluster never ends.
+ * A cluster of real members in memory: real consensus, state machine, storage formats and services,
+ * with simulated time, disks and network. A seed determines everything random. Time passes only
+ * during advance(), run(), until() and settle(). An `await` of anything else that needs the cluster
+ * never ends.
  */
 export class TestCluster implements AsyncDisposable {
   /** Simulated time. Give it to application code that waits or measures time. */
@@ -70,10 +78,16 @@ export class TestCluster implements AsyncDisposable {
   private constructor(options: TestClusterOptions) {
     const { members = 3, seed = 1, network, trace } = options;
     if (!Number.isInteger(members) || members < 1) {
-      throw new TestingError('TESTING_BAD_CALL', `a cluster of ${members} members; give a whole number, at least 1`);
+      throw new TestingError(
+        'TESTING_BAD_CALL',
+        `a cluster of ${members} members; give a whole number, at least 1`,
+      );
     }
     this.#random = new SeededRandom(BigInt(seed));
-    this.#scheduler = new Scheduler({ random: this.#random.fork('scheduler'), ...(trace && { trace }) });
+    this.#scheduler = new Scheduler({
+      random: this.#random.fork('scheduler'),
+      ...(trace && { trace }),
+    });
     this.clock = new SimulationClock(this.#scheduler);
     const faults: NetworkFaults = { ...perfectNetwork, ...network };
     this.#links = new Links(members, this.#random.fork('network'), faults);
@@ -92,11 +106,22 @@ export class TestCluster implements AsyncDisposable {
     const scheduler = this.#scheduler;
     const raft = {
       ...defaultMemberOptions.raft,
-      ...(options.electionTimeoutMs !== undefined && { electionTimeoutMs: options.electionTimeoutMs }),
-      ...(options.heartbeatIntervalMs !== undefined && { heartbeatIntervalMs: options.heartbeatIntervalMs }),
+      ...(options.electionTimeoutMs !== undefined && {
+        electionTimeoutMs: options.electionTimeoutMs,
+      }),
+      ...(options.heartbeatIntervalMs !== undefined && {
+        heartbeatIntervalMs: options.heartbeatIntervalMs,
+      }),
     };
-    const network = new Network({ scheduler, links: this.#links, silenceMs: raft.electionTimeoutMs });
-    const machines = Array.from({ length: count }, (_, index) => new Machine(index, `n${index + 1}`));
+    const network = new Network({
+      scheduler,
+      links: this.#links,
+      silenceMs: raft.electionTimeoutMs,
+    });
+    const machines = Array.from(
+      { length: count },
+      (_, index) => new Machine(index, `n${index + 1}`),
+    );
     const idOf = ({ index }: Machine): bigint => FIRST_MEMBER_ID + BigInt(index);
     const initialMembers = machines.map((machine) => ({
       id: idOf(machine),
@@ -137,8 +162,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * A coordinator that uses only this member, like an application with an embedded member. Without `member`, it uses
-   * all members, like a client over the network.
+   * A coordinator that uses only this member, like an application with an embedded member. Without
+   * `member`, it uses all members, like a client over the network.
    */
   coordinator(
     member?: MemberName,
@@ -146,7 +171,13 @@ export class TestCluster implements AsyncDisposable {
   ): Coordinator {
     const client = this.#connect(member);
     const random = this.#fork('coordinator');
-    const coordinator = createCoordinator({ ...options, client, clock: this.clock, random, ownsClient: true });
+    const coordinator = createCoordinator({
+      ...options,
+      client,
+      clock: this.clock,
+      random,
+      ownsClient: true,
+    });
     this.#coordinators.add(coordinator);
     return coordinator;
   }
@@ -177,14 +208,20 @@ export class TestCluster implements AsyncDisposable {
     this.#links.repairAll();
   }
 
-  /** Stops a member as a power failure does: writes without sync may be lost. Its clients get a connection error. */
+  /**
+   * Stops a member as a power failure does: writes without sync may be lost. Its clients get a
+   * connection error.
+   */
   crash(member: MemberName): void {
     const found = this.#member(member);
     if (!found.isUp) throw new TestingError('TESTING_BAD_CALL', `${found.name} is down already`);
     found.crash();
   }
 
-  /** Restarts a crashed member with the remaining data on its disk. It is ready some simulated milliseconds later. */
+  /**
+   * Restarts a crashed member with the remaining data on its disk. It is ready some simulated
+   * milliseconds later.
+   */
   restart(member: MemberName): void {
     const found = this.#member(member);
     if (found.isUp) throw new TestingError('TESTING_BAD_CALL', `${found.name} is up already`);
@@ -197,8 +234,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Advances time until `work` is settled, and returns its result.
-   * Rejects with TESTING_TOO_LONG if that takes more than `limitMs` of simulated time (default 60,000).
+   * Advances time until `work` is settled, and returns its result. Rejects with TESTING_TOO_LONG if
+   * that takes more than `limitMs` of simulated time (default 60,000).
    */
   async run<T>(work: Promise<T>, { limitMs = LIMIT_MS } = {}): Promise<T> {
     let isSettled = false;
@@ -207,14 +244,21 @@ export class TestCluster implements AsyncDisposable {
     };
     work.then(note, note);
     await this.#drive(limitMs, () => isSettled);
-    if (!isSettled) throw new TestingError('TESTING_TOO_LONG', `not settled within ${limitMs} ms of virtual time`);
+    if (!isSettled) {
+      throw new TestingError(
+        'TESTING_TOO_LONG',
+        `not settled within ${limitMs} ms of virtual time`,
+      );
+    }
     return work;
   }
 
   /** Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG. */
   async until(holds: () => boolean, { limitMs = LIMIT_MS } = {}): Promise<void> {
     const outcome = await this.#drive(limitMs, holds);
-    if (outcome !== 'done') throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
+    if (outcome !== 'done') {
+      throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
+    }
   }
 
   /** Advances time until there is a leader, and all running members that it can reach follow it. */
@@ -222,7 +266,10 @@ export class TestCluster implements AsyncDisposable {
     await this.until(() => this.#isSettled(), options);
   }
 
-  /** Closes all coordinators, which release their locks and leases, and stops the cluster. May be called twice. */
+  /**
+   * Closes all coordinators, which release their locks and leases, and stops the cluster. May be
+   * called twice.
+   */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -238,7 +285,10 @@ export class TestCluster implements AsyncDisposable {
 
   async #drive(ms: number, done: () => boolean): Promise<'done' | 'limit' | 'idle'> {
     if (this.#isRunning) {
-      throw new TestingError('TESTING_BAD_CALL', 'time is passing already: await the call that lets it pass first');
+      throw new TestingError(
+        'TESTING_BAD_CALL',
+        'time is passing already: await the call that lets it pass first',
+      );
     }
     this.#isRunning = true;
     try {
@@ -297,7 +347,12 @@ export class TestCluster implements AsyncDisposable {
 
   #position(name: MemberName): number {
     const position = typeof name === 'number' ? name : this.members.indexOf(name);
-    if (Number.isInteger(position) && position >= 0 && position < this.#members.length) return position;
-    throw new TestingError('TESTING_BAD_CALL', `there is no member ${name}; there are ${this.members.join(', ')}`);
+    if (Number.isInteger(position) && position >= 0 && position < this.#members.length) {
+      return position;
+    }
+    throw new TestingError(
+      'TESTING_BAD_CALL',
+      `there is no member ${name}; there are ${this.members.join(', ')}`,
+    );
   }
 }

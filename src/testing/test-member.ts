@@ -1,14 +1,14 @@
-import { type CallStatus, Status } from '../http2/handlers.js';
-import { clientServices } from '../api/services.js';
 import { LocalServices } from '../api/local-channel.js';
+import { clientServices } from '../api/services.js';
+import { type CallStatus, Status } from '../http2/handlers.js';
 import { silentLogger } from '../lib/logger.js';
 import { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { SimClock } from './simulation/clock.js';
 import { type DiskSpeed, SimDisk } from './simulation/disk.js';
-import type { Machine, Scheduler } from './simulation/scheduler.js';
 import type { Network } from './simulation/network.js';
 import type { SeededRandom } from './simulation/random.js';
+import type { Machine, Scheduler } from './simulation/scheduler.js';
 import { Volume } from './simulation/volume.js';
 
 /** Typical latencies of an SSD. */
@@ -24,7 +24,10 @@ export interface TestMemberParts {
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly random: SeededRandom;
-  /** Called when a member stops with an error. Simulated disks do not fail here, so this is a bug in raftkv. */
+  /**
+   * Called when a member stops with an error. Simulated disks do not fail here, so this is a bug in
+   * raftkv.
+   */
   readonly onFailure: (error: Error) => void;
 }
 
@@ -69,7 +72,9 @@ export class TestMember {
     const { boot } = machine;
     const own = random.fork(`boot ${boot}`);
     const fail = (error: unknown): void => {
-      if (machine.runs(boot)) onFailure(new Error(`member ${this.name} has stopped`, { cause: error }));
+      if (machine.runs(boot)) {
+        onFailure(new Error(`member ${this.name} has stopped`, { cause: error }));
+      }
     };
     const ports = {
       clock: new SimClock(scheduler, machine, own.fork('clock'), {

@@ -1,5 +1,5 @@
+import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { createPrivateKey, X509Certificate, type KeyObject, constants } from 'node:crypto';
 import {
   createSecureContext,
   rootCertificates,
@@ -7,12 +7,13 @@ import {
   type SecureContextOptions,
   type SecureVersion,
 } from 'node:tls';
-import { RaftkvError, asError } from '../lib/errors.js';
+import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
-import { silentLogger, type Logger } from '../lib/logger.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 
 /**
- * A certificate, key or revocation list is unusable. The message is one line with the option, the file and the reason.
+ * A certificate, key or revocation list is unusable. The message is one line with the option, the
+ * file and the reason.
  */
 export class TlsFileError extends RaftkvError {
   readonly code = 'TLS_BAD_FILE';
@@ -29,9 +30,9 @@ const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
 /**
- * Reads the files for each handshake, as etcd does, so that certificates can be renewed without a restart.
- * If the new files are unreadable or do not match, for example in the middle of a renewal, the previous ones remain in
- * use.
+ * Reads the files for each handshake, as etcd does, so that certificates can be renewed without a
+ * restart. If the new files are unreadable or do not match, for example in the middle of a renewal,
+ * the previous ones remain in use.
  */
 export class TlsFileSource implements TlsSource {
   /** Why the files cannot be used. */
@@ -48,10 +49,14 @@ export class TlsFileSource implements TlsSource {
   ) {}
 
   /**
-   * Rejects with TlsFileError if a file is missing or unreadable, if files do not match, or if the certificate has
-   * expired.
+   * Rejects with TlsFileError if a file is missing or unreadable, if files do not match, or if the
+   * certificate has expired.
    */
-  static async open(files: TlsFiles, rules: TlsRules, logger: Logger = silentLogger): Promise<TlsFileSource> {
+  static async open(
+    files: TlsFiles,
+    rules: TlsRules,
+    logger: Logger = silentLogger,
+  ): Promise<TlsFileSource> {
     const bytes = await readAll(files);
     const material = createMaterial(files, bytes, rules);
     if (files.cert && material.expiresAt !== null && material.expiresAt <= Date.now()) {
@@ -70,7 +75,10 @@ export class TlsFileSource implements TlsSource {
       if (names.some((name) => bytes[name] && !this.bytes[name]?.equals(bytes[name]))) {
         this.material = createMaterial(this.files, bytes, this.rules);
         this.bytes = bytes;
-        this.logger.info({ files: names.flatMap((name) => this.files[name]?.path ?? []) }, 'reloaded certificates');
+        this.logger.info(
+          { files: names.flatMap((name) => this.files[name]?.path ?? []) },
+          'reloaded certificates',
+        );
       }
       this.#problem = '';
     } catch (thrown) {
@@ -87,7 +95,9 @@ export class TlsFileSource implements TlsSource {
   #warnBeforeExpiry(): void {
     const { expiresAt } = this.material;
     const now = Date.now();
-    if (expiresAt === null || expiresAt - now > SOON_MS || now - this.#warnedAt < WARN_EVERY_MS) return;
+    if (expiresAt === null || expiresAt - now > SOON_MS || now - this.#warnedAt < WARN_EVERY_MS) {
+      return;
+    }
     this.#warnedAt = now;
     const file = this.files.cert?.path;
     this.logger.warn(
@@ -97,7 +107,10 @@ export class TlsFileSource implements TlsSource {
   }
 }
 
-/** Reads the files in order: if several files are unreadable, the error is always about the first one. */
+/**
+ * Reads the files in order: if several files are unreadable, the error is always about the first
+ * one.
+ */
 async function readAll({ cert, key, ca }: TlsFiles): Promise<TlsBytes> {
   const read = (file: NamedFile | null) => file && readTlsFile(file);
   return { cert: await read(cert), key: await read(key), ca: await read(ca) };
@@ -108,7 +121,9 @@ export async function readTlsFile(file: NamedFile): Promise<Buffer> {
   try {
     return await readFile(file.path);
   } catch (thrown) {
-    throw new TlsFileError(`${named(file)} ${describeFileError(asError(thrown))}`, { cause: thrown });
+    throw new TlsFileError(`${named(file)} ${describeFileError(asError(thrown))}`, {
+      cause: thrown,
+    });
   }
 }
 
@@ -137,12 +152,18 @@ export interface TlsRules {
   readonly maxVersion: SecureVersion;
 }
 
-export const DEFAULT_RULES: TlsRules = { ciphers: null, minVersion: 'TLSv1.2', maxVersion: 'TLSv1.3' };
+export const DEFAULT_RULES: TlsRules = {
+  ciphers: null,
+  minVersion: 'TLSv1.2',
+  maxVersion: 'TLSv1.3',
+};
 
 /** Everything that a handshake needs. */
 export interface TlsMaterial {
   readonly context: SecureContext;
-  /** Expiry of this member's certificate, in milliseconds since 1970. Null without a certificate. */
+  /**
+   * Expiry of this member's certificate, in milliseconds since 1970. Null without a certificate.
+   */
   readonly expiresAt: number | null;
 }
 
@@ -152,7 +173,9 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
   if (files.cert && files.key && certificate) {
     const key = keyOf(files.key, bytes.key ?? NOTHING);
     if (!certificate.checkPrivateKey(key)) {
-      throw new TlsFileError(`${named(files.key)} is not the key of ${named(files.cert)}; give both of one pair`);
+      throw new TlsFileError(
+        `${named(files.key)} is not the key of ${named(files.cert)}; give both of one pair`,
+      );
     }
   }
   if (files.ca) assertCertificates(files.ca, bytes.ca ?? NOTHING);
@@ -173,7 +196,9 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
     context = createSecureContext(options);
   } catch (thrown) {
     const file = files.cert ?? files.ca;
-    throw new TlsFileError(`${file ? named(file) : 'TLS'} cannot be used: ${reasonOf(thrown)}`, { cause: thrown });
+    throw new TlsFileError(`${file ? named(file) : 'TLS'} cannot be used: ${reasonOf(thrown)}`, {
+      cause: thrown,
+    });
   }
   return {
     context,
@@ -201,13 +226,17 @@ function keyOf(file: NamedFile, bytes: Buffer): KeyObject {
     return createPrivateKey(bytes);
   } catch (thrown) {
     const isLocked = /ENCRYPTED/.test(bytes.toString('latin1'));
-    const what = isLocked ? 'is encrypted; give it without a passphrase' : 'holds no private key, as PEM';
+    const what = isLocked
+      ? 'is encrypted; give it without a passphrase'
+      : 'holds no private key, as PEM';
     throw new TlsFileError(`${named(file)} ${what}`, { cause: thrown });
   }
 }
 
 function assertCertificates(file: NamedFile, bytes: Buffer): void {
-  const all = bytes.toString('latin1').match(/-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g);
+  const all = bytes
+    .toString('latin1')
+    .match(/-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g);
   if (all === null) throw new TlsFileError(`${named(file)} holds no certificate, as PEM`);
   for (const pem of all) certificateOf(file, Buffer.from(pem));
 }

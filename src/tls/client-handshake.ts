@@ -1,16 +1,22 @@
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, connect, type SecureContext, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import { notAllowedReason, describeVerifyError } from './peer-certificate.js';
+import { describeVerifyError, notAllowedReason } from './peer-certificate.js';
 import type { ClientTls } from './port-tls.js';
 
 /** How a client secures a connection. */
 export interface HandshakeTls extends ClientTls {
-  /** The certificate of the server must be valid for this host. It may differ from the address of the connection. */
+  /**
+   * The certificate of the server must be valid for this host. It may differ from the address of
+   * the connection.
+   */
   readonly host: string;
 }
 
-/** Performs the client side of a TLS handshake for HTTP/2, with the current certificates. Rejects with the reason, and closes `socket` then. */
+/**
+ * Performs the client side of a TLS handshake for HTTP/2, with the current certificates. Rejects
+ * with the reason, and closes `socket` then.
+ */
 export async function secureConnection(socket: Socket, tls: HandshakeTls): Promise<TLSSocket> {
   // The check of `socket.destroyed` below reports a closed connection.
   const onError = (): unknown => socket.destroy();
@@ -51,14 +57,17 @@ function handshake(
     };
     const onError = (error: Error): void => fail(whyFailed(error));
     const onClose = (): void => {
-      const reason = 'the peer closed the connection during the handshake; it may want another certificate';
-      fail(socket.errored?.message ?? reason); // this end has closed it if there was an error, such as a timeout
+      const reason =
+        'the peer closed the connection during the handshake; it may want another certificate';
+      // This end has closed it if there was an error, such as a timeout.
+      fail(socket.errored?.message ?? reason);
     };
     secure.once('error', onError).once('close', onClose);
     secure.once('secureConnect', () => {
       secure.off('error', onError).off('close', onClose);
       const refusal = verifies ? whyRefused(secure, host) : null;
-      const notAllowed = refusal ?? (verifies ? notAllowedReason(secure.getPeerCertificate(), allowed) : null);
+      const notAllowed =
+        refusal ?? (verifies ? notAllowedReason(secure.getPeerCertificate(), allowed) : null);
       if (notAllowed !== null) fail(notAllowed);
       else resolve(secure.on('error', () => undefined)); // until the caller has its own listener
     });
@@ -76,6 +85,8 @@ function whyRefused(socket: TLSSocket, host: string): string | null {
 function whyFailed(error: Error): string {
   const { reason, code } = error as Error & { reason?: string; code?: string };
   if (reason === 'wrong version number') return 'the peer does not use TLS';
-  if (code === 'ECONNRESET') return 'the peer closed the connection during the handshake; it may not use TLS';
+  if (code === 'ECONNRESET') {
+    return 'the peer closed the connection during the handshake; it may not use TLS';
+  }
   return reason ?? error.message;
 }

@@ -1,7 +1,14 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { type ConnectionBudget, listen, ListenError, type Listener, isDisconnected, peek } from '../lib/listener.js';
 import { asError } from '../lib/errors.js';
+import {
+  type ConnectionBudget,
+  isDisconnected,
+  listen,
+  type Listener,
+  ListenError,
+  peek,
+} from '../lib/listener.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import type { TlsSource } from './certificate-files.js';
 import { untrustedReason } from './peer-certificate.js';
@@ -21,9 +28,9 @@ export interface OpenListeners {
 }
 
 /**
- * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same address is given
- * with and without TLS, the first byte of each connection decides.
- * Rejects with ListenError, and leaves no listener open then.
+ * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same
+ * address is given with and without TLS, the first byte of each connection decides. Rejects with
+ * ListenError, and leaves no listener open then.
  */
 export async function openListeners(
   urls: readonly string[],
@@ -41,8 +48,9 @@ export async function openListeners(
   try {
     for (const same of byAddress(urls)) {
       const isSecure = same.some(isSecureUrl);
-      if (isSecure && !acceptor)
+      if (isSecure && !acceptor) {
         throw new ListenError(`cannot listen on ${same.join()}: there is no certificate for TLS`);
+      }
       const onSecure = (socket: Socket): void => acceptor?.accept(socket);
       const onEither = (socket: Socket): void =>
         peek(socket, 1, ([first]) => {
@@ -53,7 +61,9 @@ export async function openListeners(
       const listener = await listen(same[0] as string, onConnection, limit);
       listeners.push(listener);
       const port = /:(\d+)$/.exec(listener.url)?.[1] ?? '';
-      addresses.push(...same.map((url) => (isSocket(url) ? url : url.replace(/:\d+\/?$/, `:${port}`))));
+      addresses.push(
+        ...same.map((url) => (isSocket(url) ? url : url.replace(/:\d+\/?$/, `:${port}`))),
+      );
     }
     return open;
   } catch (thrown) {
@@ -90,7 +100,10 @@ export interface TlsAcceptorOptions {
   readonly revocations: RevocationList | null;
   /** Whether clients must present a certificate of a trusted authority. */
   readonly requiresClientCertificate: boolean;
-  /** Selects the protocol of the connection (ALPN). Null: none of the offered protocols is supported. */
+  /**
+   * Selects the protocol of the connection (ALPN). Null: none of the offered protocols is
+   * supported.
+   */
   readonly chooseProtocol: (offered: readonly string[]) => string | null;
   /** A further check of the client. Resolves to the reason for a rejection, or to null. */
   readonly checkClient?: (socket: TLSSocket) => Promise<string | null>;
@@ -126,7 +139,8 @@ export class TlsAcceptor {
       (material) => {
         socket.off('error', onError);
         if (socket.destroyed) return;
-        // The server creates its sockets with this context. Its method setSecureContext drops the option allowPartialTrustChain.
+        // The server creates its sockets with this context. Its method setSecureContext drops the
+        // option allowPartialTrustChain.
         Object.assign(this.#server, { _sharedCreds: material.context });
         this.#server.emit('connection', socket);
       },
@@ -141,7 +155,9 @@ export class TlsAcceptor {
     }
     const onError = (): unknown => socket.destroy();
     socket.on('error', onError);
-    const refusal = await this.#refusalOf(socket).catch((thrown: unknown) => asError(thrown).message);
+    const refusal = await this.#refusalOf(socket).catch(
+      (thrown: unknown) => asError(thrown).message,
+    );
     socket.off('error', onError);
     if (refusal !== null) this.#reject(socket, refusal);
     else if (!socket.destroyed) this.#options.onSecure(socket);
@@ -161,7 +177,11 @@ export class TlsAcceptor {
     socket.destroy();
     // Port scans and health checks close the connection without a handshake. They are not logged.
     if (reason === null) return;
-    this.#limited.warn(`${remoteAddress} ${reason}`, { remoteAddress, reason }, 'rejected connection');
+    this.#limited.warn(
+      `${remoteAddress} ${reason}`,
+      { remoteAddress, reason },
+      'rejected connection',
+    );
   }
 }
 
@@ -169,6 +189,8 @@ export class TlsAcceptor {
 function causeOf(error: Error): string | null {
   const { reason, code } = error as Error & { reason?: string; code?: string };
   if (code === 'ECONNRESET') return null;
-  if (reason === 'http request' || reason === 'wrong version number') return 'the peer does not use TLS';
+  if (reason === 'http request' || reason === 'wrong version number') {
+    return 'the peer does not use TLS';
+  }
   return reason ?? error.message;
 }

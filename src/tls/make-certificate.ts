@@ -1,11 +1,17 @@
-import { createSign, generateKeyPairSync, randomBytes, type KeyObject, X509Certificate } from 'node:crypto';
-import { isIP } from 'node:net';
+import {
+  createSign,
+  generateKeyPairSync,
+  type KeyObject,
+  randomBytes,
+  X509Certificate,
+} from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
-import { der, derInteger, derOid, derText, derTime, Tag } from './der.js';
 import { asError } from '../lib/errors.js';
 import { replaceFile } from '../lib/files.js';
 import { TlsFileError } from './certificate-files.js';
+import { der, derInteger, derOid, derText, derTime, Tag } from './der.js';
 
 const OID = {
   ecdsaWithSha256: '1.2.840.10045.4.3.2',
@@ -91,7 +97,8 @@ export function sequence(...parts: readonly Buffer[]): Buffer {
 export const ALGORITHM = sequence(derOid(OID.ecdsaWithSha256));
 
 export function nameDer({ organization, commonName }: DistinguishedName): Buffer {
-  const part = (oid: string, text: string): Buffer => der(Tag.SET, sequence(derOid(oid), derText(text)));
+  const part = (oid: string, text: string): Buffer =>
+    der(Tag.SET, sequence(derOid(oid), derText(text)));
   return sequence(
     ...(organization === undefined ? [] : [part(OID.organization, organization)]),
     ...(commonName === undefined ? [] : [part(OID.commonName, commonName)]),
@@ -105,7 +112,11 @@ export function pem(label: string, bytes: Buffer): string {
 
 const TRUE = der(Tag.BOOLEAN, Buffer.from([0xff]));
 
-function extensionsOf({ isAuthority = false, hosts, usages = ['server', 'client'] }: CertificateRequest): Buffer[] {
+function extensionsOf({
+  isAuthority = false,
+  hosts,
+  usages = ['server', 'client'],
+}: CertificateRequest): Buffer[] {
   const extension = (oid: string, isCritical: boolean, content: Buffer): Buffer =>
     sequence(derOid(oid), ...(isCritical ? [TRUE] : []), der(Tag.OCTET_STRING, content));
   if (isAuthority) {
@@ -115,13 +126,17 @@ function extensionsOf({ isAuthority = false, hosts, usages = ['server', 'client'
       extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.from([1, 0x06]))),
     ];
   }
-  const purposes = usages.map((usage) => derOid(usage === 'server' ? OID.serverAuth : OID.clientAuth));
+  const purposes = usages.map((usage) =>
+    derOid(usage === 'server' ? OID.serverAuth : OID.clientAuth),
+  );
   return [
     extension(OID.basicConstraints, true, sequence()),
     // digitalSignature
     extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.from([7, 0x80]))),
     extension(OID.extendedKeyUsage, false, sequence(...purposes)),
-    ...(hosts.length === 0 ? [] : [extension(OID.alternativeNames, false, sequence(...hosts.map(hostDer)))]),
+    ...(hosts.length === 0
+      ? []
+      : [extension(OID.alternativeNames, false, sequence(...hosts.map(hostDer)))]),
   ];
 }
 
@@ -143,28 +158,39 @@ function addressBytes(address: string): Buffer {
 }
 
 export interface AutoTlsOptions {
-  /** The directory of the files: `fixtures/client` or `fixtures/peer` in the data directory, as in etcd. */
+  /**
+   * The directory of the files: `fixtures/client` or `fixtures/peer` in the data directory, as in
+   * etcd.
+   */
   readonly directory: string;
   readonly hosts: readonly string[];
   readonly validityYears: number;
 }
 
-/** The certificate is valid from this long ago, because the clocks of other machines may be behind. */
+/**
+ * The certificate is valid from this long ago, because the clocks of other machines may be behind.
+ */
 const TOLERANCE_MS = 5 * 60_000;
 
 /**
- * Creates a self-signed certificate at the first start, and a new one when it has expired. Connections are encrypted,
- * but the identity of the server is not verified. Rejects with TlsFileError.
+ * Creates a self-signed certificate at the first start, and a new one when it has expired.
+ * Connections are encrypted, but the identity of the server is not verified. Rejects with
+ * TlsFileError.
  */
-export async function autoTls(options: AutoTlsOptions): Promise<{ readonly cert: string; readonly key: string }> {
+export async function autoTls(
+  options: AutoTlsOptions,
+): Promise<{ readonly cert: string; readonly key: string }> {
   const cert = join(options.directory, 'cert.pem');
   const key = join(options.directory, 'key.pem');
   try {
     if (!(await isStillGood(cert, key))) await make(options, cert, key);
   } catch (thrown) {
-    throw new TlsFileError(`${options.directory}: cannot make a certificate: ${asError(thrown).message}`, {
-      cause: thrown,
-    });
+    throw new TlsFileError(
+      `${options.directory}: cannot make a certificate: ${asError(thrown).message}`,
+      {
+        cause: thrown,
+      },
+    );
   }
   return { cert, key };
 }
@@ -178,7 +204,11 @@ async function isStillGood(cert: string, key: string): Promise<boolean> {
   }
 }
 
-async function make({ directory, hosts, validityYears }: AutoTlsOptions, cert: string, key: string): Promise<void> {
+async function make(
+  { directory, hosts, validityYears }: AutoTlsOptions,
+  cert: string,
+  key: string,
+): Promise<void> {
   const now = new Date();
   const until = new Date(now);
   until.setUTCFullYear(now.getUTCFullYear() + validityYears);

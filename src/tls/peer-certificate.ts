@@ -1,8 +1,16 @@
-import { type DetailedPeerCertificate, type PeerCertificate, type TLSSocket, checkServerIdentity } from 'node:tls';
 import { lookup, reverse } from 'node:dns/promises';
 import { isIP } from 'node:net';
+import {
+  checkServerIdentity,
+  type DetailedPeerCertificate,
+  type PeerCertificate,
+  type TLSSocket,
+} from 'node:tls';
 
-/** The common name of a certificate, as Go reads it: the last, if there are several; null when there is none. */
+/**
+ * The common name of a certificate, as Go reads it: the last, if there are several; null when there
+ * is none.
+ */
 function commonNameOf({ subject }: Pick<PeerCertificate, 'subject'>): string | null {
   // Node gives a list where a name has several, which its types do not say.
   const names = [subject.CN].flat();
@@ -70,7 +78,10 @@ export function hasAllowList({ commonNames, hostnames }: AllowedNames): boolean 
 }
 
 /** The reason why a certificate is not among the allowed ones. Null if it is. */
-export function notAllowedReason(certificate: PeerCertificate, allowed: AllowedNames): string | null {
+export function notAllowedReason(
+  certificate: PeerCertificate,
+  allowed: AllowedNames,
+): string | null {
   if (!hasAllowList(allowed)) return null;
   const { commonNames, hostnames } = allowed;
   const name = commonNameOf(certificate);
@@ -81,12 +92,14 @@ export function notAllowedReason(certificate: PeerCertificate, allowed: AllowedN
 
 /** As in Go, only subject alternative names count, not the common name. */
 function isGoodFor(certificate: PeerCertificate, host: string): boolean {
-  return certificate.subjectaltname !== undefined && checkServerIdentity(host, certificate) === undefined;
+  return (
+    certificate.subjectaltname !== undefined && checkServerIdentity(host, certificate) === undefined
+  );
 }
 
 /**
- * etcd's check of the origin of a peer connection: if the certificate names addresses or hosts, the connection must
- * come from one of them. Resolves to the reason for a rejection, or to null.
+ * etcd's check of the origin of a peer connection: if the certificate names addresses or hosts, the
+ * connection must come from one of them. Resolves to the reason for a rejection, or to null.
  */
 export async function wrongOriginReason(socket: TLSSocket): Promise<string | null> {
   // Unix sockets have no addresses, and their clients run on this machine.
@@ -96,23 +109,39 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
   const addresses = alternatives.flatMap((name) => /^IP Address:(.+)$/.exec(name)?.[1] ?? []);
   const hosts = alternatives.flatMap((name) => /^DNS:(.+)$/.exec(name)?.[1] ?? []);
   const from = plainAddress(socket.remoteAddress ?? '');
-  if (addresses.length + hosts.length === 0 || addresses.some((address) => plainAddress(address) === from)) return null;
+  if (
+    addresses.length + hosts.length === 0 ||
+    addresses.some((address) => plainAddress(address) === from)
+  ) {
+    return null;
+  }
   if (await isOneOf(from, hosts)) return null;
   return `its certificate names ${[...addresses, ...hosts].join(', ')}, but it comes from ${from}`;
 }
 
-/** Extended key usages with which a certificate may identify a server (RFC 5280, 4.2.1.12): serverAuth and any. */
+/**
+ * Extended key usages with which a certificate may identify a server (RFC 5280, 4.2.1.12):
+ * serverAuth and any.
+ */
 const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 
 /**
- * The reason why a certificate does not prove that its owner is the member with peer URLs at these hosts. Null if it does. Certificates
- * of clients and of other servers may have the same authority, so the certificate must name the member, and be valid for a server.
+ * The reason why a certificate does not prove that its owner is the member with peer URLs at these
+ * hosts. Null if it does. Certificates of clients and of other servers may have the same authority,
+ * so the certificate must name the member, and be valid for a server.
  */
-export function notMemberReason(certificate: PeerCertificate, hosts: readonly string[]): string | null {
+export function notMemberReason(
+  certificate: PeerCertificate,
+  hosts: readonly string[],
+): string | null {
   const { subjectaltname, ext_key_usage: usages } = certificate;
   if (!hosts.some((host) => isGoodFor(certificate, host))) {
-    const names = subjectaltname ?? `no host, only the common name ${commonNameOf(certificate) ?? '""'}`;
-    return `its certificate names ${names}, expected ${hosts.join(' or ') || 'the host of a peer URL'}`;
+    const names =
+      subjectaltname ?? `no host, only the common name ${commonNameOf(certificate) ?? '""'}`;
+    return (
+      `its certificate names ${names}, ` +
+      `expected ${hosts.join(' or ') || 'the host of a peer URL'}`
+    );
   }
   if (usages === undefined || usages.some((usage) => SERVER_USAGES.includes(usage))) return null;
   return 'its certificate is only valid for clients, expected the extended key usage serverAuth';

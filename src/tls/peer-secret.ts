@@ -3,15 +3,17 @@ import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 
 /*
- * Members that share a secret prove it to each other on every new connection, before its first HTTP/2 frame:
+ * Members that share a secret prove it to each other on every new connection, before its first
+ * HTTP/2 frame:
  *
  *   caller    HELLO, cluster id, id of the caller, id of the listener, nonce
  *   listener  nonce
  *   caller    HMAC-SHA-256 of 'caller' and of everything above
  *   listener  HMAC-SHA-256 of 'listener' and of everything above
  *
- * The secret itself is never sent. The nonces make an old answer useless, and the ids make the answer for one member useless at another.
- * With TLS both answers also contain a value of the TLS session (RFC 5705), so that nobody between the two can pass them on.
+ * The secret itself is never sent. The nonces make an old answer useless, and the ids make the
+ * answer for one member useless at another. With TLS both answers also contain a value of the TLS
+ * session (RFC 5705), so that nobody between the two can pass them on.
  */
 
 /** HTTP/2 connections begin with `PRI * HTTP/2.0`. */
@@ -28,13 +30,19 @@ const TLS_LABEL = 'EXPORTER-raftkv-peer-secret';
 const NO_CONTEXT = Buffer.alloc(0);
 
 export interface PeerSecret {
-  /** The first one is used for calls. Callers may use any of them, so that the secret can be replaced member by member. */
+  /**
+   * The first one is used for calls. Callers may use any of them, so that the secret can be
+   * replaced member by member.
+   */
   readonly secrets: readonly [Buffer, ...Buffer[]];
   /** Also connects to members without a secret. */
   readonly isOptional: boolean;
 }
 
-/** The ids are 0 on connections that only describe the cluster: a node that is about to join does not know them. */
+/**
+ * The ids are 0 on connections that only describe the cluster: a node that is about to join does
+ * not know them.
+ */
 export interface ConnectionIds {
   readonly clusterId: bigint;
   readonly from: bigint;
@@ -44,7 +52,11 @@ export interface ConnectionIds {
 export const NO_IDS: ConnectionIds = { clusterId: 0n, from: 0n, to: 0n };
 
 /** The caller's side. Rejects with the reason when the listener does not know the secret. */
-export function proveToListener(socket: Socket, secret: PeerSecret, ids: ConnectionIds): Promise<void> {
+export function proveToListener(
+  socket: Socket,
+  secret: PeerSecret,
+  ids: ConnectionIds,
+): Promise<void> {
   return withinTime(socket, async () => {
     const hello = Buffer.concat([HELLO, idBytes(ids), randomBytes(NONCE_BYTES)]);
     await send(socket, hello);
@@ -66,7 +78,8 @@ export function proveToListener(socket: Socket, secret: PeerSecret, ids: Connect
 }
 
 /**
- * The listener's side. Resolves to whether the caller may only ask for a description of the cluster.
+ * The listener's side. Resolves to whether the caller may only ask for a description of the
+ * cluster.
  * @throws Error with the reason when the caller has to prove the secret and does not
  */
 export function verifyCaller(
@@ -77,8 +90,9 @@ export function verifyCaller(
   return withinTime(socket, async () => {
     const start = await read(socket, HELLO.length);
     if (!start.equals(HELLO)) {
-      if (secret !== null && !secret.isOptional)
+      if (secret !== null && !secret.isOptional) {
         throw new Error('it does not use a secret; set --peer-secret-file there');
+      }
       socket.unshift(start);
       return { isDescribeOnly: false };
     }
@@ -96,8 +110,12 @@ export function verifyCaller(
     await send(socket, nonce);
     const transcript = transcriptOf(socket, Buffer.concat([start, rest]), nonce);
     const answer = await read(socket, PROOF_BYTES);
-    const used = secret.secrets.find((known) => timingSafeEqual(answer, proof(known, 'caller', transcript)));
-    if (used === undefined) throw new Error('it uses another secret; give all members the same --peer-secret-file');
+    const used = secret.secrets.find((known) =>
+      timingSafeEqual(answer, proof(known, 'caller', transcript)),
+    );
+    if (used === undefined) {
+      throw new Error('it uses another secret; give all members the same --peer-secret-file');
+    }
     await send(socket, proof(used, 'listener', transcript));
     return { isDescribeOnly };
   });
@@ -111,7 +129,9 @@ function idBytes({ clusterId, from, to }: ConnectionIds): Buffer {
 
 function transcriptOf(socket: Socket, hello: Buffer, nonce: Buffer): Buffer {
   const session =
-    socket instanceof TLSSocket ? socket.exportKeyingMaterial(PROOF_BYTES, TLS_LABEL, NO_CONTEXT) : NO_CONTEXT;
+    socket instanceof TLSSocket
+      ? socket.exportKeyingMaterial(PROOF_BYTES, TLS_LABEL, NO_CONTEXT)
+      : NO_CONTEXT;
   return Buffer.concat([hello, nonce, session]);
 }
 
@@ -122,7 +142,8 @@ function proof(secret: Buffer, side: 'caller' | 'listener', transcript: Buffer):
 /** Closes the connection when the handshake fails or takes too long. */
 async function withinTime<T>(socket: Socket, handshake: () => Promise<T>): Promise<T> {
   const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
-  // `read` reports it. Stays, so that no error is without a listener before the HTTP/2 session has its own.
+  // `read` reports it. Stays, so that no error is without a listener before the HTTP/2 session has
+  // its own.
   socket.on('error', () => undefined);
   try {
     return await handshake();
@@ -134,10 +155,15 @@ async function withinTime<T>(socket: Socket, handshake: () => Promise<T>): Promi
   }
 }
 
-/** Resolves when the bytes are written: Node aborts the process when an HTTP/2 session takes over a socket that is still writing. */
+/**
+ * Resolves when the bytes are written: Node aborts the process when an HTTP/2 session takes over a
+ * socket that is still writing.
+ */
 function send(socket: Socket, bytes: Buffer): Promise<void> {
   return new Promise((resolve, reject) => {
-    socket.write(bytes, (error) => (error ? reject(new DisconnectedError(error.message)) : resolve()));
+    socket.write(bytes, (error) =>
+      error ? reject(new DisconnectedError(error.message)) : resolve(),
+    );
   });
 }
 

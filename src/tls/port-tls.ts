@@ -1,15 +1,21 @@
 import { join } from 'node:path';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
-import { DEFAULT_RULES, type NamedFile, type TlsRules, TlsFileSource, type TlsSource } from './certificate-files.js';
+import type { Logger } from '../lib/logger.js';
+import {
+  DEFAULT_RULES,
+  type NamedFile,
+  TlsFileSource,
+  type TlsRules,
+  type TlsSource,
+} from './certificate-files.js';
+import { autoTls } from './make-certificate.js';
 import {
   type AllowedNames,
   hasAllowList,
-  wrongOriginReason,
   notAllowedReason,
   notMemberReason,
+  wrongOriginReason,
 } from './peer-certificate.js';
-import type { Logger } from '../lib/logger.js';
-import { autoTls } from './make-certificate.js';
 import { RevocationList } from './revocation-list.js';
 
 /** The TLS options of one port of a member: the client port or the peer port. */
@@ -38,9 +44,15 @@ export interface ServerTls {
   readonly source: TlsSource;
   readonly revocations: RevocationList | null;
   readonly requiresClientCertificate: boolean;
-  /** Checks a client whose certificate is trusted. Resolves to the reason for a rejection, or to null. */
+  /**
+   * Checks a client whose certificate is trusted. Resolves to the reason for a rejection, or to
+   * null.
+   */
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
-  /** The reason why a trusted certificate does not belong to the member with peer URLs at `hosts`. Null if it does. */
+  /**
+   * The reason why a trusted certificate does not belong to the member with peer URLs at `hosts`.
+   * Null if it does.
+   */
   readonly checkMember: (certificate: PeerCertificate, hosts: readonly string[]) => string | null;
 }
 
@@ -60,7 +72,10 @@ export interface PortTls {
 
 let system: Promise<ClientTls> | null = null;
 
-/** For a server with an https URL, if there are no TLS options: its certificate must be from an authority that the system trusts. */
+/**
+ * For a server with an https URL, if there are no TLS options: its certificate must be from an
+ * authority that the system trusts.
+ */
 export function systemTls(): Promise<ClientTls> {
   const open = async (): Promise<ClientTls> => ({
     source: await TlsFileSource.open({ cert: null, key: null, ca: null }, DEFAULT_RULES),
@@ -73,14 +88,22 @@ export function systemTls(): Promise<ClientTls> {
 /** Reads the files of the plan. Rejects with TlsFileError if one is unusable. */
 export async function openTls(
   plan: TlsPlan,
-  own: { readonly dataDir: string; readonly port: 'client' | 'peer'; readonly hosts: readonly string[] },
+  own: {
+    readonly dataDir: string;
+    readonly port: 'client' | 'peer';
+    readonly hosts: readonly string[];
+  },
   logger: Logger,
 ): Promise<PortTls> {
   const { ca, crl, rules, allowed, requiresClientCertificate } = plan;
   let { cert, key, clientCert, clientKey } = plan;
   if (plan.isAuto) {
     const directory = join(own.dataDir, 'fixtures', own.port);
-    const made = await autoTls({ directory, hosts: own.hosts, validityYears: plan.autoValidityYears });
+    const made = await autoTls({
+      directory,
+      hosts: own.hosts,
+      validityYears: plan.autoValidityYears,
+    });
     const named = (path: string): NamedFile => ({
       option: own.port === 'peer' ? '--peer-auto-tls' : '--auto-tls',
       path,
@@ -104,7 +127,9 @@ export async function openTls(
       },
       // A list of allowed certificates replaces the comparison with the peer URLs.
       checkMember: (certificate, hosts) =>
-        requiresClientCertificate && !hasAllowList(allowed) ? notMemberReason(certificate, hosts) : null,
+        requiresClientCertificate && !hasAllowList(allowed)
+          ? notMemberReason(certificate, hosts)
+          : null,
     },
     client: {
       source: isSame ? source : await TlsFileSource.open(clientFiles, rules, logger),
@@ -116,8 +141,8 @@ export async function openTls(
 }
 
 /**
- * Cipher suites that Go and OpenSSL have in common, by their names in Go. Suites of TLS 1.3 have the same names in
- * both, and are always allowed.
+ * Cipher suites that Go and OpenSSL have in common, by their names in Go. Suites of TLS 1.3 have
+ * the same names in both, and are always allowed.
  */
 const OPENSSL_NAMES: ReadonlyMap<string, string> = new Map([
   ['TLS_RSA_WITH_AES_128_CBC_SHA', 'AES128-SHA'],
@@ -140,7 +165,11 @@ const OPENSSL_NAMES: ReadonlyMap<string, string> = new Map([
   ['TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305', 'ECDHE-RSA-CHACHA20-POLY1305'],
   ['TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256', 'ECDHE-RSA-CHACHA20-POLY1305'],
 ]);
-const TLS13_SUITES = ['TLS_AES_128_GCM_SHA256', 'TLS_AES_256_GCM_SHA384', 'TLS_CHACHA20_POLY1305_SHA256'] as const;
+const TLS13_SUITES = [
+  'TLS_AES_128_GCM_SHA256',
+  'TLS_AES_256_GCM_SHA384',
+  'TLS_CHACHA20_POLY1305_SHA256',
+] as const;
 
 /** All valid values of `--cipher-suites`. */
 export const CIPHER_SUITES: readonly string[] = [...OPENSSL_NAMES.keys(), ...TLS13_SUITES];

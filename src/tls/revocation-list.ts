@@ -2,7 +2,7 @@ import type { TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
-import { readDer, Tag, type DerValue } from './der.js';
+import { type DerValue, readDer, Tag } from './der.js';
 import { certificateChain } from './peer-certificate.js';
 
 /** How often the file is read while connections are open. */
@@ -80,7 +80,11 @@ export class RevocationList {
     for (const [socket, serials] of this.#open) {
       const reason = this.#whyRevoked(serials);
       if (reason === null) continue;
-      this.#limited.warn(reason, { remoteAddress: socket.remoteAddress, reason }, 'closed a connection');
+      this.#limited.warn(
+        reason,
+        { remoteAddress: socket.remoteAddress, reason },
+        'closed a connection',
+      );
       socket.destroy();
     }
   }
@@ -100,21 +104,29 @@ const PEM = /-----BEGIN X509 CRL-----([\s\S]+?)-----END X509 CRL-----/g;
  */
 function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
   const blocks = [...bytes.toString('latin1').matchAll(PEM)];
-  const lists = blocks.length === 0 ? [bytes] : blocks.map(([, text = '']) => Buffer.from(text, 'base64'));
+  const lists =
+    blocks.length === 0 ? [bytes] : blocks.map(([, text = '']) => Buffer.from(text, 'base64'));
   try {
     return new Set(lists.flatMap(serialsIn));
   } catch (thrown) {
-    throw new TlsFileError(`${named(file)} is no revocation list, as PEM or DER`, { cause: thrown });
+    throw new TlsFileError(`${named(file)} is no revocation list, as PEM or DER`, {
+      cause: thrown,
+    });
   }
 }
 
 function serialsIn(list: Buffer): string[] {
   const [signed] = partsOf(readDer(list)[0]);
-  const revoked = partsOf(signed).find((part, position) => part.tag === Tag.SEQUENCE && isEntries(part, position));
+  const revoked = partsOf(signed).find(
+    (part, position) => part.tag === Tag.SEQUENCE && isEntries(part, position),
+  );
   return revoked === undefined ? [] : partsOf(revoked).map((entry) => serialOf(partsOf(entry)[0]));
 }
 
-/** The entries follow the algorithm and the issuer, which are sequences too. Later fields have other tags. */
+/**
+ * The entries follow the algorithm and the issuer, which are sequences too. Later fields have other
+ * tags.
+ */
 function isEntries({ content }: DerValue, position: number): boolean {
   if (position < 3) return false;
   return content.length === 0 || content[0] === Tag.SEQUENCE;

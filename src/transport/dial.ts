@@ -6,11 +6,17 @@ import { secureConnection } from '../tls/client-handshake.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import { type ConnectionIds, type PeerSecret, proveToListener } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
-import { dialTargetOf, authorityOf, hostOf } from './peer-urls.js';
+import { authorityOf, dialTargetOf, hostOf } from './peer-urls.js';
 
-/** An attempt to connect is given up when nothing has arrived for this time: TCP repeats lost packets at ever longer intervals. */
+/**
+ * An attempt to connect is given up when nothing has arrived for this time: TCP repeats lost
+ * packets at ever longer intervals.
+ */
 const SILENCE_MS = 2_000;
-/** How long to try each but the last address of a host. Node.js gives up after 250 ms, which a distant or busy peer can exceed. */
+/**
+ * How long to try each but the last address of a host. Node.js gives up after 250 ms, which a
+ * distant or busy peer can exceed.
+ */
 const ADDRESS_MS = SILENCE_MS / 2;
 
 /** How a member proves its identity to its peers. */
@@ -37,13 +43,20 @@ export async function dial(
   ids: ConnectionIds,
   signal: AbortSignal,
 ): Promise<Dialed> {
-  const socket = connect({ ...dialTargetOf(url), noDelay: true, autoSelectFamilyAttemptTimeout: ADDRESS_MS });
-  // Node.js never removes the listener of its own `signal` option, so the sockets of all attempts would stay in memory.
+  const socket = connect({
+    ...dialTargetOf(url),
+    noDelay: true,
+    autoSelectFamilyAttemptTimeout: ADDRESS_MS,
+  });
+  // Node.js never removes the listener of its own `signal` option, so the sockets of all attempts
+  // would stay in memory.
   socket.once(
     'close',
     onAbort(signal, () => socket.destroy(new Error('closed by this member'))),
   );
-  socket.setTimeout(SILENCE_MS, () => socket.destroy(new Error(`no answer within ${SILENCE_MS / 1000} s`)));
+  socket.setTimeout(SILENCE_MS, () =>
+    socket.destroy(new Error(`no answer within ${SILENCE_MS / 1000} s`)),
+  );
   await new Promise<void>((resolve, reject) => {
     // Stays, so that an error always has a listener.
     socket.once('connect', resolve).on('error', (error) => reject(reasonOf(error)));
@@ -57,7 +70,12 @@ export async function dial(
   }
 }
 
-async function secure(socket: Socket, url: string, { tls, secret }: PeerSecurity, ids: ConnectionIds): Promise<Socket> {
+async function secure(
+  socket: Socket,
+  url: string,
+  { tls, secret }: PeerSecurity,
+  ids: ConnectionIds,
+): Promise<Socket> {
   const secured = isSecureUrl(url)
     ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host: hostOf(url) })
     : socket;
@@ -67,7 +85,10 @@ async function secure(socket: Socket, url: string, { tls, secret }: PeerSecurity
 
 /** If a host has several addresses, the error contains one error for each. */
 function reasonOf(error: NodeJS.ErrnoException): Error {
-  const errors = error instanceof AggregateError ? (error.errors as NodeJS.ErrnoException[]) : [error];
+  const errors =
+    error instanceof AggregateError ? (error.errors as NodeJS.ErrnoException[]) : [error];
   const { message } = errors[0] ?? error;
-  return errors.every(({ code }) => code === 'ECONNREFUSED') ? new PortClosedError(message) : new Error(message);
+  return errors.every(({ code }) => code === 'ECONNREFUSED')
+    ? new PortClosedError(message)
+    : new Error(message);
 }

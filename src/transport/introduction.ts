@@ -11,10 +11,22 @@ export interface IntroducedMember {
   readonly starts: StartCheck;
 }
 
-export function introductionTo(peer: MemberId, isForEntries: boolean, own: IntroducedMember): Introduction {
+export function introductionTo(
+  peer: MemberId,
+  isForEntries: boolean,
+  own: IntroducedMember,
+): Introduction {
   const { clusterId, memberId, starts } = own;
   const knownStart = starts.latestOf(peer);
-  return { clusterId, fromId: memberId, toId: peer, version: VERSION, start: starts.own, knownStart, isForEntries };
+  return {
+    clusterId,
+    fromId: memberId,
+    toId: peer,
+    version: VERSION,
+    start: starts.own,
+    knownStart,
+    isForEntries,
+  };
 }
 
 /** Why the introduction is not for this member. Null if it is. */
@@ -23,22 +35,33 @@ export function mismatchOf(
   { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
-  if (clusterId !== own.clusterId) return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
+  if (clusterId !== own.clusterId) {
+    return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
+  }
   if (fromId === memberId && toId === memberId) {
-    return { code: Status.FAILED_PRECONDITION, message: `both ends claim to be member ${hex(memberId)}` };
+    return {
+      code: Status.FAILED_PRECONDITION,
+      message: `both ends claim to be member ${hex(memberId)}`,
+    };
   }
   if (toId === memberId) return null;
   const message = `this is member ${hex(memberId)}, member ${hex(fromId)} looks for ${hex(toId)}`;
   return { code: Status.FAILED_PRECONDITION, message };
 }
 
-/** Compares the starts of both members. Call this only for a member of the cluster: this member stops if a later start of it exists. */
+/**
+ * Compares the starts of both members. Call this only for a member of the cluster: this member
+ * stops if a later start of it exists.
+ */
 export function staleStartOf(
   { fromId, start, knownStart }: Introduction,
   { starts }: IntroducedMember,
 ): CallStatus | null {
   if (start && starts.onIntroduction(fromId, start, knownStart)) return null;
-  return { code: Status.PERMISSION_DENIED, message: 'a later start of one of the members is known' };
+  return {
+    code: Status.PERMISSION_DENIED,
+    message: 'a later start of one of the members is known',
+  };
 }
 
 /** Ids as etcd's tools print them. */

@@ -1,23 +1,36 @@
 import { asError } from '../lib/errors.js';
 import { decodeRecords } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
-import { AppendEntriesArgs, PeerMessage, type PeerRequest, type PeerResponse } from '../rpc/generated/raftkv.raft.js';
+import {
+  AppendEntriesArgs,
+  PeerMessage,
+  type PeerRequest,
+  type PeerResponse,
+} from '../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError, WireWriter } from '../rpc/wire.js';
 
 /*
- * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, with one exception: AppendEntries copies the
- * encoded entries of the log straight into the message, which may have megabytes. Arguments are checked when they arrive.
+ * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, with one
+ * exception: AppendEntries copies the encoded entries of the log straight into the message, which
+ * may have megabytes. Arguments are checked when they arrive.
  */
 
 /**
- * The largest message between members: a batch of entries may end with a request of the largest size. It does not depend on
- * --max-request-bytes, so that a member accepts what others have accepted under another setting.
+ * The largest message between members: a batch of entries may end with a request of the largest
+ * size. It does not depend on --max-request-bytes, so that a member accepts what others have
+ * accepted under another setting.
  */
 export const MAX_MESSAGE_BYTES = 64 * 1024 * 1024;
-/** At a million entries a second a log reaches it in a hundred years. After a greater index nothing could be appended for long. */
+/**
+ * At a million entries a second a log reaches it in a hundred years. After a greater index nothing
+ * could be appended for long.
+ */
 const MAX_SNAPSHOT_INDEX = 2 ** 52;
 
-/** Arguments and reply of each RPC, by the name of its method in Transport, PeerHandler and PeerClient. */
+/**
+ * Arguments and reply of each RPC, by the name of its method in Transport, PeerHandler and
+ * PeerClient.
+ */
 export interface Rpcs {
   requestVote: { args: raft.RequestVoteArgs; reply: raft.RequestVoteReply };
   appendEntries: { args: raft.AppendEntriesArgs; reply: raft.AppendEntriesReply };
@@ -32,7 +45,10 @@ export interface Rpcs {
 export type RpcName = keyof Rpcs;
 
 interface Rpc<N extends RpcName> {
-  /** The field of the response. A constant, because joining strings for each message takes much longer. */
+  /**
+   * The field of the response. A constant, because joining strings for each message takes much
+   * longer.
+   */
   readonly reply: `${N}Reply`;
   /** The member that the arguments name as their sender. */
   senderOf(args: Rpcs[N]['args']): raft.MemberId;
@@ -41,9 +57,21 @@ interface Rpc<N extends RpcName> {
 }
 
 export const rpcs: { readonly [N in RpcName]: Rpc<N> } = {
-  requestVote: { reply: 'requestVoteReply', senderOf: (args) => args.candidateId, check: checkVote },
-  appendEntries: { reply: 'appendEntriesReply', senderOf: (args) => args.leaderId, check: checkEntries },
-  installSnapshot: { reply: 'installSnapshotReply', senderOf: (args) => args.leaderId, check: checkSnapshot },
+  requestVote: {
+    reply: 'requestVoteReply',
+    senderOf: (args) => args.candidateId,
+    check: checkVote,
+  },
+  appendEntries: {
+    reply: 'appendEntriesReply',
+    senderOf: (args) => args.leaderId,
+    check: checkEntries,
+  },
+  installSnapshot: {
+    reply: 'installSnapshotReply',
+    senderOf: (args) => args.leaderId,
+    check: checkSnapshot,
+  },
   timeoutNow: { reply: 'timeoutNowReply', senderOf: (args) => args.leaderId },
   forwardProposals: { reply: 'forwardProposalsReply', senderOf: (args) => args.originId },
   readIndex: { reply: 'readIndexReply', senderOf: (args) => args.originId },
@@ -61,7 +89,10 @@ export function encodeArgs<N extends RpcName>(name: N, args: Rpcs[N]['args'], nu
   return PeerMessage.encode({ number, request });
 }
 
-export function responseOf<N extends RpcName>(name: N, reply: Rpcs[N]['reply']): PeerMessage['response'] {
+export function responseOf<N extends RpcName>(
+  name: N,
+  reply: Rpcs[N]['reply'],
+): PeerMessage['response'] {
   return { case: rpcs[name].reply, value: reply } as PeerMessage['response'];
 }
 
@@ -96,16 +127,25 @@ function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
  * @throws MalformedMessageError when no member would send it
  */
 export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs[N]['args'] {
-  const args = (name === 'appendEntries' ? withEntries(message as AppendEntriesArgs) : message) as Rpcs[N]['args'];
+  const args = (
+    name === 'appendEntries' ? withEntries(message as AppendEntriesArgs) : message
+  ) as Rpcs[N]['args'];
   // Terms begin at 1: no member sends a request in term 0.
-  if ('term' in args && args.term === 0) throw malformed('request from a peer has term 0, expected 1 or more');
+  if ('term' in args && args.term === 0) {
+    throw malformed('request from a peer has term 0, expected 1 or more');
+  }
   rpcs[name].check?.(args);
   return args;
 }
 
 /** @throws MalformedMessageError when it is the response to another request */
-export function receivedReply<N extends RpcName>(name: N, response: PeerMessage['response']): Rpcs[N]['reply'] {
-  if (response?.case !== rpcs[name].reply) throw malformed(`the response to ${name} is ${response?.case}`);
+export function receivedReply<N extends RpcName>(
+  name: N,
+  response: PeerMessage['response'],
+): Rpcs[N]['reply'] {
+  if (response?.case !== rpcs[name].reply) {
+    throw malformed(`the response to ${name} is ${response?.case}`);
+  }
   return response.value;
 }
 
@@ -127,7 +167,10 @@ function checkVote({ term, lastLogTerm }: raft.RequestVoteArgs): void {
   if (lastLogTerm > term) throw malformed(`last log term ${lastLogTerm} is above term ${term}`);
 }
 
-/** The entries must continue prevLogIndex. Terms never decrease along a log, and never exceed the leader's own (§5.3, §5.4). */
+/**
+ * The entries must continue prevLogIndex. Terms never decrease along a log, and never exceed the
+ * leader's own (§5.3, §5.4).
+ */
 function checkEntries(args: raft.AppendEntriesArgs): void {
   const [first] = args.entries;
   if (first && first.index !== args.prevLogIndex + 1) {
@@ -135,17 +178,26 @@ function checkEntries(args: raft.AppendEntriesArgs): void {
   }
   let term = args.prevLogTerm;
   for (const entry of args.entries) {
-    if (entry.term < term) throw malformed(`entry ${entry.index} has term ${entry.term}, expected at least ${term}`);
+    if (entry.term < term) {
+      throw malformed(`entry ${entry.index} has term ${entry.term}, expected at least ${term}`);
+    }
     term = entry.term;
   }
-  if (term > args.term) throw malformed(`an entry has term ${term}, above the leader's ${args.term}`);
+  if (term > args.term) {
+    throw malformed(`an entry has term ${term}, above the leader's ${args.term}`);
+  }
 }
 
-/** There is at least one voter. Voters and learners are sorted without repetition, and nobody is in both. */
+/**
+ * There is at least one voter. Voters and learners are sorted without repetition, and nobody is in
+ * both.
+ */
 function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   if (!snapshot?.configuration) throw malformed('snapshot has no configuration');
   const { voters, learners } = snapshot.configuration;
-  if (snapshot.term > term) throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
+  if (snapshot.term > term) {
+    throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
+  }
   if (snapshot.index > MAX_SNAPSHOT_INDEX) {
     throw malformed(`snapshot has index ${snapshot.index}, expected at most ${MAX_SNAPSHOT_INDEX}`);
   }

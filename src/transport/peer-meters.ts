@@ -1,4 +1,4 @@
-import { Histogram, exponentialBounds } from '../lib/histogram.js';
+import { exponentialBounds, Histogram } from '../lib/histogram.js';
 import type { MemberId } from '../raft/messages.js';
 
 /** Traffic between this member and one peer. */

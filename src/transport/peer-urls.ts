@@ -8,7 +8,9 @@ export function urlsById(members: readonly PeerAddress[]): PeerUrls {
   return new Map(members.map(({ id, peerURLs }) => [id, peerURLs]));
 }
 
-/** The peer URLs that a member can connect to: `http://host:port`, https, `unix://path` or unixs. */
+/**
+ * The peer URLs that a member can connect to: `http://host:port`, https, `unix://path` or unixs.
+ */
 export const PEER_URL = /^(https?:\/\/[^/\s]+:\d+|unixs?:\/\/.+)$/i;
 
 /** Where to connect to for a peer URL. */
@@ -16,7 +18,9 @@ export function dialTargetOf(
   url: string,
 ): { readonly path: string } | { readonly host: string; readonly port: number } {
   const path = /^unixs?:\/\/(.+)$/i.exec(url)?.[1];
-  return path === undefined ? { host: hostOf(url), port: Number(/:(\d+)\/?$/.exec(url)?.[1]) } : { path };
+  return path === undefined
+    ? { host: hostOf(url), port: Number(/:(\d+)\/?$/.exec(url)?.[1]) }
+    : { path };
 }
 
 /** The `:authority` of calls. */
@@ -24,7 +28,10 @@ export function authorityOf(url: string): string {
   return /^https?:\/\/([^/]+)/i.exec(url)?.[1] ?? 'localhost';
 }
 
-/** The host that the certificate of the member at `url` must be valid for. For a Unix socket this is localhost. */
+/**
+ * The host that the certificate of the member at `url` must be valid for. For a Unix socket this is
+ * localhost.
+ */
 export function hostOf(url: string): string {
   const [, host = 'localhost'] = /^https?:\/\/(.*):\d+\/?$/i.exec(url) ?? [];
   return host.replace(/^\[|\]$/g, '');

@@ -10,8 +10,21 @@ import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
-import { hex, introductionTo, mismatchOf, type IntroducedMember, staleStartOf } from './introduction.js';
-import { MAX_MESSAGE_BYTES, receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
+import {
+  hex,
+  type IntroducedMember,
+  introductionTo,
+  mismatchOf,
+  staleStartOf,
+} from './introduction.js';
+import {
+  MAX_MESSAGE_BYTES,
+  receivedArgs,
+  responseOf,
+  type RpcName,
+  type Rpcs,
+  rpcs,
+} from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 
@@ -20,7 +33,10 @@ const MIN_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 1_000;
 /** The first failures are not logged, for about a second: the peer may just be restarting. */
 const QUIET_FAILURES = 4;
-/** Detects a connection without network, such as to a machine without power, in at most four seconds. */
+/**
+ * Detects a connection without network, such as to a machine without power, in at most four
+ * seconds.
+ */
 const KEEPALIVE_MS = 2_000;
 
 /** etcd's text. A member that gets it from another member of its cluster stops. */
@@ -38,13 +54,17 @@ export interface RequestHandler {
   readonly isRemoved: (id: MemberId) => boolean;
 }
 
-type Methods = { readonly [N in RpcName]: (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null> };
+type Methods = {
+  readonly [N in RpcName]: (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
+};
 
 /** The connections for one kind of messages. */
 class Line {
   /** Opened by this member. */
   own: PeerStream | null = null;
-  /** Opened by the peer. Used while there is no own one: it may be that only the peer can connect. */
+  /**
+   * Opened by the peer. Used while there is no own one: it may be that only the peer can connect.
+   */
   incoming: PeerStream | null = null;
   /** An attempt to connect is under way. */
   isConnecting = false;
@@ -59,10 +79,14 @@ class Line {
 /** A peer and the connections to it, which this member opens again whenever they end. */
 export class Peer {
   readonly #messages = new Line(false);
-  /** For entries, snapshots and forwarded proposals, so that other messages never wait behind them. */
+  /**
+   * For entries, snapshots and forwarded proposals, so that other messages never wait behind them.
+   */
   readonly #entries = new Line(true);
   readonly #closing = new AbortController();
-  /** Notified when a connection was opened or has ended, and when an attempt to connect has failed. */
+  /**
+   * Notified when a connection was opened or has ended, and when an attempt to connect has failed.
+   */
   readonly #changed = new Condition();
   /** The URLs at which nothing listens. */
   readonly #closedUrls = new Set<string>();
@@ -82,7 +106,9 @@ export class Peer {
   ) {
     this.#logger = options.logger.child({ peer: hex(id) });
     this.#limitedLog = new LimitedLog(this.#logger);
-    if (urls.length > 0) for (const line of [this.#messages, this.#entries]) void this.#keepConnected(line);
+    if (urls.length > 0) {
+      for (const line of [this.#messages, this.#entries]) void this.#keepConnected(line);
+    }
   }
 
   /** Whether its process has ended: there is no connection, and its machine refuses new ones. */
@@ -104,14 +130,21 @@ export class Peer {
   }
 
   /** An attempt to connect may be under way. */
-  async #callLater<N extends RpcName>(line: Line, name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+  async #callLater<N extends RpcName>(
+    line: Line,
+    name: N,
+    args: Rpcs[N]['args'],
+  ): Promise<Rpcs[N]['reply'] | null> {
     while (line.stream === null && line.isConnecting) await this.#changed.wait();
     if (line.stream) return line.stream.call(name, args);
     this.onFailure('not connected');
     return null;
   }
 
-  /** Uses a connection that the peer has opened. It replaces an earlier one, whose end may have been lost. */
+  /**
+   * Uses a connection that the peer has opened. It replaces an earlier one, whose end may have been
+   * lost.
+   */
   accept(stream: PeerStream, introduction: Introduction): void {
     const line = introduction.isForEntries ? this.#entries : this.#messages;
     line.incoming?.close({ code: Status.CANCELLED, message: 'replaced by a later connection' });
@@ -154,7 +187,11 @@ export class Peer {
 
   onMalformed(reason: string): void {
     this.meter.receivedFailures++;
-    this.#limitedLog.warn('malformed', { reason }, 'closed the connection of a peer after a malformed message');
+    this.#limitedLog.warn(
+      'malformed',
+      { reason },
+      'closed the connection of a peer after a malformed message',
+    );
   }
 
   /**
@@ -170,8 +207,9 @@ export class Peer {
       const { case: name, value } = request;
       const args = receivedArgs(name, value);
       const sender = senderOf(name, args);
-      if (sender !== this.id)
+      if (sender !== this.id) {
         throw new MalformedMessageError(`member ${hex(this.id)} sends a request of ${hex(sender)}`);
+      }
       const reply = await handle(requests.handler, name, args);
       return reply ? responseOf(name, reply) : failure('the member does not reply');
     } catch (thrown) {
@@ -255,7 +293,11 @@ function senderOf<N extends RpcName>(name: N, args: Rpcs[N]['args']): MemberId {
   return rpcs[name].senderOf(args);
 }
 
-function handle<N extends RpcName>(methods: Methods, name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+function handle<N extends RpcName>(
+  methods: Methods,
+  name: N,
+  args: Rpcs[N]['args'],
+): Promise<Rpcs[N]['reply'] | null> {
   return methods[name](args);
 }
 

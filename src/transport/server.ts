@@ -1,13 +1,22 @@
 import type { Socket } from 'node:net';
-import { TLSSocket, type PeerCertificate } from 'node:tls';
-import { type CallStatus, Status, type StreamHandler, type UnaryHandler } from '../http2/handlers.js';
+import { type PeerCertificate, TLSSocket } from 'node:tls';
+import {
+  type CallStatus,
+  Status,
+  type StreamHandler,
+  type UnaryHandler,
+} from '../http2/handlers.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
 import { ConnectionBudget } from '../lib/listener.js';
 import { LimitedLog } from '../lib/logger.js';
 import { Account } from '../net/account.js';
 import type { MemberId } from '../raft/messages.js';
-import { type ClusterDescription, type Introduction, RaftService } from '../rpc/generated/raftkv.raft.js';
+import {
+  type ClusterDescription,
+  type Introduction,
+  RaftService,
+} from '../rpc/generated/raftkv.raft.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
@@ -25,7 +34,10 @@ export interface PeerServerOptions extends RequestHandler {
   readonly tls?: ServerTls | null;
   /** The members that this member knows. */
   readonly members: () => PeerUrls;
-  /** Asks the peers for the current members, because this member may lag behind. Null when no peer answers. */
+  /**
+   * Asks the peers for the current members, because this member may lag behind. Null when no peer
+   * answers.
+   */
   readonly currentMembers: () => Promise<PeerUrls | null>;
   /** Null while this member does not know its cluster yet. */
   readonly describeCluster?: () => ClusterDescription | null;
@@ -46,16 +58,23 @@ export interface PeerServer {
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Members that are connected ping each other when they are silent. */
 const KEEPALIVE_MS = 10_000;
-/** The same reason to reject a caller is logged once in this time. The caller repeats its calls until an operator has helped it. */
+/**
+ * The same reason to reject a caller is logged once in this time. The caller repeats its calls
+ * until an operator has helped it.
+ */
 const QUIET_MS = 600_000;
 /** Callers that are not members must not cause more requests to the peers than one in this time. */
 const ASK_INTERVAL_MS = 1_000;
 
 const CERTIFICATE_REMEDY =
-  'give it a certificate for the host of its peer URL, or allow this one with --peer-cert-allowed-hostname';
+  'give it a certificate for the host of its peer URL, ' +
+  'or allow this one with --peer-cert-allowed-hostname';
 
 /** Accepts the connections of other members for `transport`. @throws ListenError */
-export async function startPeerServer(transport: GrpcTransport, options: PeerServerOptions): Promise<PeerServer> {
+export async function startPeerServer(
+  transport: GrpcTransport,
+  options: PeerServerOptions,
+): Promise<PeerServer> {
   const { clusterId, memberId, logger, secret = null } = transport.options;
   const { tls } = options;
   transport.serve(options);
@@ -75,12 +94,18 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
     logger,
   };
   const unary = describeService(options);
-  const streams = new Map([[RaftService.Stream.path, streamHandler(transport, options, logRejection)]]);
+  const streams = new Map([
+    [RaftService.Stream.path, streamHandler(transport, options, logRejection)],
+  ]);
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
-  /** For nodes that are about to join. Their proof of the secret does not name a member, so another one could have passed it on. */
+  /**
+   * For nodes that are about to join. Their proof of the secret does not name a member, so another
+   * one could have passed it on.
+   */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
-  // The connection of a member is authenticated and has an open call, so strangers cannot displace it.
+  // The connection of a member is authenticated and has an open call, so strangers cannot displace
+  // it.
   connections.servers.push(server, joinServer);
 
   const onConnection = (socket: Socket): void => {
@@ -93,20 +118,28 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
     verifyCaller(socket, secret, { clusterId, memberId }).then(
       ({ isDescribeOnly }) => {
         connections.handOver(socket);
-        if (!socket.destroyed) (isDescribeOnly ? joinServer : server).accept(socket, null, certificate);
+        if (!socket.destroyed) {
+          (isDescribeOnly ? joinServer : server).accept(socket, null, certificate);
+        }
       },
       (thrown: unknown) => {
         // Health checks close the connection without a message. They are not logged.
-        if (!(thrown instanceof DisconnectedError)) logRejection(remoteAddress, asError(thrown).message);
+        if (!(thrown instanceof DisconnectedError)) {
+          logRejection(remoteAddress, asError(thrown).message);
+        }
       },
     );
   };
-  const chooseProtocol = (offered: readonly string[]): string | null => (offered.includes('h2') ? 'h2' : null);
-  const acceptor = tls ? new TlsAcceptor({ ...tls, chooseProtocol, onSecure: onConnection, logger }) : null;
+  const chooseProtocol = (offered: readonly string[]): string | null =>
+    offered.includes('h2') ? 'h2' : null;
+  const acceptor = tls
+    ? new TlsAcceptor({ ...tls, chooseProtocol, onSecure: onConnection, logger })
+    : null;
   const listeners = await openListeners(options.listenUrls, onConnection, acceptor, connections);
   return {
     addresses: listeners.addresses,
-    // Open calls are not awaited: for its peers a member that stops is one that crashes, and they repeat their messages.
+    // Open calls are not awaited: for its peers a member that stops is one that crashes, and they
+    // repeat their messages.
     close: () => {
       listeners.stop();
       return listeners.destroy();
@@ -114,7 +147,9 @@ export async function startPeerServer(transport: GrpcTransport, options: PeerSer
   };
 }
 
-/** The method for members. The caller introduces itself with its first message, and is checked once. */
+/**
+ * The method for members. The caller introduces itself with its first message, and is checked once.
+ */
 function streamHandler(
   transport: GrpcTransport,
   options: PeerServerOptions,
@@ -125,7 +160,8 @@ function streamHandler(
     const { peerAddress, peerCertificate = null } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
       const { fromId, isForEntries } = introduction;
-      const refusal = mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
+      const refusal =
+        mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
       if (stream.isOver) return;
       // Contains the known start of the caller, which the next line may change.
       const own = introductionTo(fromId, isForEntries, transport.options);
@@ -148,7 +184,9 @@ function streamHandler(
 }
 
 /** The only method for nodes that are about to join. */
-function describeService({ describeCluster }: PeerServerOptions): ReadonlyMap<string, UnaryHandler> {
+function describeService({
+  describeCluster,
+}: PeerServerOptions): ReadonlyMap<string, UnaryHandler> {
   const { path, response } = RaftService.DescribeCluster;
   const describe: UnaryHandler = (_request, _call, reply) => {
     const description = describeCluster?.() ?? null;
@@ -158,11 +196,18 @@ function describeService({ describeCluster }: PeerServerOptions): ReadonlyMap<st
   return new Map([[path, describe]]);
 }
 
-/** Returns a function that resolves to the reason why a caller is not the member that it claims to be, or to null. */
+/**
+ * Returns a function that resolves to the reason why a caller is not the member that it claims to
+ * be, or to null.
+ */
 function callerCheck({ members, currentMembers, isRemoved, tls }: PeerServerOptions) {
   let askedAt = -Infinity;
   let answer: Promise<PeerUrls | null> = Promise.resolve(null);
-  const check = (id: MemberId, certificate: PeerCertificate | null, known: PeerUrls): string | null => {
+  const check = (
+    id: MemberId,
+    certificate: PeerCertificate | null,
+    known: PeerUrls,
+  ): string | null => {
     if (isRemoved(id)) return REMOVED;
     const urls = known.get(id);
     if (!urls) return `member ${hex(id)} does not belong to this cluster`;

@@ -1,19 +1,28 @@
 import { type CallStatus, Status } from '../http2/handlers.js';
-import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
-import { checkTerm } from '../raft/messages.js';
-import { MalformedMessageError } from '../rpc/wire.js';
 import { RequestMap } from '../lib/request-map.js';
+import { checkTerm } from '../raft/messages.js';
+import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
+import { MalformedMessageError } from '../rpc/wire.js';
 import { encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 
-/** Limits of the requests in one direction that have no response yet. A single request may be larger. */
+/**
+ * Limits of the requests in one direction that have no response yet. A single request may be
+ * larger.
+ */
 export const MAX_OPEN_BYTES = 64 * 1024 * 1024;
 const MAX_OPEN_REQUESTS = 10_000;
 
-/** The other end has so long to introduce itself. It may have to ask its peers whether this member belongs to the cluster. */
+/**
+ * The other end has so long to introduce itself. It may have to ask its peers whether this member
+ * belongs to the cluster.
+ */
 const INTRODUCTION_MS = 10_000;
 
-/** A gRPC stream as one end sees it: a call to the server of the peer, or a call of the peer to this server. */
+/**
+ * A gRPC stream as one end sees it: a call to the server of the peer, or a call of the peer to this
+ * server.
+ */
 export interface MessageStream {
   send(message: Uint8Array): unknown;
   end(status: CallStatus): void;
@@ -22,7 +31,10 @@ export interface MessageStream {
 /** The peer at the other end. */
 interface StreamPeer {
   readonly meter: PeerMeter;
-  /** Handles a request; undefined: this version does not know it. Rejects only with MalformedMessageError. */
+  /**
+   * Handles a request; undefined: this version does not know it. Rejects only with
+   * MalformedMessageError.
+   */
   answer(request: PeerMessage['request']): Promise<PeerMessage['response']>;
   /** The peer has sent a malformed request or response, and the stream is closed. */
   onMalformed(reason: string): void;
@@ -32,7 +44,10 @@ interface StreamPeer {
   onEnd(stream: PeerStream, reason: string): void;
 }
 
-const SILENT: CallStatus = { code: Status.DEADLINE_EXCEEDED, message: 'the other end does not introduce itself' };
+const SILENT: CallStatus = {
+  code: Status.DEADLINE_EXCEEDED,
+  message: 'the other end does not introduce itself',
+};
 
 interface OpenRequest {
   readonly name: RpcName;
@@ -43,8 +58,9 @@ interface OpenRequest {
 }
 
 /**
- * One end of a stream between two members (proto/raft.proto). Both ends send requests, and a reply counts whenever it arrives. There is no
- * timeout: a connection ends when the other end does not respond any more, and with it all its requests.
+ * One end of a stream between two members (proto/raft.proto). Both ends send requests, and a reply
+ * counts whenever it arrives. There is no timeout: a connection ends when the other end does not
+ * respond any more, and with it all its requests.
  */
 export class PeerStream {
   isOver = false;
@@ -57,7 +73,10 @@ export class PeerStream {
   readonly #received = new Load();
   readonly #timer = setTimeout(() => this.close(SILENT), INTRODUCTION_MS).unref();
 
-  /** @param onIntroduction called with the first message of the peer. It calls `begin`, or closes the stream */
+  /**
+   * @param onIntroduction called with the first message of the peer. It calls `begin`, or closes
+   *   the stream
+   */
   constructor(
     private readonly stream: MessageStream,
     private readonly onIntroduction: (introduction: Introduction) => void,
@@ -73,7 +92,10 @@ export class PeerStream {
     this.#peer = peer;
   }
 
-  /** Resolves to the reply. Resolves to null when there is none, when the connection ends, and when too many requests are open. */
+  /**
+   * Resolves to the reply. Resolves to null when there is none, when the connection ends, and when
+   * too many requests are open.
+   */
   call<N extends RpcName>(name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
     const number = ++this.#lastNumber;
     const bytes = encodeArgs(name, args, number);
@@ -83,7 +105,12 @@ export class PeerStream {
     }
     return new Promise((resolve) => {
       const settle = (reply: object | null): void => resolve(reply as Rpcs[N]['reply'] | null);
-      this.#open.add(number, { name, term: 'term' in args ? args.term : 0, sizeBytes: bytes.length, settle });
+      this.#open.add(number, {
+        name,
+        term: 'term' in args ? args.term : 0,
+        sizeBytes: bytes.length,
+        settle,
+      });
       this.#send(bytes);
     });
   }
@@ -96,20 +123,30 @@ export class PeerStream {
       const peer = this.#peer;
       if (peer) peer.meter.receivedBytes += bytes.length;
       if (this.#isIntroduced === (introduction !== undefined)) {
-        throw new MalformedMessageError('the first message, and no other, must be the introduction');
+        throw new MalformedMessageError(
+          'the first message, and no other, must be the introduction',
+        );
       }
       if (introduction) {
         this.#isIntroduced = true;
         this.onIntroduction(introduction);
-      } else if (!peer) throw new MalformedMessageError('a request before the introduction of the other end');
-      else if (response) this.#onResponse(peer, number, response);
-      else void this.#answer(peer, number, request, bytes.length);
+      } else if (!peer) {
+        throw new MalformedMessageError('a request before the introduction of the other end');
+      } else if (response) {
+        this.#onResponse(peer, number, response);
+      } else {
+        void this.#answer(peer, number, request, bytes.length);
+      }
     } catch (error) {
       this.#closeIfMalformed(error);
     }
   }
 
-  /** A malformed message costs its sender the stream, and nothing else. @throws every other error */
+  /**
+   * A malformed message costs its sender the stream, and nothing else.
+   *
+   * @throws every other error
+   */
   #closeIfMalformed(error: unknown): void {
     if (!(error instanceof MalformedMessageError)) throw error;
     this.#peer?.onMalformed(error.message);
@@ -135,7 +172,9 @@ export class PeerStream {
 
   #onResponse(peer: StreamPeer, number: number, response: PeerMessage['response']): void {
     const request = this.#open.get(number);
-    if (!request) throw new MalformedMessageError(`a response to ${number}, which is no open request`);
+    if (!request) {
+      throw new MalformedMessageError(`a response to ${number}, which is no open request`);
+    }
     const reply = response?.case === 'failure' ? null : receivedReply(request.name, response);
     if (reply && 'term' in reply) checkTerm(reply.term, request.term);
     if (response?.case === 'failure') peer.onFailure(response.value);
@@ -145,9 +184,17 @@ export class PeerStream {
   }
 
   /** One task per request. */
-  async #answer(peer: StreamPeer, number: number, request: PeerMessage['request'], sizeBytes: number): Promise<void> {
+  async #answer(
+    peer: StreamPeer,
+    number: number,
+    request: PeerMessage['request'],
+    sizeBytes: number,
+  ): Promise<void> {
     if (!this.#received.add(sizeBytes)) {
-      this.close({ code: Status.RESOURCE_EXHAUSTED, message: 'too many requests have no response' });
+      this.close({
+        code: Status.RESOURCE_EXHAUSTED,
+        message: 'too many requests have no response',
+      });
       return;
     }
     try {
@@ -165,7 +212,10 @@ export class PeerStream {
   }
 }
 
-/** The open requests in one direction. Those of the receiver are never more than those of the sender, so a correct peer keeps the limits. */
+/**
+ * The open requests in one direction. Those of the receiver are never more than those of the
+ * sender, so a correct peer keeps the limits.
+ */
 class Load {
   #requests = 0;
   #bytes = 0;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
 import type { MemberId } from '../raft/messages.js';
-import type { PeerClient, Transport, PeerAddress } from '../raft/ports.js';
+import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { NO_IDS } from '../tls/peer-secret.js';
 import { dial, type PeerSecurity } from './dial.js';
@@ -13,7 +13,9 @@ export interface GrpcTransportOptions extends PeerOptions {
   readonly meters?: PeerMeters;
 }
 
-/** Exchanges requests and responses with the other members, over the streams of proto/raft.proto. */
+/**
+ * Exchanges requests and responses with the other members, over the streams of proto/raft.proto.
+ */
 export class GrpcTransport implements Transport, PeerClient {
   readonly requestVote = this.#sender('requestVote');
   readonly installSnapshot = this.#sender('installSnapshot');
@@ -34,7 +36,10 @@ export class GrpcTransport implements Transport, PeerClient {
     this.#requests = requests;
   }
 
-  /** Sets all peers, and removes those that are not in the list. Connections to a peer with the same URLs as before stay open. */
+  /**
+   * Sets all peers, and removes those that are not in the list. Connections to a peer with the same
+   * URLs as before stay open.
+   */
   setPeers(peers: readonly PeerAddress[]): void {
     for (const { id, peerURLs } of peers) {
       if (this.#peers.get(id)?.urls.join() !== peerURLs.join()) this.#setPeer(id, peerURLs);
@@ -64,16 +69,24 @@ export class GrpcTransport implements Transport, PeerClient {
     this.setPeers([]);
   }
 
-  appendEntries(peer: MemberId, args: Rpcs['appendEntries']['args']): Promise<Rpcs['appendEntries']['reply'] | null> {
+  appendEntries(
+    peer: MemberId,
+    args: Rpcs['appendEntries']['args'],
+  ): Promise<Rpcs['appendEntries']['reply'] | null> {
     const reply = this.#call(peer, 'appendEntries', args);
     if (args.entries.length === 0) void this.#measure(peer, reply);
     return reply;
   }
 
-  /** The peer replies to a heartbeat without waiting for its disk, so the round trip measures the network. */
+  /**
+   * The peer replies to a heartbeat without waiting for its disk, so the round trip measures the
+   * network.
+   */
   async #measure(peer: MemberId, heartbeat: Promise<unknown>): Promise<void> {
     const sentAt = performance.now();
-    if (await heartbeat) this.#peers.get(peer)?.meter.roundTrip.observe((performance.now() - sentAt) / 1000);
+    if (await heartbeat) {
+      this.#peers.get(peer)?.meter.roundTrip.observe((performance.now() - sentAt) / 1000);
+    }
   }
 
   async callPeer(
@@ -96,12 +109,18 @@ export class GrpcTransport implements Transport, PeerClient {
     return (peer: MemberId, args: Rpcs[N]['args']) => this.#call(peer, name, args);
   }
 
-  #call<N extends RpcName>(peer: MemberId, name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+  #call<N extends RpcName>(
+    peer: MemberId,
+    name: N,
+    args: Rpcs[N]['args'],
+  ): Promise<Rpcs[N]['reply'] | null> {
     return this.#peers.get(peer)?.call(name, args) ?? Promise.resolve(null);
   }
 }
 
-/** Asks the member at `url` which cluster it belongs to. Rejects when there is no valid response. */
+/**
+ * Asks the member at `url` which cluster it belongs to. Rejects when there is no valid response.
+ */
 export async function describeCluster(
   url: string,
   security: PeerSecurity,
@@ -114,7 +133,9 @@ export async function describeCluster(
   });
   try {
     const description = response.decode(await client.call(path, request.encode({}), timeoutMs));
-    if (description.members.some(({ id }) => id === 0n)) throw new Error('the response names a member with id 0');
+    if (description.members.some(({ id }) => id === 0n)) {
+      throw new Error('the response names a member with id 0');
+    }
     return description;
   } finally {
     client.close();

@@ -1,15 +1,14 @@
 import assert from 'node:assert/strict';
+import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
 import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
-import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
-  type CallContext,
-  promised,
   type AuthApi,
   type Backup,
+  type CallContext,
   type Done,
   type LeaseGranted,
   type LeaseRenewed,
@@ -18,10 +17,11 @@ import {
   type MemberChange,
   type MemberRecord,
   type MemberStatus,
+  promised,
 } from '../../src/member/api.js';
-import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
-import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
+import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
 export const MEMBER_ID = 0x8e9e_05c5_2164_694dn;
@@ -37,7 +37,11 @@ export class FakeMember implements MemberApi {
   term = 7;
   revision = 41;
   leaderId: bigint | null = MEMBER_ID;
-  readonly asked: { readonly method: string; readonly kind?: CommandKind; readonly request: Buffer }[] = [];
+  readonly asked: {
+    readonly method: string;
+    readonly kind?: CommandKind;
+    readonly request: Buffer;
+  }[] = [];
   readonly transfers: (bigint | undefined)[] = [];
   kvOutcome: Outcome<KvResult> = { revision: 42, body: Buffer.alloc(0) };
   hashOutcome: Outcome<KeySpaceHash> = { hash: 0xffff_fffe, compactRevision: -1, revision: 41 };
@@ -141,7 +145,10 @@ export class FakeMember implements MemberApi {
 
   async openBackup(): Promise<Backup> {
     const chunks = [...this.backupChunks];
-    return { nextChunk: async () => chunks.shift() ?? null, close: async () => void this.closedBackups++ };
+    return {
+      nextChunk: async () => chunks.shift() ?? null,
+      close: async () => void this.closedBackups++,
+    };
   }
 
   async linearizableRead(): Promise<void> {
@@ -199,7 +206,12 @@ export class FakeMember implements MemberApi {
   }
 
   async describeMembers(): Promise<readonly DescribedMember[]> {
-    return this.records.map((record) => ({ ...record, peerUrls: [], clientUrls: [], status: undefined }));
+    return this.records.map((record) => ({
+      ...record,
+      peerUrls: [],
+      clientUrls: [],
+      status: undefined,
+    }));
   }
 
   async transferLeadership(target?: bigint): Promise<void> {

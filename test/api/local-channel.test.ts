@@ -11,13 +11,20 @@ import { ManualClock, settle } from '../manual-clock.js';
 
 const hello = Buffer.from('hello');
 
-/** A channel with an open stream. `heard` has the messages that its caller has received, and then the status. */
+/**
+ * A channel with an open stream. `heard` has the messages that its caller has received, and then
+ * the status.
+ */
 function open() {
   const { table, seen } = testTable();
   const faulty = { unary: new Map([['/t/Throw', () => assert.fail('a bug')]]), streams: new Map() };
   const services = new LocalServices([table, faulty], 1024, silentLogger);
   const [clock, abort, member] = [new ManualClock(), new AbortController(), { isUp: true }];
-  const channel = new LocalChannel({ endpoint: 'here', clock, services: () => (member.isUp ? services : null) });
+  const channel = new LocalChannel({
+    endpoint: 'here',
+    clock,
+    services: () => (member.isUp ? services : null),
+  });
   const options = { timeoutMs: 1000, signal: abort.signal, requireLeader: true };
   const heard: (string | number)[] = [];
   const listener = {
@@ -44,7 +51,10 @@ function open() {
 test('a call reaches its handler in the same turn, and returns its reply or its error', async () => {
   const { call, seen } = open();
   const reply = call(ECHO);
-  assert.deepEqual([seen.contexts[1]?.metadata('hasleader'), seen.contexts[1]?.remainingMs], ['true', 1000]);
+  assert.deepEqual(
+    [seen.contexts[1]?.metadata('hasleader'), seen.contexts[1]?.remainingMs],
+    ['true', 1000],
+  );
   assert.deepEqual(await reply, hello);
   const refused = call(WAIT);
   seen.replies[0]?.({ code: Status.NOT_FOUND, message: 'no such thing' });
@@ -56,10 +66,15 @@ test('a call reaches its handler in the same turn, and returns its reply or its 
 test('rejects a message above the size limit with the gRPC error before it reaches the handler', async () => {
   const { call, stream, seen, heard } = open();
   const tooLarge = Buffer.alloc(525_313);
-  await assert.rejects(call(ECHO, tooLarge), { message: 'grpc: received message larger than max (525313 vs. 525312)' });
+  await assert.rejects(call(ECHO, tooLarge), {
+    message: 'grpc: received message larger than max (525313 vs. 525312)',
+  });
   stream.send(tooLarge);
   await settle();
-  assert.deepEqual([heard, seen.requests, seen.events], [[Status.RESOURCE_EXHAUSTED], [], ['cancel']]);
+  assert.deepEqual(
+    [heard, seen.requests, seen.events],
+    [[Status.RESOURCE_EXHAUSTED], [], ['cancel']],
+  );
 });
 
 type Opened = ReturnType<typeof open>;
@@ -69,7 +84,12 @@ function stopMember({ member, channel }: Opened): void {
   channel.cutOff(SERVER_STOPPED);
 }
 
-const endings: [when: string, end: (opened: Opened) => unknown, status: Status, codeOfLaterCalls?: string][] = [
+const endings: [
+  when: string,
+  end: (opened: Opened) => unknown,
+  status: Status,
+  codeOfLaterCalls?: string,
+][] = [
   ['at their deadline', ({ clock }) => clock.run(1), Status.DEADLINE_EXCEEDED],
   ['with their signal', ({ abort }) => abort.abort(), Status.CANCELLED, 'CLIENT_ABORTED'],
   ['when the channel closes', ({ channel }) => channel.close(), Status.CANCELLED, 'CLIENT_ABORTED'],
@@ -96,7 +116,9 @@ for (const [when, end, status, code] of endings) {
 
 test('a stream delivers messages in order and in a later turn, and the handler can send after the half-close', async () => {
   const { stream, server, seen, heard } = open();
-  for (const end of [stream, server]) for (const text of ['one', 'two']) end.send(Buffer.from(text));
+  for (const end of [stream, server]) {
+    for (const text of ['one', 'two']) end.send(Buffer.from(text));
+  }
   stream.end();
   assert.deepEqual([seen.events, heard], [[], []]);
   await settle();

@@ -2,10 +2,14 @@ import { type IncomingHttpHeaders, request } from 'node:http';
 import { after } from 'node:test';
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
-import { type OpenListener, type ClientListenerOptions, listenForClients } from '../../src/api/http/listen.js';
-import type { Status } from '../../src/http2/handlers.js';
+import {
+  type ClientListenerOptions,
+  listenForClients,
+  type OpenListener,
+} from '../../src/api/http/listen.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
+import type { Status } from '../../src/http2/handlers.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { FakeMember } from './fake-member.js';
 
@@ -56,7 +60,12 @@ export async function serve(options: Partial<ClientListenerOptions> = {}): Promi
     ...options,
   });
   atEnd(() => server.close(0));
-  return { member, server, health, hostAndPort: (server.addresses[0] as string).slice('http://'.length) };
+  return {
+    member,
+    server,
+    health,
+    hostAndPort: (server.addresses[0] as string).slice('http://'.length),
+  };
 }
 
 /** Sends an HTTP request with any Host header, which fetch does not permit. */
@@ -69,17 +78,24 @@ export function ask(
 ): Promise<{ status: number | undefined; headers: IncomingHttpHeaders; text: string }> {
   const [host = '', port = ''] = hostAndPort.split(':');
   return new Promise((resolve, reject) => {
-    const sent = request({ host, port, method, path, headers: { connection: 'close', ...headers } }, (response) => {
-      let text = '';
-      response.on('data', (part: Buffer) => (text += part.toString()));
-      response.on('end', () => resolve({ status: response.statusCode, headers: response.headers, text }));
-    });
+    const sent = request(
+      { host, port, method, path, headers: { connection: 'close', ...headers } },
+      (response) => {
+        let text = '';
+        response.on('data', (part: Buffer) => (text += part.toString()));
+        response.on('end', () =>
+          resolve({ status: response.statusCode, headers: response.headers, text }),
+        );
+      },
+    );
     sent.on('error', reject).end(body);
   });
 }
 
 export function dial(hostAndPort: string): Client {
-  const client = new Client(hostAndPort, credentials.createInsecure(), { 'grpc.max_receive_message_length': -1 });
+  const client = new Client(hostAndPort, credentials.createInsecure(), {
+    'grpc.max_receive_message_length': -1,
+  });
   atEnd(() => client.close());
   return client;
 }

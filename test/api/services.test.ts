@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Status } from '../../src/http2/handlers.js';
-import { VERSION } from '../../src/lib/version.js';
 import { AlarmType, encodeAlarms } from '../../src/kv/alarms.js';
+import { VERSION } from '../../src/lib/version.js';
 import { MemberError } from '../../src/member/errors.js';
+import { TestCall } from './auth/support.js';
 import { CLUSTER_ID, MEMBER_ID } from './fake-member.js';
 import { call, callRaw, dial, failsWith, protoMethods, serve } from './server.js';
-import { TestCall } from './auth/support.js';
 import { FakeStream } from './services/watch-support.js';
 
 const STATUS = '/etcdserverpb.Maintenance/Status';
@@ -66,14 +66,21 @@ test('Alarm GET lists the alarms of one type or all', async () => {
   });
   member.leaderId = null;
   const { errors } = (await call(client, STATUS, {})) as { errors: string[] };
-  const texts = [`memberID:${2n ** 64n - 1n} alarm:NOSPACE`, 'memberID:5 alarm:CORRUPT', 'alarm:CORRUPT'];
+  const texts = [
+    `memberID:${2n ** 64n - 1n} alarm:NOSPACE`,
+    'memberID:5 alarm:CORRUPT',
+    'alarm:CORRUPT',
+  ];
   assert.deepEqual(errors, ['etcdserver: no leader', ...texts]);
   member.leaderId = MEMBER_ID;
   member.raised = [];
 });
 
 test('Alarm proposes changes, and ignores the field that only members may set', async () => {
-  member.kvOutcome = { revision: 42, body: encodeAlarms([{ type: 1, memberId: 5n, isAutomatic: false }]) };
+  member.kvOutcome = {
+    revision: 42,
+    body: encodeAlarms([{ type: 1, memberId: 5n, isAutomatic: false }]),
+  };
   const request = { action: 'ACTIVATE', memberID: '5', alarm: 'NOSPACE' };
   const { alarms } = (await call(client, ALARM, request)) as { alarms: object[] };
   assert.deepEqual(alarms, [{ memberID: '5', alarm: 'NOSPACE' }]);
@@ -106,11 +113,23 @@ test('Downgrade rejects all versions, with the error texts of etcd', async () =>
   const fails = (request: object, status: Status, text: string) =>
     assert.rejects(call(client, DOWNGRADE, request), failsWith(status, text));
   for (const version of ['', '3', 'v3.3', '3.3.', '3.a', '3.3.1.1']) {
-    await fails({ version }, Status.INVALID_ARGUMENT, 'etcdserver: wrong downgrade target version format');
+    await fails(
+      { version },
+      Status.INVALID_ARGUMENT,
+      'etcdserver: wrong downgrade target version format',
+    );
   }
   for (const version of ['3.3', '3.3.0', '3.3.27-rc.1+x', '3.4', '3.5.0']) {
-    await fails({ version }, Status.INVALID_ARGUMENT, 'etcdserver: invalid downgrade target version');
-    await fails({ action: 1, version }, Status.INVALID_ARGUMENT, 'etcdserver: invalid downgrade target version');
+    await fails(
+      { version },
+      Status.INVALID_ARGUMENT,
+      'etcdserver: invalid downgrade target version',
+    );
+    await fails(
+      { action: 1, version },
+      Status.INVALID_ARGUMENT,
+      'etcdserver: invalid downgrade target version',
+    );
   }
   const cancelled = { header, version: '3.7' };
   assert.deepEqual(await call(client, DOWNGRADE, { action: 2 }), cancelled);
@@ -118,14 +137,26 @@ test('Downgrade rejects all versions, with the error texts of etcd', async () =>
 });
 
 test('MoveLeader fails with the error texts of etcd', async () => {
-  const fails = async (code: ConstructorParameters<typeof MemberError>[0], status: Status, text: string) => {
+  const fails = async (
+    code: ConstructorParameters<typeof MemberError>[0],
+    status: Status,
+    text: string,
+  ) => {
     member.transferOutcome = new MemberError(code, 'for people');
     await assert.rejects(call(client, MOVE_LEADER, { targetID: '5' }), failsWith(status, text));
     member.transferOutcome = null;
   };
   await fails('MEMBER_NOT_LEADER', Status.FAILED_PRECONDITION, 'etcdserver: not leader');
-  await fails('MEMBER_BAD_TRANSFEREE', Status.FAILED_PRECONDITION, 'etcdserver: bad leader transferee');
-  await fails('MEMBER_TIMEOUT', Status.UNKNOWN, 'etcdserver: request timed out, leader transfer took too long');
+  await fails(
+    'MEMBER_BAD_TRANSFEREE',
+    Status.FAILED_PRECONDITION,
+    'etcdserver: bad leader transferee',
+  );
+  await fails(
+    'MEMBER_TIMEOUT',
+    Status.UNKNOWN,
+    'etcdserver: request timed out, leader transfer took too long',
+  );
 });
 
 test('MemberList is sorted by id and its header has no revision', async () => {
@@ -161,7 +192,9 @@ test('all unary methods reject a malformed request with the error of gRPC, and d
   member.asked.length = 0;
   const expected = { code: Status.INTERNAL, details: /^grpc: error unmarshalling request: / };
   for (const { path, responseStream } of protoMethods.values()) {
-    if (!responseStream) await assert.rejects(callRaw(client, path, Buffer.from([0x0a, 0x7f, 1])), expected, path);
+    if (!responseStream) {
+      await assert.rejects(callRaw(client, path, Buffer.from([0x0a, 0x7f, 1])), expected, path);
+    }
   }
   assert.deepEqual(member.asked, []);
 });
@@ -178,11 +211,17 @@ test('the health service reports the member as a whole, and each change until a 
     };
   };
   assert.deepEqual(watch(Buffer.from('\n\x01x')).seen(), [{ status: 'SERVICE_UNKNOWN' }]);
-  await assert.rejects(call(client, CHECK, { service: 'x' }), failsWith(Status.NOT_FOUND, 'unknown service'));
+  await assert.rejects(
+    call(client, CHECK, { service: 'x' }),
+    failsWith(Status.NOT_FOUND, 'unknown service'),
+  );
   const { stream, listener, seen } = watch(Buffer.alloc(0));
   health.setServing(false);
   assert.deepEqual(await call(client, CHECK, {}), { status: 'NOT_SERVING' });
   listener?.onMessage(Buffer.from([0x0a, 0x7f]));
   health.setServing(true);
-  assert.deepEqual([seen(), stream.ended?.code], [[{ status: 'SERVING' }, { status: 'NOT_SERVING' }], Status.INTERNAL]);
+  assert.deepEqual(
+    [seen(), stream.ended?.code],
+    [[{ status: 'SERVING' }, { status: 'NOT_SERVING' }], Status.INTERNAL],
+  );
 });

@@ -5,9 +5,9 @@ import { after, before, test } from 'node:test';
 import { messages } from '../wire/etcd-messages.js';
 import { framed, type Reply } from '../wire/grpc-connection.js';
 import { decode, encode, type Fields } from '../wire/protobuf.js';
-import { rateOf, runLoad, summaryOf } from './load.js';
 import { measureOwn } from './embedded.js';
 import { measureKeys } from './keys.js';
+import { rateOf, runLoad, summaryOf } from './load.js';
 import { measureLocks } from './locks.js';
 import { usageOf } from './process-usage.js';
 import { median } from './report.js';
@@ -28,7 +28,10 @@ before(async () => {
   server = createServer();
   server.on('stream', (stream) => {
     stream.resume();
-    stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true });
+    stream.respond(
+      { ':status': 200, 'content-type': 'application/grpc' },
+      { waitForTrailers: true },
+    );
     stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': String(answer.status) }));
     stream.end(answer.body);
   });
@@ -42,7 +45,13 @@ after(() => {
 const load = (edges: () => void) =>
   runLoad(
     workloads.put,
-    { port: (server.address() as AddressInfo).port, connections: 2, inFlight: 5, warmUpMs: 20, windowMs: 100 },
+    {
+      port: (server.address() as AddressInfo).port,
+      connections: 2,
+      inFlight: 5,
+      warmUpMs: 20,
+      windowMs: 100,
+    },
     edges,
   );
 
@@ -77,7 +86,13 @@ test('a reply to a put needs a revision in its header', () => {
 
 test('a reply to a range needs the key and its value', () => {
   const { isRight } = workloads.range;
-  const kv = { key: benchKey, create_revision: 5, mod_revision: 300, version: 9, value: benchValue };
+  const kv = {
+    key: benchKey,
+    create_revision: 5,
+    mod_revision: 300,
+    version: 9,
+    value: benchValue,
+  };
   assert.ok(isRight(good('RangeResponse', { header, kvs: [kv], count: 1 })));
   assert.ok(!isRight(good('RangeResponse', { header, count: 0 })));
   const other = Buffer.from(benchValue).fill(0, 200);
@@ -95,11 +110,15 @@ test('random keys change the key, not the length of the request', () => {
   assert.ok(keys.size > 1);
 });
 
-test('the CPU time of a process includes its children', { skip: process.platform !== 'linux' }, () => {
-  const usage = usageOf(process.pid);
-  assert.ok(usage.cpuMs > 0 && usage.residentBytes > 10_000_000);
-  assert.ok(usageOf(process.ppid).residentBytes > usage.residentBytes);
-});
+test(
+  'the CPU time of a process includes its children',
+  { skip: process.platform !== 'linux' },
+  () => {
+    const usage = usageOf(process.pid);
+    assert.ok(usage.cpuMs > 0 && usage.residentBytes > 10_000_000);
+    assert.ok(usageOf(process.ppid).residentBytes > usage.residentBytes);
+  },
+);
 
 test('median returns the middle value, or the mean of the middle two', () => {
   assert.equal(median([3, 1, 2]), 2);
@@ -130,7 +149,8 @@ test('rateOf counts calls that end within the window, with the given concurrency
 
 test('rateOf fails when a call fails', async () => {
   let calls = 0;
-  const failing = () => (++calls === 10 ? Promise.reject(new Error('the tenth')) : Promise.resolve());
+  const failing = () =>
+    ++calls === 10 ? Promise.reject(new Error('the tenth')) : Promise.resolve();
   await assert.rejects(rateOf(2, failing, brief), /the tenth/);
 });
 

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Etcd3 } from 'etcd3';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
-import { startNode, type EmbeddedNode } from '../../src/index.js';
+import { type EmbeddedNode, startNode } from '../../src/index.js';
 import { Cluster, type MemberProcess } from '../cluster/harness.js';
-import { rateOf, type Window, runLoad, summaryOf } from './load.js';
+import { rateOf, runLoad, summaryOf, type Window } from './load.js';
 import { benchKey, benchValue, workloads } from './workloads.js';
 
 const MEMBERS = 3;
@@ -26,8 +26,9 @@ export interface EmbeddedRow {
 }
 
 /**
- * An application that is a member itself and leads a cluster of three. The two others are daemons. Rejects when it
- * loses leadership, which a longer election timeout makes less likely on a busy machine.
+ * An application that is a member itself and leads a cluster of three. The two others are daemons.
+ * Rejects when it loses leadership, which a longer election timeout makes less likely on a busy
+ * machine.
  */
 export async function measureOwn(
   window: Window,
@@ -38,7 +39,11 @@ export async function measureOwn(
   let node: EmbeddedNode | null = null;
   try {
     for (const member of others) member.start();
-    node = await startNode({ ...nodeOptions(own), electionTimeoutMs, heartbeatIntervalMs: electionTimeoutMs / 10 });
+    node = await startNode({
+      ...nodeOptions(own),
+      electionTimeoutMs,
+      heartbeatIntervalMs: electionTimeoutMs / 10,
+    });
     await node.ready();
     await lead(node, others);
     const client = node.client();
@@ -55,8 +60,10 @@ export async function measureEtcd3(window: Window): Promise<EmbeddedRow[]> {
   const client = new Etcd3({ hosts: [`127.0.0.1:${(await cluster.leader()).clientPort}`] });
   try {
     return await rowsOf(async (outstanding) => ({
-      put: (await rateOf(outstanding, () => client.put(benchKey).value(benchValue).exec(), window)).perSecond,
-      get: (await rateOf(outstanding, () => expectValue(client.get(benchKey).buffer()), window)).perSecond,
+      put: (await rateOf(outstanding, () => client.put(benchKey).value(benchValue).exec(), window))
+        .perSecond,
+      get: (await rateOf(outstanding, () => expectValue(client.get(benchKey).buffer()), window))
+        .perSecond,
     }));
   } finally {
     client.close();
@@ -97,12 +104,17 @@ export async function measureEmbedded(window: Window, withEtcd: boolean): Promis
 }
 
 async function rowsOf(
-  measure: (outstanding: (typeof OUTSTANDING)[number]) => Promise<{ readonly put: number; readonly get: number }>,
+  measure: (
+    outstanding: (typeof OUTSTANDING)[number],
+  ) => Promise<{ readonly put: number; readonly get: number }>,
 ): Promise<EmbeddedRow[]> {
   const rows: EmbeddedRow[] = [];
   for (const outstanding of OUTSTANDING) {
     const { put, get } = await measure(outstanding);
-    rows.push({ calls: 'put', outstanding, perSecond: put }, { calls: 'get', outstanding, perSecond: get });
+    rows.push(
+      { calls: 'put', outstanding, perSecond: put },
+      { calls: 'get', outstanding, perSecond: get },
+    );
   }
   return rows;
 }
@@ -120,7 +132,9 @@ async function callsOf(client: ClusterClient, outstanding: number, window: Windo
 
 async function expectValue(read: Promise<Uint8Array | null>): Promise<void> {
   const value = await read;
-  if (value === null || !benchValue.equals(value)) throw new Error('a get did not give what was put');
+  if (value === null || !benchValue.equals(value)) {
+    throw new Error('a get did not give what was put');
+  }
 }
 
 /** Converts the flags of a daemon to the options of startNode. */

@@ -10,12 +10,19 @@ const TRY_EVERY_MS = 20;
 const GIVE_UP_MS = 30_000;
 
 /** Returns the milliseconds from `startedAt` until one of `members` acknowledges a write. */
-export async function firstAcknowledgedWrite(members: readonly MemberProcess[], startedAt: number): Promise<number> {
-  const connections = await Promise.all(members.map((member) => GrpcConnection.open('127.0.0.1', member.clientPort)));
+export async function firstAcknowledgedWrite(
+  members: readonly MemberProcess[],
+  startedAt: number,
+): Promise<number> {
+  const connections = await Promise.all(
+    members.map((member) => GrpcConnection.open('127.0.0.1', member.clientPort)),
+  );
   const message = encode(methods.put.request, { key: benchKey, value: benchValue });
   let acknowledgedAt: number | null = null;
   while (acknowledgedAt === null) {
-    if (performance.now() - startedAt > GIVE_UP_MS) throw new Error(`no write was acknowledged in ${GIVE_UP_MS} ms`);
+    if (performance.now() - startedAt > GIVE_UP_MS) {
+      throw new Error(`no write was acknowledged in ${GIVE_UP_MS} ms`);
+    }
     for (const connection of connections) {
       void connection.call(methods.put.path, message, GIVE_UP_MS).then(({ status }) => {
         if (status === 0) acknowledgedAt ??= performance.now();

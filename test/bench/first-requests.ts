@@ -8,12 +8,17 @@ import { benchKey, benchValue, type Workload } from './workloads.js';
 const REQUESTS = 1000;
 
 /**
- * Sends the first requests to a new cluster, one after the other. They show how fast members are before V8 has compiled
- * their code, as after a restart or a failover.
+ * Sends the first requests to a new cluster, one after the other. They show how fast members are
+ * before V8 has compiled their code, as after a restart or a failover.
  */
-export async function measureFirstRequests(cluster: Cluster, workload: Workload): Promise<Measurement> {
+export async function measureFirstRequests(
+  cluster: Cluster,
+  workload: Workload,
+): Promise<Measurement> {
   const { clientPort } = await cluster.leader();
-  if (!workload.isWrite) await callOnce(clientPort, methods.put, { key: benchKey, value: benchValue });
+  if (!workload.isWrite) {
+    await callOnce(clientPort, methods.put, { key: benchKey, value: benchValue });
+  }
   const connection = await GrpcConnection.open('127.0.0.1', clientPort);
   const pids = cluster.members.map((member) => member.pid);
   const latencies = new Float64Array(REQUESTS);
@@ -25,7 +30,9 @@ export async function measureFirstRequests(cluster: Cluster, workload: Workload)
     const reply = await new Promise<Parameters<Workload['isRight']>[0]>((resolve) => {
       connection.start(workload.path, workload.next(), resolve);
     });
-    if (!workload.isRight(reply)) throw new Error(`${workload.name}: wrong reply, status ${reply.status}`);
+    if (!workload.isRight(reply)) {
+      throw new Error(`${workload.name}: wrong reply, status ${reply.status}`);
+    }
     const now = performance.now();
     latencies[i] = now - sentAt;
     sentAt = now;

@@ -3,7 +3,12 @@ import { randomFillSync, randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CompactionRequest, PutRequest, RangeRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  CompactionRequest,
+  PutRequest,
+  RangeRequest,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { callOnce, Cluster, type MemberProcess } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import { framed, GrpcConnection } from '../wire/grpc-connection.js';
@@ -29,10 +34,14 @@ function keyOf(number: number): string {
 }
 
 /**
- * Measures a single member with `count` keys, a multiple of 500. Does so twice: values that were written in the order of their keys are
- * neighbours on the disk, and others are not.
+ * Measures a single member with `count` keys, a multiple of 500. Does so twice: values that were
+ * written in the order of their keys are neighbours on the disk, and others are not.
  */
-export async function measureKeys(contestant: Contestant, count: number, only: string[]): Promise<RoundResult> {
+export async function measureKeys(
+  contestant: Contestant,
+  count: number,
+  only: string[],
+): Promise<RoundResult> {
   assert.ok(count > 0 && count % PREFIX_KEYS === 0, `--keys must be a multiple of ${PREFIX_KEYS}`);
   const figures = new Map<string, number>();
   for (const order of only.length > 0 ? only : ['sorted', 'random']) {
@@ -51,7 +60,11 @@ export async function measureKeys(contestant: Contestant, count: number, only: s
   return { loads: new Map(), figures };
 }
 
-async function measure(member: MemberProcess, numbers: Uint32Array, report: (name: string, value: number) => void) {
+async function measure(
+  member: MemberProcess,
+  numbers: Uint32Array,
+  report: (name: string, value: number) => void,
+) {
   const count = numbers.length;
   const probed = async (name: string, run: () => Promise<unknown>) =>
     report(`slowest get during ${name}, ms`, await slowestGetDuring(member, run));
@@ -62,7 +75,9 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
   };
   await start(member);
   let connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  await probed('the fill', () => timed(`fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers)));
+  await probed('the fill', () =>
+    timed(`fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers)),
+  );
   await sleep(SETTLE_MS);
 
   const read = (times: number, keys: number) =>
@@ -86,21 +101,39 @@ async function measure(member: MemberProcess, numbers: Uint32Array, report: (nam
 
   connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
   await fill(connection, numbers.subarray(0, many));
-  const request = CompactionRequest.encode({ revision: 1 + (count + many) / TXN_PUTS, physical: true });
+  const request = CompactionRequest.encode({
+    revision: 1 + (count + many) / TXN_PUTS,
+    physical: true,
+  });
   await timed(`compact ${many} revisions`, () => send(connection, methods.compact.path, request));
   connection.close();
 }
 
-/** Serializable gets wait for no disk, so they show long turns of the event loop and garbage collection, also of this process. In ms. */
-async function slowestGetDuring(member: MemberProcess, run: () => Promise<unknown>): Promise<number> {
+/**
+ * Serializable gets wait for no disk, so they show long turns of the event loop and garbage
+ * collection, also of this process. In ms.
+ */
+async function slowestGetDuring(
+  member: MemberProcess,
+  run: () => Promise<unknown>,
+): Promise<number> {
   const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  const get = () => send(connection, methods.range.path, RangeRequest.encode({ key: keyOf(0), serializable: true }));
+  const get = () =>
+    send(
+      connection,
+      methods.range.path,
+      RangeRequest.encode({ key: keyOf(0), serializable: true }),
+    );
   let isRunning = true;
   let slowestMs = 0;
   const probe = async () => {
-    for (; isRunning; await sleep(PROBE_INTERVAL_MS)) slowestMs = Math.max(slowestMs, ...(await durationsOf(1, get)));
+    for (; isRunning; await sleep(PROBE_INTERVAL_MS)) {
+      slowestMs = Math.max(slowestMs, ...(await durationsOf(1, get)));
+    }
   };
-  await Promise.all([probe(), run().finally(() => (isRunning = false))]).finally(() => connection.close());
+  await Promise.all([probe(), run().finally(() => (isRunning = false))]).finally(() =>
+    connection.close(),
+  );
   return slowestMs;
 }
 
@@ -156,11 +189,18 @@ async function fill(connection: GrpcConnection, numbers: Uint32Array): Promise<v
   await Promise.all(Array.from({ length: TXNS_IN_FLIGHT }, write));
 }
 
-/** Checks the size and the last key of the response. Decoding it would take longer than the request. */
+/**
+ * Checks the size and the last key of the response. Decoding it would take longer than the request.
+ */
 async function list(connection: GrpcConnection, first: number, keys: number): Promise<void> {
-  const request = RangeRequest.encode({ key: keyOf(first), rangeEnd: keys > 1 ? keyOf(first + keys) : '' });
+  const request = RangeRequest.encode({
+    key: keyOf(first),
+    rangeEnd: keys > 1 ? keyOf(first + keys) : '',
+  });
   const body = await send(connection, methods.range.path, request);
-  assert.ok(body.length > keys * VALUE_BYTES && body.includes(keyOf(first + keys - 1), -2 * VALUE_BYTES));
+  assert.ok(
+    body.length > keys * VALUE_BYTES && body.includes(keyOf(first + keys - 1), -2 * VALUE_BYTES),
+  );
 }
 
 /** Receives a backup and discards it. GrpcConnection would keep it in memory. */
@@ -171,11 +211,18 @@ async function backupBytes({ clientPort }: MemberProcess): Promise<number> {
     await once(session, 'connect');
     session.setLocalWindowSize(initialWindowSize);
     const path = '/etcdserverpb.Maintenance/Snapshot';
-    const stream = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' });
+    const stream = session.request({
+      ':method': 'POST',
+      ':path': path,
+      'content-type': 'application/grpc',
+    });
     let bytes = 0;
     let status: unknown;
     stream.on('data', (data: Buffer) => (bytes += data.length));
-    stream.on('trailers', (trailers: Record<string, unknown>) => (status = trailers['grpc-status']));
+    stream.on(
+      'trailers',
+      (trailers: Record<string, unknown>) => (status = trailers['grpc-status']),
+    );
     await once(stream.end(framed(Buffer.alloc(0))), 'close');
     assert.equal(status, '0');
     return bytes;

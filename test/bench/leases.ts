@@ -15,8 +15,8 @@ const IDLE_WINDOW_MS = 20_000;
 const MEBIBYTE = 2 ** 20;
 
 /**
- * Grants `count` leases with a key each. Reports the memory and CPU time of idle members before and after, and the
- * keep-alives per second that the leader then serves.
+ * Grants `count` leases with a key each. Reports the memory and CPU time of idle members before and
+ * after, and the keep-alives per second that the leader then serves.
  */
 export async function measureLeases(program: Program, count: number): Promise<string[]> {
   const cluster = await Cluster.start({ program, members: MEMBERS });
@@ -31,25 +31,41 @@ export async function measureLeases(program: Program, count: number): Promise<st
         ['follower', follower],
       ] as const) {
         const { cpuPercent, residentMiB } = await idleUsage(member);
-        rows.push(`${program} ${role} ${when}: ${residentMiB.toFixed(0)} MiB, ${cpuPercent.toFixed(2)} % of a CPU`);
+        rows.push(
+          `${program} ${role} ${when}: ${residentMiB.toFixed(0)} MiB, ${cpuPercent.toFixed(2)} % of a CPU`,
+        );
       }
     };
     await tell('without leases');
     const connection = await GrpcConnection.open('127.0.0.1', leader.clientPort);
     const begun = performance.now();
     await forEach(count, async (id) => {
-      await mustSucceed(connection, methods.leaseGrant.path, encode(methods.leaseGrant.request, idAndTtl(id)));
+      await mustSucceed(
+        connection,
+        methods.leaseGrant.path,
+        encode(methods.leaseGrant.request, idAndTtl(id)),
+      );
       const request = { key: `key-${id}`, value: 'x', lease: id };
       await mustSucceed(connection, methods.put.path, encode(methods.put.request, request));
     });
     const perSecond = (2 * count) / ((performance.now() - begun) / 1000);
-    rows.push(`${program}: ${count} leases granted, a key put with each: ${perSecond.toFixed(0)} requests/s`);
+    rows.push(
+      `${program}: ${count} leases granted, a key put with each: ${perSecond.toFixed(0)} requests/s`,
+    );
     await tell(`with ${count} leases`);
     connection.close();
-    const shape = { port: leader.clientPort, connections: 10, inFlight: 100, warmUpMs: 2000, windowMs: 5000 };
+    const shape = {
+      port: leader.clientPort,
+      connections: 10,
+      inFlight: 100,
+      warmUpMs: 2000,
+      windowMs: 5000,
+    };
     const load = summaryOf([await runLoad(keepAlive(count), shape, () => undefined)]);
     const figures = `p50 ${load.p50Ms.toFixed(1)} ms, p99 ${load.p99Ms.toFixed(1)} ms`;
-    rows.push(`${program}: ${load.perSecond.toFixed(0)} keep-alives/s of streams of one each, ${figures}`);
+    rows.push(
+      `${program}: ${load.perSecond.toFixed(0)} keep-alives/s of streams of one each, ${figures}`,
+    );
     return rows;
   } finally {
     await cluster.destroy();
@@ -58,7 +74,9 @@ export async function measureLeases(program: Program, count: number): Promise<st
 
 const idAndTtl = (id: bigint) => ({ TTL: TTL_SECONDS, ID: id });
 
-async function idleUsage(member: MemberProcess): Promise<{ cpuPercent: number; residentMiB: number }> {
+async function idleUsage(
+  member: MemberProcess,
+): Promise<{ cpuPercent: number; residentMiB: number }> {
   const before = usageOf(member.pid);
   const since = performance.now();
   await sleep(IDLE_WINDOW_MS / 2);

@@ -17,7 +17,10 @@ export interface LoadResult {
   readonly latencies: Float64Array;
   readonly seconds: number;
   readonly clientCpuMs: number;
-  /** All correct replies, also before and after the window: the number of writes that the store must contain. */
+  /**
+   * All correct replies, also before and after the window: the number of writes that the store must
+   * contain.
+   */
   readonly acknowledged: number;
 }
 
@@ -30,7 +33,8 @@ export interface Summary {
 }
 
 export function summaryOf(results: readonly LoadResult[]): Summary {
-  const total = (pick: (result: LoadResult) => number) => results.reduce((sum, result) => sum + pick(result), 0);
+  const total = (pick: (result: LoadResult) => number) =>
+    results.reduce((sum, result) => sum + pick(result), 0);
   const requests = total(({ latencies }) => latencies.length);
   const sorted = new Float64Array(requests);
   let at = 0;
@@ -51,7 +55,8 @@ export function summaryOf(results: readonly LoadResult[]): Summary {
 type AtWindowEdge = () => void;
 
 /** The value below which `part` of the sorted `values` lie. */
-const percentile = (values: Float64Array, part: number) => values[Math.floor((values.length - 1) * part)] ?? NaN;
+const percentile = (values: Float64Array, part: number) =>
+  values[Math.floor((values.length - 1) * part)] ?? NaN;
 
 /** Latencies of one window, in milliseconds. */
 class Latencies {
@@ -73,12 +78,18 @@ class Latencies {
 }
 
 /**
- * Keeps `connections` times `inFlight` requests in flight for a warm-up and then a window, and measures the window.
- * Rejects at the first wrong reply, because the speed of errors says nothing.
+ * Keeps `connections` times `inFlight` requests in flight for a warm-up and then a window, and
+ * measures the window. Rejects at the first wrong reply, because the speed of errors says nothing.
  */
-export async function runLoad(workload: Workload, options: LoadOptions, atEdge: AtWindowEdge): Promise<LoadResult> {
+export async function runLoad(
+  workload: Workload,
+  options: LoadOptions,
+  atEdge: AtWindowEdge,
+): Promise<LoadResult> {
   const connections: GrpcConnection[] = [];
-  for (let i = 0; i < options.connections; i++) connections.push(await GrpcConnection.open('127.0.0.1', options.port));
+  for (let i = 0; i < options.connections; i++) {
+    connections.push(await GrpcConnection.open('127.0.0.1', options.port));
+  }
   const latencies = new Latencies();
   let acknowledged = 0;
   let underWay = 0;
@@ -138,8 +149,9 @@ export interface Window {
 }
 
 /**
- * Keeps `outstanding` calls in flight for a warm-up and then a window, which stays open until at least one call has
- * ended. Each call gets its index. Rejects at the first error, because the speed of errors says nothing.
+ * Keeps `outstanding` calls in flight for a warm-up and then a window, which stays open until at
+ * least one call has ended. Each call gets its index. Rejects at the first error, because the speed
+ * of errors says nothing.
  */
 export async function rateOf(
   outstanding: number,

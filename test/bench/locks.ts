@@ -14,29 +14,45 @@ const WARM_UP_MS = 5_000;
 const WAIT_MS = 60_000;
 
 /**
- * How often a lock changes its holder per second: with `contenders` clients of the Lock service, and with one
- * application that uses the coordinator.
+ * How often a lock changes its holder per second: with `contenders` clients of the Lock service,
+ * and with one application that uses the coordinator.
  */
-export async function measureLocks(program: Program, contenders: number, window: Window): Promise<string[]> {
+export async function measureLocks(
+  program: Program,
+  contenders: number,
+  window: Window,
+): Promise<string[]> {
   const cluster = await Cluster.start({ program, members: MEMBERS });
   try {
     const { clientPort: port } = await cluster.leader();
     const load = { port, connections: 10, inFlight: 10, warmUpMs: 0, windowMs: WARM_UP_MS };
     await runLoad(workloads.put, load, () => undefined);
     const handOvers = await contend(cluster, contenders, window);
-    const rows = [`${program}: ${handOvers.toFixed(0)} hand-overs/s of one lock among ${contenders} contenders`];
+    const rows = [
+      `${program}: ${handOvers.toFixed(0)} hand-overs/s of one lock among ${contenders} contenders`,
+    ];
     const byEtcd3 = await withEtcd3(cluster, window);
-    rows.push(`${program}: ${byEtcd3.toFixed(0)} locks/s taken and released by npm etcd3, one after another`);
+    rows.push(
+      `${program}: ${byEtcd3.toFixed(0)} locks/s taken and released by npm etcd3, one after another`,
+    );
     const byOurs = await withCoordinator(cluster, window);
-    rows.push(`${program}: ${byOurs.toFixed(0)} locks/s taken and released by raftkv/client, one after another`);
+    rows.push(
+      `${program}: ${byOurs.toFixed(0)} locks/s taken and released by raftkv/client, one after another`,
+    );
     return rows;
   } finally {
     await cluster.destroy();
   }
 }
 
-/** Hand-overs per second. Each contender has a lease and releases the lock as soon as it holds it. */
-export async function contend(cluster: Cluster, contenders: number, window: Window): Promise<number> {
+/**
+ * Hand-overs per second. Each contender has a lease and releases the lock as soon as it holds it.
+ */
+export async function contend(
+  cluster: Cluster,
+  contenders: number,
+  window: Window,
+): Promise<number> {
   const { clientPort } = await cluster.leader();
   const connection = await GrpcConnection.open('127.0.0.1', clientPort);
   const leases: bigint[] = [];

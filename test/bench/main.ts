@@ -9,7 +9,7 @@ import { measureLeases } from './leases.js';
 import { measureLocks } from './locks.js';
 import { coreTimes } from './process-usage.js';
 import { renderResults, resultsAsJson } from './report.js';
-import { type Contestant, runRound, type RoundResult, type Timing } from './round.js';
+import { type Contestant, type RoundResult, runRound, type Timing } from './round.js';
 import { measureWatches } from './watches.js';
 
 const USAGE = `npm run bench -- [options]
@@ -57,7 +57,13 @@ if (values.help) {
 process.env['MALLOC_ARENA_MAX'] ??= '1';
 process.env['NODE_OPTIONS'] ??= '--max-semi-space-size=8';
 
-const thorough: Timing = { warmUpMs: 1000, windowMs: 4000, turns: 8, settleMs: 10_000, leaderKills: 3 };
+const thorough: Timing = {
+  warmUpMs: 1000,
+  windowMs: 4000,
+  turns: 8,
+  settleMs: 10_000,
+  leaderKills: 3,
+};
 const quick: Timing = { warmUpMs: 500, windowMs: 1000, turns: 2, settleMs: 1000, leaderKills: 1 };
 const timing = values.quick ? quick : thorough;
 const rounds = Number(values.rounds ?? (values.quick || values.keys !== undefined ? 1 : 3));
@@ -65,7 +71,9 @@ const rounds = Number(values.rounds ?? (values.quick || values.keys !== undefine
 const known: readonly Program[] = ['raftkv', 'etcd'];
 const wanted = values.programs.split(',');
 const programs = known.filter((program) => wanted.includes(program) && isInstalled(program));
-if (programs.length === 0) throw new Error('nothing to measure: run npm run build first, or install etcd');
+if (programs.length === 0) {
+  throw new Error('nothing to measure: run npm run build first, or install etcd');
+}
 
 if (values.leases !== undefined) {
   for (const program of programs) {
@@ -100,7 +108,11 @@ const contestants: readonly Contestant[] =
     ? programs.map((program) => ({ name: program, program }))
     : [
         { name: 'raftkv', program: 'raftkv' },
-        { name: 'baseline', program: 'raftkv', executable: resolve(values.baseline, 'bin', 'raftkv') },
+        {
+          name: 'baseline',
+          program: 'raftkv',
+          executable: resolve(values.baseline, 'bin', 'raftkv'),
+        },
       ];
 const coresBefore = coreTimes();
 const results = new Map(contestants.map(({ name }): [string, RoundResult[]] => [name, []]));
@@ -108,9 +120,13 @@ for (let round = 0; round < rounds; round++) {
   console.error(`round ${round + 1} of ${rounds}`);
   const inTurn = round % 2 === 0 ? contestants : contestants.toReversed();
   if (values.keys === undefined) {
-    for (const [name, result] of await runRound(inTurn, timing, values.only)) results.get(name)?.push(result);
+    for (const [name, result] of await runRound(inTurn, timing, values.only)) {
+      results.get(name)?.push(result);
+    }
   } else {
-    for (const one of inTurn) results.get(one.name)?.push(await measureKeys(one, Number(values.keys), values.only));
+    for (const one of inTurn) {
+      results.get(one.name)?.push(await measureKeys(one, Number(values.keys), values.only));
+    }
   }
 }
 
@@ -122,6 +138,8 @@ const stolen = (100 * (cores.stolen - coresBefore.stolen)) / (cores.total - core
 console.log(
   `data in ${tmpdir()}, members and client on this machine; load average before: ${loadBefore}; CPU time withheld by the host: ${stolen.toFixed(0)} %`,
 );
-console.log(`medians of ${rounds} round(s); ratios are of figures of one round, with their range\n`);
+console.log(
+  `medians of ${rounds} round(s); ratios are of figures of one round, with their range\n`,
+);
 console.log(renderResults(results));
 if (values.json !== undefined) writeFileSync(values.json, resultsAsJson(results));

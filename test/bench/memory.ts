@@ -3,13 +3,16 @@ import { callOnce, type Cluster } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
 import { usageOf } from './process-usage.js';
-import { benchKey, benchValue, workloads, type Workload } from './workloads.js';
+import { benchKey, benchValue, type Workload, workloads } from './workloads.js';
 
 const PUTS = 122_000;
 const RANGES = 120_000;
 const CONNECTIONS = 10;
 const IN_FLIGHT = 10;
-/** Time for a program to return memory that it no longer needs. V8 begins with this after about half a minute. */
+/**
+ * Time for a program to return memory that it no longer needs. V8 begins with this after about half
+ * a minute.
+ */
 const REST_MS = 60_000;
 const MEBIBYTE = 2 ** 20;
 
@@ -23,7 +26,9 @@ async function sendAll(port: number, workload: Workload, count: number): Promise
         const reply = await new Promise<Parameters<Workload['isRight']>[0]>((resolve) => {
           connection.start(workload.path, workload.next(), resolve);
         });
-        if (!workload.isRight(reply)) throw new Error(`${workload.name}: wrong reply, status ${reply.status}`);
+        if (!workload.isRight(reply)) {
+          throw new Error(`${workload.name}: wrong reply, status ${reply.status}`);
+        }
       }
     };
     await Promise.all(Array.from({ length: IN_FLIGHT }, sendOneByOne));

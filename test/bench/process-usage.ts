@@ -14,7 +14,10 @@ const isLinux = process.platform === 'linux';
 /** /proc counts in USER_HZ, which is 100 on every architecture that Node runs on. */
 const TICKS_PER_SECOND = 100;
 
-/** The fields of /proc/PID/stat after the command in parentheses. The first one is field 3 of proc(5). */
+/**
+ * The fields of /proc/PID/stat after the command in parentheses. The first one is field 3 of
+ * proc(5).
+ */
 function statFields(pid: number | string): string[] | null {
   const text = readProc(`/proc/${pid}/stat`);
   return text === null ? null : text.slice(text.lastIndexOf(')') + 2).split(' ');
@@ -22,7 +25,9 @@ function statFields(pid: number | string): string[] | null {
 
 /** In bytes; 0 if the process has ended. */
 function residentBytesOf(pid: number): number {
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProc(`/proc/${pid}/status`) ?? '')?.[1] ?? 0) * 1024;
+  return (
+    Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProc(`/proc/${pid}/status`) ?? '')?.[1] ?? 0) * 1024
+  );
 }
 
 function readProc(path: string): string | null {
@@ -71,9 +76,13 @@ export function usageOfAll(pids: readonly number[]): Usage {
   };
 }
 
-/** The total time of all cores since the boot, and the part that a virtual machine did not get from its host. In ticks. */
+/**
+ * The total time of all cores since the boot, and the part that a virtual machine did not get from
+ * its host. In ticks.
+ */
 export function coreTimes(): { readonly total: number; readonly stolen: number } {
-  const [, ...ticks] = (isLinux ? readFileSync('/proc/stat', 'latin1') : '').split('\n', 1)[0]?.split(/\s+/) ?? [];
+  const [, ...ticks] =
+    (isLinux ? readFileSync('/proc/stat', 'latin1') : '').split('\n', 1)[0]?.split(/\s+/) ?? [];
   // The last two, the time of guests, are part of the first two.
   const total = ticks.slice(0, 8).reduce((sum, each) => sum + Number(each), 0);
   return { total, stolen: Number(ticks[7]) };

@@ -1,7 +1,10 @@
 import Table from 'cli-table3';
 import type { Measurement, RoundResult } from './round.js';
 
-/** By name of the program, in the order of the columns. Ratios are those of the first program to the second. */
+/**
+ * By name of the program, in the order of the columns. Ratios are those of the first program to the
+ * second.
+ */
 export type Results = ReadonlyMap<string, readonly RoundResult[]>;
 
 export function median(values: readonly number[]): number {
@@ -10,7 +13,8 @@ export function median(values: readonly number[]): number {
   return ((sorted[Math.ceil(middle) - 1] ?? NaN) + (sorted[Math.floor(middle)] ?? NaN)) / 2;
 }
 
-const number = (value: number, digits = 0) => (Number.isFinite(value) ? value.toFixed(digits) : '-');
+const number = (value: number, digits = 0) =>
+  Number.isFinite(value) ? value.toFixed(digits) : '-';
 const latency = (ms: number) => number(ms, ms < 10 ? 2 : 1);
 
 /** What raftkv aims for, by the name of the row. Without a unit, it is the ratio to etcd 3.7. */
@@ -39,7 +43,10 @@ function targetOf(name: string, programs: readonly string[]): string {
 function ratio(ours: readonly number[], theirs: readonly number[]): string {
   const ratios = ours.map((value, round) => value / (theirs[round] ?? NaN)).filter(Number.isFinite);
   if (ratios.length === 0) return '-';
-  const range = ratios.length > 1 ? ` (${number(Math.min(...ratios), 2)}-${number(Math.max(...ratios), 2)})` : '';
+  const range =
+    ratios.length > 1
+      ? ` (${number(Math.min(...ratios), 2)}-${number(Math.max(...ratios), 2)})`
+      : '';
   return `${number(median(ratios), 2)}${range}`;
 }
 
@@ -70,7 +77,9 @@ function loadTable(results: Results, programs: readonly string[]): string {
       latency(median(of(program, ({ p99Ms }) => p99Ms))),
       number(median(of(program, ({ cpuMsPer1000 }) => cpuMsPer1000)), 1),
     ]);
-    const client = median(programs.flatMap((program) => of(program, (one) => one.clientCpuMsPer1000)));
+    const client = median(
+      programs.flatMap((program) => of(program, (one) => one.clientCpuMsPer1000)),
+    );
     const rates = (program = '') => of(program, ({ perSecond }) => perSecond);
     table.push([
       name,
@@ -84,28 +93,41 @@ function loadTable(results: Results, programs: readonly string[]): string {
 }
 
 function figureTable(results: Results, programs: readonly string[]): string {
-  const table = new Table({ head: ['', ...programs, 'ratio', 'target'], colAligns: ['left'], style });
+  const table = new Table({
+    head: ['', ...programs, 'ratio', 'target'],
+    colAligns: ['left'],
+    style,
+  });
   const names = new Set([...results.values()].flat().flatMap(({ figures }) => [...figures.keys()]));
   for (const name of names) {
-    const of = (program = '') => (results.get(program) ?? []).map(({ figures }) => figures.get(name) ?? NaN);
+    const of = (program = '') =>
+      (results.get(program) ?? []).map(({ figures }) => figures.get(name) ?? NaN);
     const cells = programs.map((program) => number(median(of(program)), 1));
     table.push([name, ...cells, ratio(of(programs[0]), of(programs[1])), targetOf(name, programs)]);
   }
   return table.toString();
 }
 
-/** Up to two tables with medians over all rounds. A ratio above 1 means that the value of the first program is larger. */
+/**
+ * Up to two tables with medians over all rounds. A ratio above 1 means that the value of the first
+ * program is larger.
+ */
 export function renderResults(results: Results): string {
   const programs = [...results.keys()];
   const hasLoads = [...results.values()].flat().some(({ loads }) => loads.size > 0);
-  return [...(hasLoads ? [loadTable(results, programs)] : []), figureTable(results, programs)].join('\n\n');
+  return [...(hasLoads ? [loadTable(results, programs)] : []), figureTable(results, programs)].join(
+    '\n\n',
+  );
 }
 
 /** All measurements of each round. */
 export function resultsAsJson(results: Results): string {
   const rounds = [...results].map(([program, all]) => [
     program,
-    all.map(({ loads, figures }) => ({ loads: Object.fromEntries(loads), figures: Object.fromEntries(figures) })),
+    all.map(({ loads, figures }) => ({
+      loads: Object.fromEntries(loads),
+      figures: Object.fromEntries(figures),
+    })),
   ]);
   return JSON.stringify(Object.fromEntries(rounds), null, 2);
 }

@@ -8,7 +8,7 @@ import { type LoadResult, runLoad, type Summary, summaryOf } from './load.js';
 import { contend } from './locks.js';
 import { measureMemory } from './memory.js';
 import { usageOfAll } from './process-usage.js';
-import { benchKey, benchValue, workloads, type Workload } from './workloads.js';
+import { benchKey, benchValue, type Workload, workloads } from './workloads.js';
 
 export interface Timing {
   readonly warmUpMs: number;
@@ -53,10 +53,14 @@ const c10m10 = { connections: 10, inFlight: 10 };
 const c10m100 = { connections: 10, inFlight: 100 };
 
 /**
- * Reads come first, because etcd is fastest when the store has not been written to. Single requests come after concurrent ones: V8 has
- * then compiled the program. `measureFirstRequests` measures it before that.
+ * Reads come first, because etcd is fastest when the store has not been written to. Single requests
+ * come after concurrent ones: V8 has then compiled the program. `measureFirstRequests` measures it
+ * before that.
  */
-const plan: readonly (readonly [Workload, { readonly connections: number; readonly inFlight: number }])[] = [
+const plan: readonly (readonly [
+  Workload,
+  { readonly connections: number; readonly inFlight: number },
+])[] = [
   [workloads.range, c10m100],
   [workloads.range, c10m10],
   [workloads.range, c1m1],
@@ -75,8 +79,9 @@ interface Runner extends Contestant, RoundResult {
 }
 
 /**
- * Runs each measurement once with new clusters. The clusters of all contestants run at the same time and take turns, so
- * that a machine that is slower for some seconds does not favour one of them.
+ * Runs each measurement once with new clusters. The clusters of all contestants run at the same
+ * time and take turns, so that a machine that is slower for some seconds does not favour one of
+ * them.
  *
  * @param only beginnings of the names of the measurements to run. Empty: all
  * @returns the results by name of the contestant
@@ -86,9 +91,13 @@ export async function runRound(
   timing: Timing,
   only: readonly string[],
 ): Promise<Map<string, RoundResult>> {
-  const isWanted = (name: string) => only.length === 0 || only.some((wanted) => name.startsWith(wanted));
+  const isWanted = (name: string) =>
+    only.length === 0 || only.some((wanted) => name.startsWith(wanted));
   const results = new Map(
-    contestants.map(({ name }): [string, RoundResult] => [name, { loads: new Map(), figures: new Map() }]),
+    contestants.map(({ name }): [string, RoundResult] => [
+      name,
+      { loads: new Map(), figures: new Map() },
+    ]),
   );
   const withNewClusters = async (measure: (runners: readonly Runner[]) => Promise<void>) => {
     const clusters: Cluster[] = [];
@@ -110,7 +119,10 @@ export async function runRound(
   await withNewClusters(async (runners) => {
     await measureIdle(runners, timing);
     for (const { cluster } of runners) {
-      await callOnce((await cluster.leader()).clientPort, methods.put, { key: benchKey, value: benchValue });
+      await callOnce((await cluster.leader()).clientPort, methods.put, {
+        key: benchKey,
+        value: benchValue,
+      });
     }
     for (const [workload, shape] of plan) {
       const name = `${workload.name} c${shape.connections}m${shape.inFlight}`;
@@ -123,7 +135,9 @@ export async function runRound(
     const name = `${workload.name}, fresh cluster`;
     if (!isWanted(name)) continue;
     await withNewClusters(async (runners) => {
-      for (const { cluster, loads } of runners) loads.set(name, await measureFirstRequests(cluster, workload));
+      for (const { cluster, loads } of runners) {
+        loads.set(name, await measureFirstRequests(cluster, workload));
+      }
     });
   }
   if (isWanted('memory')) {
@@ -139,7 +153,9 @@ export async function runRound(
 async function prepare({ program, executable }: Contestant): Promise<Cluster> {
   const extraArgs = ['--quota-backend-bytes', String(QUOTA_BYTES)];
   const cluster = await Cluster.prepare({ program, members: MEMBERS, extraArgs });
-  if (executable !== undefined) for (const member of cluster.members) member.executable = executable;
+  if (executable !== undefined) {
+    for (const member of cluster.members) member.executable = executable;
+  }
   return cluster;
 }
 
@@ -154,7 +170,10 @@ async function measureIdle(runners: readonly Runner[], { settleMs }: Timing): Pr
   const ms = performance.now() - since;
   for (const [place, runner] of runners.entries()) {
     const { cpuMs, residentBytes } = usageOfAll(pidsOf(runner));
-    runner.figures.set('idle CPU of a member, %', ((cpuMs - (before[place]?.cpuMs ?? NaN)) / ms / MEMBERS) * 100);
+    runner.figures.set(
+      'idle CPU of a member, %',
+      ((cpuMs - (before[place]?.cpuMs ?? NaN)) / ms / MEMBERS) * 100,
+    );
     runner.figures.set('idle memory of a member, MiB', residentBytes / MEMBERS / MEBIBYTE);
   }
 }
@@ -181,14 +200,20 @@ async function measureLoad(
   { warmUpMs, windowMs, turns }: Timing,
 ): Promise<void> {
   const results = new Map(
-    runners.map((runner): [Runner, { loads: LoadResult[]; cpuMs: number }] => [runner, { loads: [], cpuMs: 0 }]),
+    runners.map((runner): [Runner, { loads: LoadResult[]; cpuMs: number }] => [
+      runner,
+      { loads: [], cpuMs: 0 },
+    ]),
   );
   await inTurns(runners, turns, async (runner, turn) => {
     const result = results.get(runner) as { loads: LoadResult[]; cpuMs: number };
     const { clientPort: port } = await runner.cluster.leader();
     const revisionBefore = await revisionOf(port);
     const cpuAtEdges: number[] = [];
-    const window = { warmUpMs: turn === 0 ? warmUpMs : warmUpMs / turns, windowMs: windowMs / turns };
+    const window = {
+      warmUpMs: turn === 0 ? warmUpMs : warmUpMs / turns,
+      windowMs: windowMs / turns,
+    };
     const load = await runLoad(workload, { port, ...shape, ...window }, () =>
       cpuAtEdges.push(usageOfAll(pidsOf(runner)).cpuMs),
     );
@@ -197,7 +222,9 @@ async function measureLoad(
     result.cpuMs += cpuAfter - cpuBefore;
     const written = (await revisionOf(port)) - revisionBefore;
     if (written !== (workload.isWrite ? load.acknowledged : 0)) {
-      throw new Error(`${name}: ${load.acknowledged} requests were acknowledged and ${written} revisions written`);
+      throw new Error(
+        `${name}: ${load.acknowledged} requests were acknowledged and ${written} revisions written`,
+      );
     }
   });
   for (const [runner, { loads, cpuMs }] of results) {
@@ -211,7 +238,10 @@ async function revisionOf(port: number): Promise<number> {
   return Number((reply['header'] as Decoded)['revision']);
 }
 
-async function measureHandOvers(runners: readonly Runner[], { warmUpMs, windowMs, turns }: Timing): Promise<void> {
+async function measureHandOvers(
+  runners: readonly Runner[],
+  { warmUpMs, windowMs, turns }: Timing,
+): Promise<void> {
   const name = `hand-overs of one lock among ${CONTENDERS}, per second`;
   await inTurns(runners, turns, async ({ cluster, figures }) => {
     const window = { warmUpMs: warmUpMs / turns, windowMs: windowMs / turns };
@@ -227,6 +257,9 @@ async function measureFailover(runners: readonly Runner[], { leaderKills }: Timi
   });
   for (const [{ figures }, values] of times) {
     values.sort((a, b) => a - b);
-    figures.set('leader killed to first acknowledged write, ms', values[Math.floor(values.length / 2)] ?? NaN);
+    figures.set(
+      'leader killed to first acknowledged write, ms',
+      values[Math.floor(values.length / 2)] ?? NaN,
+    );
   }
 }

@@ -1,4 +1,4 @@
-import { connect, type ClientHttp2Session } from 'node:http2';
+import { type ClientHttp2Session, connect } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { callOnce, Cluster, type Program } from '../cluster/harness.js';
 import { messages, methods } from '../wire/etcd-messages.js';
@@ -24,21 +24,45 @@ interface Shape {
 const prefix = { key: 'k/', range_end: 'k0' };
 
 const shapes = (count: number): Shape[] => [
-  { name: `${count} keys, one stream`, streams: 1, watches: count, request: (n) => ({ key: `k/${n}` }), matching: 1 },
-  { name: '1000 times one prefix, one stream', streams: 1, watches: 1000, request: () => prefix, matching: 1000 },
-  { name: '1000 times one prefix, a stream each', streams: 1000, watches: 1, request: () => prefix, matching: 1000 },
+  {
+    name: `${count} keys, one stream`,
+    streams: 1,
+    watches: count,
+    request: (n) => ({ key: `k/${n}` }),
+    matching: 1,
+  },
+  {
+    name: '1000 times one prefix, one stream',
+    streams: 1,
+    watches: 1000,
+    request: () => prefix,
+    matching: 1000,
+  },
+  {
+    name: '1000 times one prefix, a stream each',
+    streams: 1000,
+    watches: 1,
+    request: () => prefix,
+    matching: 1000,
+  },
 ];
 
 /**
- * The memory and CPU time that watches need at one member, and the time until all matching ones have received an event.
+ * The memory and CPU time that watches need at one member, and the time until all matching ones
+ * have received an event.
  */
 export async function measureWatches(program: Program, count: number): Promise<string[]> {
   const rows: string[] = [];
-  for (const shape of shapes(count)) rows.push(`${program}, ${shape.name}: ${await measure(program, shape)}`);
+  for (const shape of shapes(count)) {
+    rows.push(`${program}, ${shape.name}: ${await measure(program, shape)}`);
+  }
   return rows;
 }
 
-async function measure(program: Program, { streams, watches, request, matching }: Shape): Promise<string> {
+async function measure(
+  program: Program,
+  { streams, watches, request, matching }: Shape,
+): Promise<string> {
   const cluster = await Cluster.start({ program, members: 1 });
   const { clientPort, pid } = await cluster.leader();
   const session = connect(`http://127.0.0.1:${clientPort}`);
@@ -50,7 +74,9 @@ async function measure(program: Program, { streams, watches, request, matching }
     const all = Array.from({ length: streams }, () => new Stream(session));
     const receivedEvents = () => all.reduce((sum, { messages: count }) => sum + count, 0);
     for (const [place, stream] of all.entries()) {
-      for (let i = 0; i < watches; i++) stream.ask({ create_request: request(place * watches + i) });
+      for (let i = 0; i < watches; i++) {
+        stream.ask({ create_request: request(place * watches + i) });
+      }
     }
     await until(() => receivedEvents() === streams * watches);
     await sleep(SETTLE_MS);
@@ -58,11 +84,16 @@ async function measure(program: Program, { streams, watches, request, matching }
     const times: number[] = [];
     for (let i = 1; i <= PUTS; i++) {
       const began = performance.now();
-      await Promise.all([put(String(i)), until(() => receivedEvents() >= streams * watches + i * matching)]);
+      await Promise.all([
+        put(String(i)),
+        until(() => receivedEvents() >= streams * watches + i * matching),
+      ]);
       times.push(performance.now() - began);
     }
     const sorted = times.sort((a, b) => a - b);
-    const [p50, p99] = [0.5, 0.99].map((share) => (sorted[Math.floor(share * PUTS)] as number).toFixed(1));
+    const [p50, p99] = [0.5, 0.99].map((share) =>
+      (sorted[Math.floor(share * PUTS)] as number).toFixed(1),
+    );
     const perSecond = (PUTS * matching) / (times.reduce((sum, ms) => sum + ms, 0) / 1000);
     const grown = (idle - before) / MEBIBYTE;
     const each = ((idle - before) / (streams * watches)).toFixed(0);
@@ -98,7 +129,10 @@ class Stream {
   #hear(chunk: Buffer): void {
     this.#rest = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     let at = 0;
-    while (at + 5 <= this.#rest.length && at + 5 + this.#rest.readUInt32BE(at + 1) <= this.#rest.length) {
+    while (
+      at + 5 <= this.#rest.length &&
+      at + 5 + this.#rest.readUInt32BE(at + 1) <= this.#rest.length
+    ) {
       at += 5 + this.#rest.readUInt32BE(at + 1);
       this.messages++;
     }

@@ -31,10 +31,15 @@ const REVISION_TAG = 0x18;
 const VALUE_TAG = 0x2a;
 
 /**
- * Finds the field with `tag` in the message between `start` and `end`, and returns the position of its payload. Used
- * for every reply, so it allocates nothing but the result.
+ * Finds the field with `tag` in the message between `start` and `end`, and returns the position of
+ * its payload. Used for every reply, so it allocates nothing but the result.
  */
-function find(bytes: Buffer, tag: number, start: number, end: number): { start: number; end: number } | null {
+function find(
+  bytes: Buffer,
+  tag: number,
+  start: number,
+  end: number,
+): { start: number; end: number } | null {
   for (let at = start; at < end;) {
     const found = bytes[at++] ?? 0;
     let number = 0;
@@ -47,7 +52,9 @@ function find(bytes: Buffer, tag: number, start: number, end: number): { start: 
     if (wireType !== WIRE_BYTES && wireType !== WIRE_VARINT) return null;
     const length = wireType === WIRE_BYTES ? number : 0;
     if (at + length > end) return null;
-    if (found === tag) return wireType === WIRE_BYTES ? { start: at, end: at + length } : { start: number, end: at };
+    if (found === tag) {
+      return wireType === WIRE_BYTES ? { start: at, end: at + length } : { start: number, end: at };
+    }
     at += length;
   }
   return null;
@@ -83,7 +90,9 @@ function putOnRandomKey(): Buffer {
 }
 
 function range(name: string, serializable: boolean): Workload {
-  const frame = framed(encode(methods.range.request, { key: benchKey, serializable: serializable || undefined }));
+  const frame = framed(
+    encode(methods.range.request, { key: benchKey, serializable: serializable || undefined }),
+  );
   return { name, path: methods.range.path, isWrite: false, next: () => frame, isRight: hasValue };
 }
 
@@ -105,6 +114,7 @@ export function keepAlive(count: number): Workload {
     path: methods.leaseKeepAlive.path,
     isWrite: false,
     next: () => framed(encode(methods.leaseKeepAlive.request, { ID: 1 + randomInt(count) })),
-    isRight: (reply) => hasHeader(reply) && find(reply.body, TTL_TAG, FRAME_PREFIX_BYTES, reply.body.length) !== null,
+    isRight: (reply) =>
+      hasHeader(reply) && find(reply.body, TTL_TAG, FRAME_PREFIX_BYTES, reply.body.length) !== null,
   };
 }

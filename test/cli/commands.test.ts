@@ -11,7 +11,11 @@ const folder = mkdtempSync(join(tmpdir(), 'raftkv-commands-'));
 let node: EmbeddedNode;
 let environment: Record<string, string> = {};
 before(async () => {
-  node = await startNode({ name: 'n1', dataDir: join(folder, 'n1'), listenClientUrls: ['http://127.0.0.1:0'] });
+  node = await startNode({
+    name: 'n1',
+    dataDir: join(folder, 'n1'),
+    listenClientUrls: ['http://127.0.0.1:0'],
+  });
   await node.ready();
   environment = { RAFTKV_ENDPOINTS: node.clientUrls.join() };
 });
@@ -40,7 +44,9 @@ async function assertPrints(lines: Readonly<Record<string, string | RegExp>>): P
 }
 
 /** Fails unless each line ends with this exit code and exactly one line on stderr. */
-async function assertFails(lines: Readonly<Record<string, readonly [code: number, error: RegExp]>>): Promise<void> {
+async function assertFails(
+  lines: Readonly<Record<string, readonly [code: number, error: RegExp]>>,
+): Promise<void> {
   for (const [line, [code, error]] of Object.entries(lines)) {
     const ran = await command(wordsOf(line), { environment });
     assert.match(ran.stderr, error, line);
@@ -83,16 +89,25 @@ test('put, get, del and compaction', async () => {
 
 test('get reads a range of any size, in parts', async () => {
   const value = 'x'.repeat(400_000);
-  for (const key of ['big/1', 'big/2', 'big/3', 'big/4', 'big/5', 'big/6']) await node.client().put(key, value);
-  assert.equal((await printed('get --prefix big/')).length, 6 * 'big/1\n\n'.length + 6 * value.length);
+  for (const key of ['big/1', 'big/2', 'big/3', 'big/4', 'big/5', 'big/6']) {
+    await node.client().put(key, value);
+  }
+  assert.equal(
+    (await printed('get --prefix big/')).length,
+    6 * 'big/1\n\n'.length + 6 * value.length,
+  );
   assert.equal(await printed('del --prefix big/'), '6\n');
 });
 
 test('txn', async () => {
-  const lists = 'mod("t") = "0"\nver("t") < "1"\n\nput t "a \\"b\\" é"\nget t\ndel u --prev-kv\n\nget t\n\n';
+  const lists =
+    'mod("t") = "0"\nver("t") < "1"\n\nput t "a \\"b\\" é"\nget t\ndel u --prev-kv\n\nget t\n\n';
   const text = Buffer.from('SUCCESS\n\nOK\n\nt\na "b" é\n\n0\n').toString('latin1');
   assert.equal(await printed('txn', { input: lists }), text);
-  assert.equal(await printed('txn', { input: 'ver("t") > "1"\n\n\nget t --keys-only\n\n' }), 'FAILURE\n\nt\n\n');
+  assert.equal(
+    await printed('txn', { input: 'ver("t") > "1"\n\n\nget t --keys-only\n\n' }),
+    'FAILURE\n\nt\n\n',
+  );
   const { stderr } = await command(['txn', '-i'], { environment, input: '\n\n\n' });
   assert.match(stderr, /^compares:\nsuccess requests .*\nfailure requests /);
   for (const [input, error] of [
@@ -117,21 +132,28 @@ test('watch prints events, and ends when its output is closed', async () => {
     'PUT\nw/a\n1\nPUT\nw/a\n1\nw/a\n2\nDELETE\nw/a\n2\nw/a\n\n',
   );
   const fromEnvironment = { ...environment, ETCDCTL_WATCH_KEY: 'w/a' };
-  const json = await printed(`watch -w json --rev=${before}`, { maxLines: 1, environment: fromEnvironment });
+  const json = await printed(`watch -w json --rev=${before}`, {
+    maxLines: 1,
+    environment: fromEnvironment,
+  });
   assert.match(
     json,
     /^{"Header":{.*},"Events":\[{"kv":{"key":"dy9h",.*"Canceled":false,"Created":false,"CancelReason":""}\n$/,
   );
-  await assertFails({ 'watch a --rev=1': [5, /^Error: watch was canceled .*; the first available revision is \d+$/m] });
+  await assertFails({
+    'watch a --rev=1': [5, /^Error: watch was canceled .*; the first available revision is \d+$/m],
+  });
 });
 
 test('leases', async () => {
-  const [, id = ''] = /^lease (\S{16}) granted with TTL\(600s\)\n$/.exec(await printed('lease grant 10m')) ?? [];
+  const [, id = ''] =
+    /^lease (\S{16}) granted with TTL\(600s\)\n$/.exec(await printed('lease grant 10m')) ?? [];
   await assertPrints({
     [`put leased x --lease=${id}`]: 'OK\n',
     [`lease timetolive ${id} --keys`]:
       /^lease \S+ granted with TTL\(600s\), remaining\(\d+s\), attached keys\(\[leased\]\)\n$/,
-    [`lease timetolive ${id} --keys -w json`]: /"id":\d+,"ttl":\d+,"granted-ttl":600,"keys":\["bGVhc2Vk"\]}\n$/,
+    [`lease timetolive ${id} --keys -w json`]:
+      /"id":\d+,"ttl":\d+,"granted-ttl":600,"keys":\["bGVhc2Vk"\]}\n$/,
     [`lease keep-alive ${id} --once`]: `lease ${id} keepalived with TTL(600)\n`,
     'lease list': `found 1 leases\n${id}\n`,
     [`lease revoke ${id}`]: `lease ${id} revoked\n`,
@@ -158,7 +180,9 @@ test('members, endpoints, alarms and maintenance', async () => {
     'endpoint status': new RegExp(
       `^${url}, ${id}, 3\\.7\\.\\d+, .*B, \\d+%, 2\\.1 GB, true, false, \\d+, \\d+, \\d+, , , false\\n$`,
     ),
-    'endpoint status --cluster -w json': new RegExp(`^\\[{"Endpoint":"${url}","Status":{"header":.*"raftkvVersion":`),
+    'endpoint status --cluster -w json': new RegExp(
+      `^\\[{"Endpoint":"${url}","Status":{"header":.*"raftkvVersion":`,
+    ),
     'endpoint --cluster=true health': new RegExp(
       `^${url} is healthy: successfully committed proposal: took = [\\d.]+m?s\\n$`,
     ),
@@ -173,13 +197,20 @@ test('members, endpoints, alarms and maintenance', async () => {
     /^┌─+┬─+┬─+┬─+┐\n│ +ENDPOINT +│ HEALTH │ +TOOK +│ ERROR │\n├.*┤\n│ http:\S+ │ +true │ .*ms │ +│\n└.*┘\n$/,
   );
   const added = await printed('member add n2 --peer-urls=http://h2:2380 --learner');
-  assert.match(added, /^RAFTKV_INITIAL_CLUSTER="(n1=http:\/\/localhost:2380|n2=http:\/\/h2:2380|,){3}"$/m);
+  assert.match(
+    added,
+    /^RAFTKV_INITIAL_CLUSTER="(n1=http:\/\/localhost:2380|n2=http:\/\/h2:2380|,){3}"$/m,
+  );
   const [, learner] = /^Member +(\S+) added as learner to cluster +\S+\n/.exec(added) ?? [];
   await assertFails({
-    [`member promote ${learner}`]: [1, /can only promote a learner member which is in sync with leader/],
+    [`member promote ${learner}`]: [
+      1,
+      /can only promote a learner member which is in sync with leader/,
+    ],
   });
   await assertPrints({
-    [`member update ${learner} --peer-urls http://h3:2380`]: /^Member +\S+ updated in cluster +\S+\n$/,
+    [`member update ${learner} --peer-urls http://h3:2380`]:
+      /^Member +\S+ updated in cluster +\S+\n$/,
     [`member remove ${learner}`]: /^Member +\S+ removed from cluster +\S+\n$/,
   });
   await assertFails({
@@ -208,7 +239,10 @@ test('status names the members, and exits with code 5 without a leader', async (
     text,
     /^MEMBER +ID +ENDPOINT +ROLE .*\nn1 .* leader .*\ncluster healthy: 1 of 1 members, quorum 1, tolerates no more failures\n$/,
   );
-  assert.match(await printed('status -w json'), /^{"serves":true,"members":\[{"member":"n1","id":"/);
+  assert.match(
+    await printed('status -w json'),
+    /^{"serves":true,"members":\[{"member":"n1","id":"/,
+  );
 });
 
 test('users, roles and passwords', async () => {
@@ -223,12 +257,16 @@ test('users, roles and passwords', async () => {
     'user get alice': 'User: alice\nRoles: app\n',
     'user get alice --detail':
       'User: alice\n\nRole app\nKV Read:\n\t[app/, app0) (prefix app/)\n\tk\nKV Write:\n\t[app/, app0) (prefix app/)\n\t[z, <open ended>\n',
-    'role revoke-permission app --from-key z': 'Permission of range [z, <open ended> is revoked from role app\n',
+    'role revoke-permission app --from-key z':
+      'Permission of range [z, <open ended> is revoked from role app\n',
     'user list': 'alice\nbob\n',
     'user delete bob': 'User bob deleted\n',
     'role list -w json': /"roles":\["app"\]}\n$/,
   });
-  assert.equal(await printed('user add root --interactive=false', { input: 'secret\n' }), 'User root created\n');
+  assert.equal(
+    await printed('user add root --interactive=false', { input: 'secret\n' }),
+    'User root created\n',
+  );
   await assertPrints({
     'auth enable': 'Authentication Enabled\n',
     'put app/1 x --user alice:pw': 'OK\n',
@@ -240,7 +278,10 @@ test('users, roles and passwords', async () => {
     'get k --user alice:wrong': [2, /authentication failed, invalid user ID or password$/m],
     'role grant-permission app any k': [128, /invalid permission type: any/],
   });
-  assert.equal(await printed('user passwd alice --user=root:secret', { input: 'other\n' }), 'Password updated\n');
+  assert.equal(
+    await printed('user passwd alice --user=root:secret', { input: 'other\n' }),
+    'Password updated\n',
+  );
   await assertPrints({
     'endpoint health --user alice:other': /is healthy/, // "permission denied" also shows a quorum
     'auth disable --user root:secret': 'Authentication Disabled\n',
@@ -250,7 +291,10 @@ test('users, roles and passwords', async () => {
 
 test('snapshots', async () => {
   const [backup, restored] = [join(folder, 'backup.db'), join(folder, 'restored')];
-  assert.equal(await printed(`snapshot save ${backup}`), `Snapshot saved at ${backup}\nServer version 3.7.0\n`);
+  assert.equal(
+    await printed(`snapshot save ${backup}`),
+    `Snapshot saved at ${backup}\nServer version 3.7.0\n`,
+  );
   assert.match(await printed(`snapshot status ${backup}`), /^[0-9a-f]+, \d+, \d+, \S+ .B\n$/);
   assert.match(
     await printed(`snapshot status ${backup} -w json`),
@@ -263,9 +307,15 @@ test('snapshots', async () => {
       /restored is not empty: it contains .*; use an empty directory/,
     ],
     [`snapshot restore ${backup} --name=n2`]: [1, /--initial-cluster has no n2=/],
-    [`snapshot restore ${backup} --bump-revision=5`]: [128, /needs a positive number and --mark-compacted$/m],
+    [`snapshot restore ${backup} --bump-revision=5`]: [
+      128,
+      /needs a positive number and --mark-compacted$/m,
+    ],
     'snapshot status /nowhere/b.db': [1, /^Error: \/nowhere\/b\.db does not exist$/m],
-    'snapshot save /nowhere/b.db': [5, /^Error: directory \/nowhere does not exist; create it first$/m],
+    'snapshot save /nowhere/b.db': [
+      5,
+      /^Error: directory \/nowhere does not exist; create it first$/m,
+    ],
     'snapshot save b.db --endpoints=h1:1,h2:1': [
       1,
       /a snapshot is taken from one member; select one with --endpoints$/m,
@@ -282,7 +332,10 @@ test('mistakes in a command line', async () => {
     'member lst': [1, /; did you mean member list\?$/m],
     'member ': [1, /unknown command "member" for "raftkv"; see raftkv member --help$/m],
     'get --prefx k': [1, /^Error: unknown flag: --prefx; did you mean --prefix\?$/m],
-    '--endpoint h:2379 get k': [1, /^Error: unknown flag: --endpoint; did you mean --endpoints\?$/m],
+    '--endpoint h:2379 get k': [
+      1,
+      /^Error: unknown flag: --endpoint; did you mean --endpoints\?$/m,
+    ],
     'get --constructor x': [1, /unknown flag: --constructor/],
     'put k -v': [1, /unknown flag: -v; put a key or value that begins with "-" after "--"$/m],
     'get k --rev': [1, /flag needs an argument: --rev$/m],
@@ -291,13 +344,20 @@ test('mistakes in a command line', async () => {
     'get k --dial-timeout 0': [1, /invalid argument "0" for "--dial-timeout"/],
     'get k -w xml': [4, /unsupported output format "xml"/],
     'get k -w table': [4, /table not supported/],
-    put: [128, /^Error: too few arguments: raftkv put <key> \[value\]; example: raftkv put greeting "hello, raft"$/m],
+    put: [
+      128,
+      /^Error: too few arguments: raftkv put <key> \[value\]; example: raftkv put greeting "hello, raft"$/m,
+    ],
     'get a b c': [128, /^Error: too many arguments/],
     'get a b --prefix': [128, /exclude each other, choose one$/m],
     'put a b --ignore-value': [128, /put needs a value/],
     'get \uFFFD': [128, /is not valid UTF-8; use etcdctl for a binary key$/m],
   });
-  assert.equal((await command(['version', '--keepalive-time', '2s', '--debug'])).code, 0, 'accepted as in etcdctl');
+  assert.equal(
+    (await command(['version', '--keepalive-time', '2s', '--debug'])).code,
+    0,
+    'accepted as in etcdctl',
+  );
 });
 
 test('endpoints that do not answer', async () => {
@@ -310,7 +370,11 @@ test('endpoints that do not answer', async () => {
     'lock k --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers/],
     'get k --endpoints 127.0.0.1:99999': [2, /ports end at 65535/],
   });
-  assert.equal(await printed(`get k --endpoints 127.0.0.1:1,${node.clientUrls[0]}`), '', 'asks the next endpoint');
+  assert.equal(
+    await printed(`get k --endpoints 127.0.0.1:1,${node.clientUrls[0]}`),
+    '',
+    'asks the next endpoint',
+  );
   const [, port = ''] = /:(\d+)$/.exec(node.clientUrls[0] ?? '') ?? [];
   await assertFails({ [`get k --endpoints https://127.0.0.1:${port}`]: [1, /does not use TLS/] });
 });

@@ -24,7 +24,11 @@ afterEach(async () => {
 after(() => rmSync(folder, { recursive: true }));
 
 function dev(args: readonly string[], options?: RunningOptions): Running {
-  const started = new Running(['dev', `--base-port=${basePort}`, `--data-dir=${folder}`, ...args], {}, options);
+  const started = new Running(
+    ['dev', `--base-port=${basePort}`, `--data-dir=${folder}`, ...args],
+    {},
+    options,
+  );
   running.push(started);
   return started;
 }
@@ -39,48 +43,57 @@ async function ready(cluster: Running): Promise<number[]> {
 
 async function printed(...args: string[]): Promise<string> {
   const endpoints = [0, 10, 20].map((offset) => `127.0.0.1:${basePort + offset}`).join();
-  const { code, stdout, stderr } = await command(args, { environment: { RAFTKV_ENDPOINTS: endpoints } });
+  const { code, stdout, stderr } = await command(args, {
+    environment: { RAFTKV_ENDPOINTS: endpoints },
+  });
   assert.equal(code, 0, stderr);
   return stdout;
 }
 
-test('runs three members, survives the loss of the leader, keeps data, and restores a backup', { skip }, async () => {
-  const backup = join(folder, 'backup.db');
-  const cluster = dev([]);
-  const pids = await ready(cluster);
-  assert.equal(pids.length, 3);
-  await printed('put', 'greeting', 'hello, raft');
-  await printed('snapshot', 'save', backup, `--endpoints=127.0.0.1:${basePort}`);
-  const leader = Number(/kill -9 (\d+)/.exec(cluster.stdout)?.[1]);
-  assert.ok(pids.includes(leader));
-  process.kill(leader, 'SIGKILL');
-  await cluster.said(/n\d has ended \(SIGKILL\); restart it with: .*raftkv server --name=n\d/);
-  await cluster.said(/is the leader in term \d+\nn\d is the leader in term \d+\n/);
-  assert.equal(await printed('get', 'greeting'), 'greeting\nhello, raft\n');
-  cluster.signal('SIGINT');
-  assert.equal(await cluster.ended, 0);
-  assert.deepEqual(pids.filter(isAlive), []);
+test(
+  'runs three members, survives the loss of the leader, keeps data, and restores a backup',
+  { skip },
+  async () => {
+    const backup = join(folder, 'backup.db');
+    const cluster = dev([]);
+    const pids = await ready(cluster);
+    assert.equal(pids.length, 3);
+    await printed('put', 'greeting', 'hello, raft');
+    await printed('snapshot', 'save', backup, `--endpoints=127.0.0.1:${basePort}`);
+    const leader = Number(/kill -9 (\d+)/.exec(cluster.stdout)?.[1]);
+    assert.ok(pids.includes(leader));
+    process.kill(leader, 'SIGKILL');
+    await cluster.said(/n\d has ended \(SIGKILL\); restart it with: .*raftkv server --name=n\d/);
+    await cluster.said(/is the leader in term \d+\nn\d is the leader in term \d+\n/);
+    assert.equal(await printed('get', 'greeting'), 'greeting\nhello, raft\n');
+    cluster.signal('SIGINT');
+    assert.equal(await cluster.ended, 0);
+    assert.deepEqual(pids.filter(isAlive), []);
 
-  const refused = dev([`--restore=${backup}`]);
-  assert.equal(await refused.ended, 1);
-  assert.match(refused.stderr, /n1 already contains data; to replace it, add --fresh\n$/);
-  const missing = dev(['--fresh', '--restore=/nowhere/backup.db']);
-  assert.equal(await missing.ended, 1);
-  assert.ok(existsSync(join(folder, 'n1')), 'nothing is deleted without a backup');
+    const refused = dev([`--restore=${backup}`]);
+    assert.equal(await refused.ended, 1);
+    assert.match(refused.stderr, /n1 already contains data; to replace it, add --fresh\n$/);
+    const missing = dev(['--fresh', '--restore=/nowhere/backup.db']);
+    assert.equal(await missing.ended, 1);
+    assert.ok(existsSync(join(folder, 'n1')), 'nothing is deleted without a backup');
 
-  const restored = dev(['--members=1', '--fresh', `--restore=${backup}`]);
-  await ready(restored);
-  assert.equal(await printed('get', 'greeting'), 'greeting\nhello, raft\n');
-  restored.signal('SIGTERM');
-  assert.equal(await restored.ended, 0);
-});
+    const restored = dev(['--members=1', '--fresh', `--restore=${backup}`]);
+    await ready(restored);
+    assert.equal(await printed('get', 'greeting'), 'greeting\nhello, raft\n');
+    restored.signal('SIGTERM');
+    assert.equal(await restored.ended, 0);
+  },
+);
 
 test('fails before it starts a member when a port is in use', { skip }, async () => {
   const holder = createServer().listen(basePort + 11, '127.0.0.1');
   await new Promise((resolve) => holder.once('listening', resolve));
   const cluster = dev([]);
   assert.equal(await cluster.ended, 1);
-  assert.match(cluster.stderr, new RegExp(`^Error: port ${basePort + 11} is in use, .*--base-port \\d+ .*\\n$`));
+  assert.match(
+    cluster.stderr,
+    new RegExp(`^Error: port ${basePort + 11} is in use, .*--base-port \\d+ .*\\n$`),
+  );
   await new Promise((resolve) => holder.close(resolve));
 });
 

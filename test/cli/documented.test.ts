@@ -45,15 +45,21 @@ test('completes commands, flags and values', async () => {
     ['bash', /^complete -o bashdefault -o default -F _raftkv_yargs_completions raftkv$/m],
     ['zsh', /^#compdef raftkv$/m],
     ['fish', /^complete -c raftkv -a /m],
-  ] as const)
+  ] as const) {
     assert.match((await command(['completion', shell])).stdout, line);
+  }
   assert.equal((await command(['completion', 'tcsh'])).code, ExitCode.badArguments);
   const complete = async (...words: string[]): Promise<string[]> =>
     (await command(['--get-yargs-completions', 'raftkv', ...words])).stdout.trim().split('\n');
   assert.deepEqual(await complete('endpoint', ''), ['health', 'status', 'hashkv']);
   assert.ok((await complete('get', '--pre')).includes('--prefix'));
   assert.ok((await complete('config', 'check', '--data')).includes('--data-dir'));
-  assert.deepEqual(await complete('get', 'a', '--write-out', ''), ['simple', 'json', 'fields', 'table']);
+  assert.deepEqual(await complete('get', 'a', '--write-out', ''), [
+    'simple',
+    'json',
+    'fields',
+    'table',
+  ]);
 });
 
 test('docs/operating.md lists exactly the exit codes of the program', () => {
@@ -67,7 +73,9 @@ test('docs/operating.md lists exactly the exit codes of the program', () => {
 test('docs/operating.md lists exactly the environment variables that lock and watch set for their commands', () => {
   const folder = join(root, 'src', 'cli', 'commands');
   const sources = readdirSync(folder).map((file) => readFileSync(join(folder, file), 'utf8'));
-  const given = sources.flatMap((text) => [...text.matchAll(/\b(ETCD_[A-Z_]+): /g)].map(([, name]) => name));
+  const given = sources.flatMap((text) =>
+    [...text.matchAll(/\b(ETCD_[A-Z_]+): /g)].map(([, name]) => name),
+  );
   const documented = [...chapter.matchAll(/^\| `(ETCD_[A-Z_]+)` \|/gm)].map(([, name]) => name);
   assert.deepEqual([...documented].sort(), [...given].sort());
   assert.ok(documented.length > 0);
@@ -78,12 +86,17 @@ test('commands and flags in the guides exist', () => {
   const words = [...guide.matchAll(/`(raftkv [a-z][^`\n]*)`/g)];
   assert.ok(blocks.length > 20);
   for (const [, line = ''] of [...blocks, ...words]) {
-    const found = commands.findLast((one) => new RegExp(`\\braftkv (--.* )?${nameOf(one)}\\b`).test(line));
-    const isGroup = commands.some((one) => nameOf(one).startsWith(`${line.slice('raftkv '.length)} `));
+    const found = commands.findLast((one) =>
+      new RegExp(`\\braftkv (--.* )?${nameOf(one)}\\b`).test(line),
+    );
+    const isGroup = commands.some((one) =>
+      nameOf(one).startsWith(`${line.slice('raftkv '.length)} `),
+    );
     assert.ok(found !== undefined || isGroup || line.startsWith('raftkv completion'), line);
     if (found === undefined || found.hasServerFlags === true) continue;
     const flags = { ...acceptedFlags, ...found.flags };
-    for (const [, flag = ''] of line.replace(/&&.*/, '').matchAll(/ --([a-z-]+)/g))
+    for (const [, flag = ''] of line.replace(/&&.*/, '').matchAll(/ --([a-z-]+)/g)) {
       assert.ok(flag in flags, `${line}: --${flag}`);
+    }
   }
 });

@@ -1,4 +1,5 @@
-// Runs the same command lines with etcdctl against etcd and with raftkv against raftkv, and compares output and exit codes.
+// Runs the same command lines with etcdctl against etcd and with raftkv against raftkv, and
+// compares output and exit codes.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -34,19 +35,25 @@ class Side {
   constructor(readonly execute: (args: readonly string[], input: string) => Promise<Ran>) {}
 
   async run(args: readonly string[], input: string): Promise<string> {
-    const given = args.map((arg) => arg.replace(/\{(\w+)\}/, (_, name: string) => this.#ids[name] ?? name));
+    const given = args.map((arg) =>
+      arg.replace(/\{(\w+)\}/, (_, name: string) => this.#ids[name] ?? name),
+    );
     const { code, stdout } = await this.execute(given, input);
     for (const [name, pattern] of [
       ['lease', /^lease (\S{16}) granted with TTL\(\d+s\)$/m],
       ['member', /^([0-9a-f]+), started, m1,/m],
       ['added', /^Member +([0-9a-f]+) added/m],
-    ] as const)
+    ] as const) {
       this.#ids[name] = pattern.exec(stdout)?.[1] ?? this.#ids[name] ?? '';
+    }
     return `${masked(stdout)}exit code ${code}`;
   }
 }
 
-/** Without what differs between two servers: IDs and their order, addresses, times, sizes, hashes, and positions in the log. */
+/**
+ * Without what differs between two servers: IDs and their order, addresses, times, sizes, hashes,
+ * and positions in the log.
+ */
 function masked(latin1: string): string {
   return Buffer.from(latin1, 'latin1')
     .toString()
@@ -70,7 +77,10 @@ const theirs = new Side((args, input) =>
   run('etcdctl', args, { input, environment: { ETCDCTL_ENDPOINTS: etcd.endpoints.join() } }),
 );
 const ours = new Side((args, input) =>
-  command(args, { input, environment: { ETCDCTL_ENDPOINTS: node.clientUrls.join().replace('http://', '') } }),
+  command(args, {
+    input,
+    environment: { ETCDCTL_ENDPOINTS: node.clientUrls.join().replace('http://', '') },
+  }),
 );
 
 type Line = string | readonly [line: string, input: string];
@@ -82,7 +92,10 @@ async function compare(...lines: readonly Line[]): Promise<void> {
   for (const one of lines) {
     const [line, input] = typeof one === 'string' ? [one, ''] : one;
     const args = line.split(' ').map((word) => (word === '""' ? '' : word));
-    [expected[line], found[line]] = await Promise.all([theirs.run(args, input), ours.run(args, input)]);
+    [expected[line], found[line]] = await Promise.all([
+      theirs.run(args, input),
+      ours.run(args, input),
+    ]);
   }
   assert.deepEqual(found, expected);
 }

@@ -10,8 +10,14 @@ export interface Surroundings {
   readonly maxLines?: number;
 }
 
-/** Runs a command line of raftkv in this process, which needs much less time than a process of its own. Output is latin1. */
-export async function command(args: readonly string[], surroundings: Surroundings = {}): Promise<Ran> {
+/**
+ * Runs a command line of raftkv in this process, which needs much less time than a process of its
+ * own. Output is latin1.
+ */
+export async function command(
+  args: readonly string[],
+  surroundings: Surroundings = {},
+): Promise<Ran> {
   const { input = '', environment = {}, maxLines = Infinity } = surroundings;
   const output = { stdout: '', stderr: '' };
   const collect = (name: keyof typeof output, most: number): Writable =>
@@ -29,11 +35,14 @@ export async function command(args: readonly string[], surroundings: Surrounding
   };
   const { env, exitCode } = process;
   const { console } = globalThis;
-  const original = Object.keys(streams).map((name) => [name, Object.getOwnPropertyDescriptor(process, name)] as const);
+  const original = Object.keys(streams).map(
+    (name) => [name, Object.getOwnPropertyDescriptor(process, name)] as const,
+  );
   const others = Object.entries(env).filter(([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name));
   try {
-    for (const [name, stream] of Object.entries(streams))
+    for (const [name, stream] of Object.entries(streams)) {
       Object.defineProperty(process, name, { value: stream, configurable: true });
+    }
     process.env = { ...Object.fromEntries(others), ...environment };
     globalThis.console = new Console(streams.stdout, streams.stderr);
     await main(args);
@@ -42,6 +51,8 @@ export async function command(args: readonly string[], surroundings: Surrounding
     process.env = env;
     globalThis.console = console;
     process.exitCode = exitCode;
-    for (const [name, property] of original) Object.defineProperty(process, name, property as PropertyDescriptor);
+    for (const [name, property] of original) {
+      Object.defineProperty(process, name, property as PropertyDescriptor);
+    }
   }
 }

@@ -21,8 +21,13 @@ interface Shown {
   readonly source: string;
 }
 
-async function printed(args: readonly string[], environment: Record<string, string> = {}): Promise<Map<string, Shown>> {
-  const { stdout, stderr } = await command(['config', 'print', ...args, '-w', 'json'], { environment });
+async function printed(
+  args: readonly string[],
+  environment: Record<string, string> = {},
+): Promise<Map<string, Shown>> {
+  const { stdout, stderr } = await command(['config', 'print', ...args, '-w', 'json'], {
+    environment,
+  });
   assert.equal(stderr, '');
   return new Map((JSON.parse(stdout) as Shown[]).map((shown) => [shown.flag, shown]));
 }
@@ -42,12 +47,17 @@ test('config print shows the value of each option and where it comes from', asyn
     ['wal-dir', 'w', '--wal-dir'],
     ['data-dir', 'n1.raftkv', 'default'],
     ['initial-cluster', 'n1=http://localhost:2380', 'default'],
-  ] as const)
+  ] as const) {
     assert.deepEqual(shown.get(flag), { flag, value, source });
+  }
 });
 
 test('the output of config print is a configuration file with the same values', async () => {
-  const flags = ['--name=n1', '--listen-client-urls=http://[::1]:7000', '--initial-cluster-token=a: "b" #c'];
+  const flags = [
+    '--name=n1',
+    '--listen-client-urls=http://[::1]:7000',
+    '--initial-cluster-token=a: "b" #c',
+  ];
   const file = join(folder, 'printed.yaml');
   writeFileSync(file, (await command(['config', 'print', ...flags])).stdout);
   const valuesOf = (shown: Map<string, Shown>) => [...shown.values()].map(({ value }) => value);
@@ -71,7 +81,10 @@ test('config check reports errors, and creates nothing', async () => {
     [[bad], /bad\.yaml:2: heartbeat-intervall: unknown key; did you mean heartbeat-interval\?$/m],
     [['--heartbeat-interval', '900'], /--election-timeout 1000 ms is too short/],
     [['--nmae', 'n1'], /unknown flag --nmae; did you mean --name\?$/m],
-    [['--cert-file=/nowhere/n1.crt', '--key-file=/nowhere/n1.key'], /--cert-file \/nowhere\/n1\.crt does not exist$/m],
+    [
+      ['--cert-file=/nowhere/n1.crt', '--key-file=/nowhere/n1.key'],
+      /--cert-file \/nowhere\/n1\.crt does not exist$/m,
+    ],
   ] as const) {
     const ran = await check(...args);
     assert.match(ran.stderr, line);
@@ -91,16 +104,24 @@ test('raftkv dev uses the ports in the examples of etcd, and one cluster for all
   );
   const loaded = await Promise.all(
     layouts.map((layout) =>
-      loadConfig({ args: serverArguments(layout, layouts).slice(1), environment: {}, stderrIsTerminal: false }),
+      loadConfig({
+        args: serverArguments(layout, layouts).slice(1),
+        environment: {},
+        stderrIsTerminal: false,
+      }),
     ),
   );
   assert.equal(new Set(loaded.map(({ config }) => requireBootstrap(config).clusterId)).size, 1);
 });
 
-async function examined(...args: string[]): Promise<{ readonly code: number | null; readonly problems: string }> {
+async function examined(
+  ...args: string[]
+): Promise<{ readonly code: number | null; readonly problems: string }> {
   const { code, stdout } = await command(['doctor', '-w', 'json', ...args]);
   const { findings } = JSON.parse(stdout) as { readonly findings: readonly Finding[] };
-  const problems = findings.filter(({ level }) => level !== 'ok').map(({ level, found }) => `${level}: ${found}`);
+  const problems = findings
+    .filter(({ level }) => level !== 'ok')
+    .map(({ level, found }) => `${level}: ${found}`);
   return { code, problems: problems.join('\n') };
 }
 
@@ -125,7 +146,10 @@ test('doctor finds what prevents a member from starting', async () => {
     assert.match(problems, /^error: listen EADDRINUSE: .*:\d+$/m);
     assert.match(problems, /^error: listen EADDRNOTAVAIL: .*192\.0\.2\.1:1$/m);
     assert.match(problems, /^warning: \S+n1 is accessible to other users \(mode 755\)$/m);
-    assert.match(problems, /^warning: n2 cannot be reached at http:\/\/127\.0\.0\.1:2: .*ECONNREFUSED/m);
+    assert.match(
+      problems,
+      /^warning: n2 cannot be reached at http:\/\/127\.0\.0\.1:2: .*ECONNREFUSED/m,
+    );
     assert.match(problems, /^warning: http:\/\/127\.0\.0\.1:1: no endpoint answers/m);
   } finally {
     taken.close();

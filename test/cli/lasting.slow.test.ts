@@ -1,4 +1,5 @@
-// Commands that run until a signal, a lost lock or a closed output ends them. Each needs a process of its own.
+// Commands that run until a signal, a lost lock or a closed output ends them. Each needs a process
+// of its own.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { closeSync, cpSync, mkdtempSync, openSync, rmSync } from 'node:fs';
@@ -16,7 +17,11 @@ const skip = !isBuilt && 'build it first: npm run build';
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-lasting-'));
 let node: EmbeddedNode;
 before(async () => {
-  node = await startNode({ name: 'n1', dataDir: join(folder, 'n1'), listenClientUrls: ['http://127.0.0.1:0'] });
+  node = await startNode({
+    name: 'n1',
+    dataDir: join(folder, 'n1'),
+    listenClientUrls: ['http://127.0.0.1:0'],
+  });
   await node.ready();
 });
 after(async () => {
@@ -37,17 +42,25 @@ function start(args: readonly string[], options?: RunningOptions): Running {
 
 /** What a short command prints. */
 async function printed(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await command(args, { environment: { RAFTKV_ENDPOINTS: node.clientUrls.join() } });
+  const { code, stdout, stderr } = await command(args, {
+    environment: { RAFTKV_ENDPOINTS: node.clientUrls.join() },
+  });
   assert.equal(code, 0, stderr);
   return stdout;
 }
 
 const keysBelow = async (prefix: string): Promise<string[]> =>
-  (await printed('get', '--prefix', prefix, '--keys-only')).split('\n').filter((line) => line !== '');
+  (await printed('get', '--prefix', prefix, '--keys-only'))
+    .split('\n')
+    .filter((line) => line !== '');
 
 test('lock runs one command at a time, and exits with its exit code', { skip }, async () => {
-  const script = 'test -n "$ETCD_LOCK_REV" && echo "$ETCD_LOCK_KEY" && echo begin && sleep 0.1 && echo end && exit 7';
-  for (const one of [start(['lock', 'l', 'sh', '-c', script]), start(['lock', 'l', 'sh', '-c', script])]) {
+  const script =
+    'test -n "$ETCD_LOCK_REV" && echo "$ETCD_LOCK_KEY" && echo begin && sleep 0.1 && echo end && exit 7';
+  for (const one of [
+    start(['lock', 'l', 'sh', '-c', script]),
+    start(['lock', 'l', 'sh', '-c', script]),
+  ]) {
     assert.equal(await one.ended, 7, one.stderr);
     assert.match(one.stdout, /^l\/[0-9a-f]+\nbegin\nend\n$/);
   }
@@ -70,7 +83,13 @@ test('lock ends its command when the lock is lost, first with SIGTERM', { skip }
 });
 
 test('lock passes SIGTERM to its command, and then releases the lock', { skip }, async () => {
-  const holder = start(['lock', 's', 'sh', '-c', 'trap "exit 3" TERM; echo ready; while :; do sleep 0.05; done']);
+  const holder = start([
+    'lock',
+    's',
+    'sh',
+    '-c',
+    'trap "exit 3" TERM; echo ready; while :; do sleep 0.05; done',
+  ]);
   await holder.said(/ready/);
   holder.signal('SIGTERM');
   assert.equal(await holder.ended, 3);
@@ -95,7 +114,9 @@ test('lock without a command holds the lock until it is interrupted', { skip }, 
 });
 
 /** Gives a program a terminal. */
-const hasScript = /util-linux/.test(spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '');
+const hasScript = /util-linux/.test(
+  spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '',
+);
 
 test('Ctrl-C sends one SIGINT to the command of lock', { skip: skip || !hasScript }, async () => {
   // A shell would count two signals that come together as one.
@@ -139,7 +160,12 @@ test('a signal ends a command that is still connecting', { skip }, async () => {
     [['lock', 'l'], 1],
   ] as const) {
     const connected = new Promise((resolve) => silent.once('connection', resolve));
-    const waiting = start([...args, '--dial-timeout=1h', '--command-timeout=1h', `--endpoints=127.0.0.1:${port}`]);
+    const waiting = start([
+      ...args,
+      '--dial-timeout=1h',
+      '--command-timeout=1h',
+      `--endpoints=127.0.0.1:${port}`,
+    ]);
     await connected;
     waiting.signal('SIGTERM');
     assert.equal(await waiting.ended, code, args.join(' '));
@@ -148,9 +174,11 @@ test('a signal ends a command that is still connecting', { skip }, async () => {
 });
 
 test('watch runs a command for each event, until one fails', { skip }, async () => {
-  const [, revision = ''] = /"revision":(\d+)/.exec(await printed('put', 'w', 'a "b"', '-w', 'json')) ?? [];
+  const [, revision = ''] =
+    /"revision":(\d+)/.exec(await printed('put', 'w', 'a "b"', '-w', 'json')) ?? [];
   await printed('del', 'w');
-  const script = 'echo "$ETCD_WATCH_REVISION $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"';
+  const script =
+    'echo "$ETCD_WATCH_REVISION $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"';
   const watching = start(['watch', 'w', `--rev=${revision}`, '--', 'sh', '-c', script]);
   await watching.said(/"DELETE" "w" ""\n/);
   assert.ok(watching.stdout.includes(` "PUT" "w" "a \\"b\\""\n`), watching.stdout);
@@ -177,5 +205,8 @@ test('explains how to build the program when it was not built', async () => {
   cpSync(join(executable, '..'), join(folder, 'bin'), { recursive: true });
   const ran = await run(process.execPath, [join(folder, 'bin', 'raftkv'), 'version']);
   assert.equal(ran.code, 1);
-  assert.match(ran.stderr, /^raftkv is not built yet; run `npm ci && npm run build` in its folder first\n$/);
+  assert.match(
+    ran.stderr,
+    /^raftkv is not built yet; run `npm ci && npm run build` in its folder first\n$/,
+  );
 });

@@ -10,18 +10,36 @@ import { logRotation } from '../../src/config/option.js';
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-logging-'));
 after(() => rmSync(folder, { recursive: true }));
 
-const config = { name: 'n1', logLevel: 'info', logFormat: 'json', enableLogRotation: false } as const;
+const config = {
+  name: 'n1',
+  logLevel: 'info',
+  logFormat: 'json',
+  enableLogRotation: false,
+} as const;
 const rotation = (text: string) => logRotation.parse(text, '');
 
 test('a text line contains time, level, member, message, fields and error, and a stack trace only for errors', () => {
   const line = { time: '2026-11-22T10:42:07.123Z', member: 'n1', msg: 'became leader' };
   assert.equal(
-    formatLine({ ...line, level: 'info', term: 3, peer: 'n2', urls: ['a', 'b'], detail: 'two words' }),
+    formatLine({
+      ...line,
+      level: 'info',
+      term: 3,
+      peer: 'n2',
+      urls: ['a', 'b'],
+      detail: 'two words',
+    }),
     '10:42:07.123 INFO  n1 became leader  term=3 peer=n2 urls=["a","b"] detail="two words"\n',
   );
   const err = { message: 'disk full', stack: 'Error: disk full\n    at somewhere' };
-  assert.equal(formatLine({ ...line, level: 'warn', err }), '10:42:07.123 WARN  n1 became leader  err="disk full"\n');
-  assert.match(formatLine({ ...line, level: 'fatal', err }), /err="disk full"\nError: disk full\n {4}at somewhere\n$/);
+  assert.equal(
+    formatLine({ ...line, level: 'warn', err }),
+    '10:42:07.123 WARN  n1 became leader  err="disk full"\n',
+  );
+  assert.match(
+    formatLine({ ...line, level: 'fatal', err }),
+    /err="disk full"\nError: disk full\n {4}at somewhere\n$/,
+  );
 });
 
 test('JSON lines have an ISO time, the level as text and exact 64-bit ids, and are appended to the file', () => {
@@ -44,8 +62,12 @@ test('JSON lines have an ISO time, the level as text and exact 64-bit ids, and a
 test('renames a full file, loses no line, keeps maxbackups old files, and compresses them', async () => {
   const path = join(folder, 'full.log');
   writeFileSync(path, 'older\n');
-  for (const other of ['full-notes.log', 'other-2026-01-01T00-00-00.000.log']) writeFileSync(join(folder, other), '');
-  for (const day of [1, 2]) writeFileSync(join(folder, `full-2026-01-0${day}T00-00-00.000.log`), `${day}`);
+  for (const other of ['full-notes.log', 'other-2026-01-01T00-00-00.000.log']) {
+    writeFileSync(join(folder, other), '');
+  }
+  for (const day of [1, 2]) {
+    writeFileSync(join(folder, `full-2026-01-0${day}T00-00-00.000.log`), `${day}`);
+  }
   const file = new LogFile(path, rotation('{"maxsize": 1, "MaxBackups": 2, "compress": true}'));
   const large = `${'x'.repeat(1024 * 1024 - 7)}\n`;
   file.write(large);
@@ -61,7 +83,10 @@ test('renames a full file, loses no line, keeps maxbackups old files, and compre
 test('lines that cannot be written go to stderr, and a file that another program has removed is created again', (t) => {
   const stderr = t.mock.method(process.stderr, 'write', () => true);
   new LogFile('/dev/full', null).write('lost?\n');
-  assert.match(String(stderr.mock.calls[0]?.arguments[0]), /^raftkv: \/dev\/full: ENOSPC.*\nlost\?\n$/);
+  assert.match(
+    String(stderr.mock.calls[0]?.arguments[0]),
+    /^raftkv: \/dev\/full: ENOSPC.*\nlost\?\n$/,
+  );
   const path = join(folder, 'removed.log');
   const file = new LogFile(path, rotation('{"maxsize": 1}'));
   file.write('x'.repeat(1024 * 1024));

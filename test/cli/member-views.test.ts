@@ -24,11 +24,25 @@ const learner: Sketch = { isLearner: true };
 /** The members n1, n2, ... with the ids 1, 2, ... */
 function cluster(...sketches: readonly Sketch[]): MemberView[] {
   return sketches.map((sketch, position) => {
-    const { isDead, isNew, isLearner = false, leader = 1n, version = '0.1.0', applied = 0, errors = [] } = sketch;
+    const {
+      isDead,
+      isNew,
+      isLearner = false,
+      leader = 1n,
+      version = '0.1.0',
+      applied = 0,
+      errors = [],
+    } = sketch;
     const ID = BigInt(position + 1);
     const name = isNew ? '' : `n${ID}`;
     const clientURLs = isNew ? [] : [`http://h${ID}:2379`];
-    const member = { ID, name, peerURLs: [sketch.peerUrl ?? `http://h${ID}:2380`], clientURLs, isLearner };
+    const member = {
+      ID,
+      name,
+      peerURLs: [sketch.peerUrl ?? `http://h${ID}:2380`],
+      clientURLs,
+      isLearner,
+    };
     const answer = { leader, raftkvVersion: version, raftAppliedIndex: applied, errors, isLearner };
     const status = isDead || isNew ? null : StatusResponse.decode(StatusResponse.encode(answer));
     return { member, endpoint: clientURLs[0] ?? '', status, error: status === null ? 'gone' : '' };
@@ -38,20 +52,38 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
 test('status tells how many more failures the cluster tolerates', () => {
   for (const [views, line, serves] of [
     [cluster({}, {}, {}), 'cluster healthy: 3 of 3 members, quorum 2, tolerates 1 failure', true],
-    [cluster({}, {}, {}, {}, {}), 'cluster healthy: 5 of 5 members, quorum 3, tolerates 2 failures', true],
-    [cluster({}, {}, dead), 'cluster degraded: 2 of 3 members, quorum 2, tolerates no more failures', true],
+    [
+      cluster({}, {}, {}, {}, {}),
+      'cluster healthy: 5 of 5 members, quorum 3, tolerates 2 failures',
+      true,
+    ],
+    [
+      cluster({}, {}, dead),
+      'cluster degraded: 2 of 3 members, quorum 2, tolerates no more failures',
+      true,
+    ],
     [
       cluster({}, {}, dead, learner),
       'cluster degraded: 2 of 3 members, quorum 2, 1 learner, tolerates no more failures',
       true,
     ],
-    [cluster({ leader: 0n }, dead, dead), 'cluster without a leader: 1 of 3 members, quorum 2', false],
-    [cluster({ leader: 0n }, { leader: 0n }), 'cluster without a leader: 2 of 2 members, quorum 2', false],
-  ] as const)
+    [
+      cluster({ leader: 0n }, dead, dead),
+      'cluster without a leader: 1 of 3 members, quorum 2',
+      false,
+    ],
+    [
+      cluster({ leader: 0n }, { leader: 0n }),
+      'cluster without a leader: 2 of 2 members, quorum 2',
+      false,
+    ],
+  ] as const) {
     assert.deepEqual(verdict(views), { line, serves });
+  }
 });
 
-const shown = (findings: readonly Finding[]): string[] => findings.map(({ level, found }) => `${level}: ${found}`);
+const shown = (findings: readonly Finding[]): string[] =>
+  findings.map(({ level, found }) => `${level}: ${found}`);
 const problems = (...sketches: readonly Sketch[]): string[] =>
   shown(judgeCluster(cluster(...sketches), [])).filter((line) => !line.startsWith('ok'));
 
@@ -64,7 +96,9 @@ test('doctor reports members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(problems({ applied: 9_000 }, { applied: 9_000 }, { applied: 3_999 }), [
     'warning: n3 is 5001 entries behind',
   ]);
-  assert.deepEqual(problems({}, {}, { version: '0.2.0' }), ['warning: members have different versions: 0.1.0, 0.2.0']);
+  assert.deepEqual(problems({}, {}, { version: '0.2.0' }), [
+    'warning: members have different versions: 0.1.0, 0.2.0',
+  ]);
   assert.deepEqual(problems({ errors: ['disk almost full, 90 MiB free'] }), [
     'error: n1: disk almost full, 90 MiB free',
   ]);
@@ -72,16 +106,23 @@ test('doctor reports members that do not answer, lag behind, or differ', () => {
     { memberID: 1n, alarm: 1 },
     { memberID: 255n, alarm: 2 },
   ];
-  assert.deepEqual(shown(judgeCluster(cluster({}), alarms)).slice(-2), ['error: NOSPACE at 1', 'error: CORRUPT at ff']);
+  assert.deepEqual(shown(judgeCluster(cluster({}), alarms)).slice(-2), [
+    'error: NOSPACE at 1',
+    'error: CORRUPT at ff',
+  ]);
 });
 
 test('doctor warns about a slow disk and a low limit of open files', () => {
   assert.deepEqual(shown([judgeDisk([1, 2, 30], '/d')]), ['ok: a synced write at /d takes 2.0 ms']);
-  assert.deepEqual(shown([judgeDisk([30, 1, 20], '/d')]), ['warning: a synced write at /d takes 20.0 ms']);
+  assert.deepEqual(shown([judgeDisk([30, 1, 20], '/d')]), [
+    'warning: a synced write at /d takes 20.0 ms',
+  ]);
   const limits =
     'Limit            Soft Limit    Hard Limit   Units\nMax open files   1024          1024         files\n';
   assert.deepEqual(shown(checkDescriptors(limits)), ['warning: limit 1024']);
-  assert.deepEqual(shown(checkDescriptors(limits.replaceAll('1024', '20000'))), ['ok: limit 20000']);
+  assert.deepEqual(shown(checkDescriptors(limits.replaceAll('1024', '20000'))), [
+    'ok: limit 20000',
+  ]);
 });
 
 const plan = (views: MemberView[], failedId = 3n, name = 'n4', url = 'http://h4:2380') =>
@@ -92,13 +133,20 @@ test('member replace removes the failed member before it adds the new one', () =
   assert.deepEqual(steps, ['remove', 'add', 'start', 'promote']);
   assert.deepEqual(endpoints, ['http://h1:2379', 'http://h2:2379']);
   const same = plan(cluster({}, {}, dead), 3n, 'n3', 'http://h3:2380');
-  assert.deepEqual(same.steps, steps, 'the new member can have the name and the URL of the failed one');
+  assert.deepEqual(
+    same.steps,
+    steps,
+    'the new member can have the name and the URL of the failed one',
+  );
 });
 
 test('member replace continues an interrupted replacement', () => {
   const peerUrl = 'http://h4:2380';
   assert.deepEqual(plan(cluster({}, {}), 9n).steps, ['add', 'start', 'promote']);
-  assert.deepEqual(plan(cluster({}, {}, { ...learner, isNew: true, peerUrl }), 9n).steps, ['start', 'promote']);
+  assert.deepEqual(plan(cluster({}, {}, { ...learner, isNew: true, peerUrl }), 9n).steps, [
+    'start',
+    'promote',
+  ]);
   assert.deepEqual(plan(cluster({}, {}, { ...learner, peerUrl }), 9n, 'n3').steps, ['promote']);
   assert.deepEqual(plan(cluster({}, {}, { peerUrl }), 9n, 'n3').steps, []);
 });
@@ -107,10 +155,19 @@ test('member replace rejects a running member, the only voting member, and a wro
   const rejected: [args: Parameters<typeof plan>, reason: RegExp][] = [
     [[cluster({}, {}, {})], /n3 is running at http:\/\/h3:2379; stop it first/],
     [[cluster(dead, learner), 1n], /is the only voting member.*snapshot restore/],
-    [[cluster({}, {}, {}, dead), 9n, 'n5', 'http://h5:2380'], /no member has the ID 9, but n4 \(4\) does not answer/],
-    [[cluster({}, {}, dead), 3n, 'n4', 'http://h2:2380'], /the member at http:\/\/h2:2380 has the name n2/],
+    [
+      [cluster({}, {}, {}, dead), 9n, 'n5', 'http://h5:2380'],
+      /no member has the ID 9, but n4 \(4\) does not answer/,
+    ],
+    [
+      [cluster({}, {}, dead), 3n, 'n4', 'http://h2:2380'],
+      /the member at http:\/\/h2:2380 has the name n2/,
+    ],
     [[cluster({}, {}, dead), 3n, 'n2'], /n2 already has the name n2/],
   ];
-  for (const [args, reason] of rejected)
-    assert.throws(() => plan(...args), { message: new RegExp(`${reason.source}.*\\. Nothing was changed$`) });
+  for (const [args, reason] of rejected) {
+    assert.throws(() => plan(...args), {
+      message: new RegExp(`${reason.source}.*\\. Nothing was changed$`),
+    });
+  }
 });

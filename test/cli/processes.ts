@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { until } from '../until.js';
 import { executable } from './raftkv.js';
 
@@ -22,7 +22,11 @@ export class Running {
   constructor(
     args: readonly string[],
     environment: Readonly<Record<string, string>> = {},
-    { stdin = 'ignore', stdout = 'pipe', program = [process.execPath, executable] }: RunningOptions = {},
+    {
+      stdin = 'ignore',
+      stdout = 'pipe',
+      program = [process.execPath, executable],
+    }: RunningOptions = {},
   ) {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('RAFTKV_'));
     const [command, ...first] = program;
@@ -44,13 +48,20 @@ export class Running {
     return this.#child.pid ?? 0;
   }
 
-  /** Resolves when its output matches. Rejects with the output if it ends before, or if that takes too long. */
+  /**
+   * Resolves when its output matches. Rejects with the output if it ends before, or if that takes
+   * too long.
+   */
   async said(expected: RegExp): Promise<RegExpExecArray> {
     const find = () => expected.exec(this.stdout + this.stderr);
     const fail = (cause?: unknown): never => {
-      throw new Error(`did not print ${String(expected)}, but:\n${this.stdout}${this.stderr}`, { cause });
+      throw new Error(`did not print ${String(expected)}, but:\n${this.stdout}${this.stderr}`, {
+        cause,
+      });
     };
-    await until('the process prints it or ends', () => this.#hasEnded || find() !== null).catch(fail);
+    await until('the process prints it or ends', () => this.#hasEnded || find() !== null).catch(
+      fail,
+    );
     return find() ?? fail();
   }
 

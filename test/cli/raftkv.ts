@@ -5,7 +5,9 @@ import { fileURLToPath } from 'node:url';
 export const executable = fileURLToPath(new URL('../../bin/raftkv', import.meta.url));
 
 /** The executable runs what was built. */
-export const isBuilt = existsSync(fileURLToPath(new URL('../../dist/program/main.cjs', import.meta.url)));
+export const isBuilt = existsSync(
+  fileURLToPath(new URL('../../dist/program/main.cjs', import.meta.url)),
+);
 
 export interface Ran {
   readonly code: number | null;
@@ -25,11 +27,17 @@ export interface RunOptions {
 
 /** The environment of this process without what the programs under test look at. */
 function cleanEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name)));
+  return Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name)),
+  );
 }
 
 /** Runs a program to its end. Output is latin1, so that every byte can be compared. */
-export function run(program: string, args: readonly string[], options: RunOptions = {}): Promise<Ran> {
+export function run(
+  program: string,
+  args: readonly string[],
+  options: RunOptions = {},
+): Promise<Ran> {
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, { env: { ...cleanEnvironment(), ...options.environment } });
     let stdout = '';

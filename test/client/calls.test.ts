@@ -21,7 +21,8 @@ beforeEach(() => {
 afterEach(() => client.close());
 
 const asked = (): number[] => members.map(({ calls }) => calls.length);
-const failing = (status: number, text: string) => () => Promise.reject(new ChannelError(status, text));
+const failing = (status: number, text: string) => () =>
+  Promise.reject(new ChannelError(status, text));
 const silence = (): Promise<Buffer> => new Promise(() => undefined);
 const success = (): Promise<Buffer> => Promise.resolve(Buffer.alloc(0));
 
@@ -89,14 +90,20 @@ test('sends a read to another member when one does not answer, but not a write',
   assert.deepEqual(asked(), [1, 1, 0]);
   members[2].answer = frozen;
   const put = client.put('k', 'v');
-  await assert.rejects(within(5_000, put), { code: 'CLIENT_TIMEOUT', maybeApplied: true, retryable: false });
+  await assert.rejects(within(5_000, put), {
+    code: 'CLIENT_TIMEOUT',
+    maybeApplied: true,
+    retryable: false,
+  });
   assert.deepEqual(asked(), [1, 1, 1]);
 });
 
 test('a read that no member answers ends at its timeout', async () => {
   for (const member of members) member.answer = frozen;
   await assert.rejects(within(5_000, client.get('k')), { code: 'CLIENT_TIMEOUT', retryable: true });
-  const reads = members.map(({ calls }) => calls.filter(({ path }) => path.endsWith('/Range')).length);
+  const reads = members.map(
+    ({ calls }) => calls.filter(({ path }) => path.endsWith('/Range')).length,
+  );
   assert.deepEqual(reads, [1, 1, 1]);
 });
 
@@ -173,8 +180,14 @@ test('sends a write to another member only if it was certainly not applied', asy
       before + 1,
     );
   }
-  members[0].answer = members[1].answer = members[2].answer = () => Promise.resolve(Buffer.of(0x0a, 0xff));
-  await assert.rejects(within(0, client.put('k', 'v')), { code: 'CLIENT_FAILED', maybeApplied: true });
+  members[0].answer =
+    members[1].answer =
+    members[2].answer =
+      () => Promise.resolve(Buffer.of(0x0a, 0xff));
+  await assert.rejects(within(0, client.put('k', 'v')), {
+    code: 'CLIENT_FAILED',
+    maybeApplied: true,
+  });
 });
 
 test('sends hasleader only with calls that need a leader', async () => {
@@ -190,7 +203,10 @@ test('sends hasleader only with calls that need a leader', async () => {
 test('a signal ends a call that has not started, waits for a leader or for a response', async () => {
   const reason = new Error('enough');
   const aborted = { code: 'CLIENT_ABORTED', cause: reason, maybeApplied: false };
-  await assert.rejects(within(0, client.put('k', 'v', {}, { signal: AbortSignal.abort(reason) })), aborted);
+  await assert.rejects(
+    within(0, client.put('k', 'v', {}, { signal: AbortSignal.abort(reason) })),
+    aborted,
+  );
   for (const member of members) member.answer = failing(14, 'etcdserver: no leader');
   const stop = new AbortController();
   const put = client.put('k', 'v', {}, { signal: stop.signal });
@@ -220,7 +236,9 @@ function issueTokens(): { readonly seen: string[]; latest: number; refusal: Chan
       tokens.seen.push(path.endsWith('/Authenticate') ? 'authenticate' : String(token));
       if (tokens.refusal) throw tokens.refusal;
       if (path.endsWith('/Authenticate')) return Buffer.from(`\x12\x02t${++tokens.latest}`);
-      if (token !== `t${tokens.latest}`) throw new ChannelError(16, 'etcdserver: invalid auth token');
+      if (token !== `t${tokens.latest}`) {
+        throw new ChannelError(16, 'etcdserver: invalid auth token');
+      }
       return Buffer.alloc(0);
     };
   }
@@ -235,10 +253,19 @@ test('concurrent calls share one authentication, and are repeated when their tok
   tokens.latest = 7; // the password was changed
   await within(0, Promise.all([alice.put('a', ''), alice.put('b', '')]));
   assert.deepEqual(tokens.seen.splice(0), ['t1', 't1', 'authenticate', 't8', 't8']);
-  tokens.refusal = new ChannelError(3, 'etcdserver: authentication failed, invalid user ID or password');
+  tokens.refusal = new ChannelError(
+    3,
+    'etcdserver: authentication failed, invalid user ID or password',
+  );
   tokens.latest = 9;
-  const other = new ClusterClient(members, { clock, auth: { username: 'alice', password: 'wrong' } });
-  await assert.rejects(within(0, other.put('a', '')), { code: 'CLIENT_REJECTED', maybeApplied: false });
+  const other = new ClusterClient(members, {
+    clock,
+    auth: { username: 'alice', password: 'wrong' },
+  });
+  await assert.rejects(within(0, other.put('a', '')), {
+    code: 'CLIENT_REJECTED',
+    maybeApplied: false,
+  });
 });
 
 test('sends a given token without authenticating, and fails when it is rejected', async () => {

@@ -1,13 +1,20 @@
 /* Run by exit.test.ts: uses a cluster over the network, and ends without process.exit. */
 import { connect, RemoteClient } from '../../src/client/index.js';
 
-/** These timeouts are longer than the test waits, so the test fails if a call keeps the process alive. */
+/**
+ * These timeouts are longer than the test waits, so the test fails if a call keeps the process
+ * alive.
+ */
 const AN_HOUR_MS = 3_600_000;
 
 const [how = '', ...endpoints] = process.argv.slice(2);
 
 async function coordinate(): Promise<void> {
-  const coordinator = await connect({ endpoints, defaultTimeoutMs: AN_HOUR_MS, dialTimeoutMs: AN_HOUR_MS });
+  const coordinator = await connect({
+    endpoints,
+    defaultTimeoutMs: AN_HOUR_MS,
+    dialTimeoutMs: AN_HOUR_MS,
+  });
   await coordinator.put('a', 'b');
   if (how === 'watched') {
     for await (const event of coordinator.watch({ key: 'w' }, { from: 'snapshot' })) {
@@ -20,11 +27,17 @@ async function coordinate(): Promise<void> {
     const ended = Promise.allSettled([watching, waiting]);
     await coordinator.close();
     await ended;
-  } else await coordinator.get('a');
+  } else {
+    await coordinator.get('a');
+  }
 }
 
 async function call(): Promise<void> {
-  const client = new RemoteClient({ endpoints, commandTimeoutMs: AN_HOUR_MS, dialTimeoutMs: AN_HOUR_MS });
+  const client = new RemoteClient({
+    endpoints,
+    commandTimeoutMs: AN_HOUR_MS,
+    dialTimeoutMs: AN_HOUR_MS,
+  });
   await client.put('a', 'b');
   const watcher = client.watch('a');
   watcher.close();

@@ -11,7 +11,10 @@ const PATIENCE_MS = 60_000;
 const NOBODY = '127.0.0.1:1';
 
 let cluster: Cluster;
-before(async () => (cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 100 })));
+before(
+  async () =>
+    (cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 100 })),
+);
 after(() => cluster.destroy());
 
 /** The compiled file, beside this one. */

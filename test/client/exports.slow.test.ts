@@ -6,7 +6,9 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-/** Loads `file` in a child process that cannot load databases. Returns its output and exit status. */
+/**
+ * Loads `file` in a child process that cannot load databases. Returns its output and exit status.
+ */
 function load(file: string): { readonly text: string; readonly status: number | null } {
   const hook = `
     export function resolve(specifier, context, next) {
@@ -20,7 +22,10 @@ function load(file: string): { readonly text: string; readonly status: number | 
     const native = process.report.getReport().sharedObjects.filter((path) => path.endsWith('.node'));
     console.log(Object.keys(entry).sort().join(' '), native.join(' '));`;
   const args = ['--import', 'tsx', '--input-type=module', '--eval', program];
-  const { stdout, stderr, status } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
+  const { stdout, stderr, status } = spawnSync(process.execPath, args, {
+    cwd: root,
+    encoding: 'utf8',
+  });
   return { text: stdout + stderr, status };
 }
 

@@ -23,7 +23,8 @@ export class FakeMember {
       const definition = definitions[`etcdserverpb.${service}`] as grpc.ServiceDefinition;
       const handlers: grpc.UntypedServiceImplementation = {};
       for (const name of Object.keys(definition)) {
-        const answer = answers[`${service}/${name}`] ?? fail(grpc.status.UNIMPLEMENTED, 'not in this test');
+        const answer =
+          answers[`${service}/${name}`] ?? fail(grpc.status.UNIMPLEMENTED, 'not in this test');
         const handle: grpc.handleUnaryCall<Record<string, unknown>, object> = (call, callback) =>
           answer(call.request, callback);
         handlers[name] = handle;

@@ -21,7 +21,10 @@ test('a stream that is cancelled, at once or later, does not stay open on the se
   last.send(Buffer.from('x'));
   await until('the last stream has arrived', () => seen.requests.length === 1);
   last.cancel();
-  await until('all are cancelled', () => seen.events.filter((one) => one === 'cancel').length === seen.streams.length);
+  await until(
+    'all are cancelled',
+    () => seen.events.filter((one) => one === 'cancel').length === seen.streams.length,
+  );
 });
 
 test('adds only one listener to a signal that many calls share', async (t) => {

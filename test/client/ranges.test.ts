@@ -23,18 +23,31 @@ test('only keys with the prefix are between a prefix and its end', () => {
 });
 
 test('reads a large range in pages at one revision, with more keys per page while they are small', async () => {
-  const keys = Array.from({ length: 1_000 }, (_, number) => Buffer.from(`k${String(number).padStart(4, '0')}`));
+  const keys = Array.from({ length: 1_000 }, (_, number) =>
+    Buffer.from(`k${String(number).padStart(4, '0')}`),
+  );
   const limits: unknown[] = [];
-  const get = async (key: Bytes, { limit = 0, revision }: GetOptions = {}): Promise<GetResponse> => {
+  const get = async (
+    key: Bytes,
+    { limit = 0, revision }: GetOptions = {},
+  ): Promise<GetResponse> => {
     limits.push([limit, revision]);
     const rest = keys.filter((one) => one.compare(toBuffer(key)) >= 0);
-    const fields = { value: Buffer.alloc(0), createRevision: 1, modRevision: 1, version: 1, lease: 0n };
+    const fields = {
+      value: Buffer.alloc(0),
+      createRevision: 1,
+      modRevision: 1,
+      version: 1,
+      lease: 0n,
+    };
     const kvs = rest.slice(0, limit).map((one) => ({ key: one, ...fields }));
     const header = { clusterId: 1n, memberId: 1n, revision: 7, raftTerm: 1 };
     return { header, kvs, more: rest.length > kvs.length, count: rest.length };
   };
   const read: Buffer[] = [];
-  for await (const { kvs } of pagesOf({ get }, 'k', { rangeEnd: 'l' })) read.push(...kvs.map(({ key }) => key));
+  for await (const { kvs } of pagesOf({ get }, 'k', { rangeEnd: 'l' })) {
+    read.push(...kvs.map(({ key }) => key));
+  }
   assert.deepEqual(read, keys);
   assert.deepEqual(limits, [
     [100, 0],

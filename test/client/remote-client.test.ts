@@ -12,19 +12,29 @@ import { fail, FakeMember, silence } from './fake-member.js';
 /** No process listens on port 1. */
 const NOBODY = '127.0.0.1:1';
 
-const ok = (response: object) => (_request: unknown, callback: (error: null, response: object) => void) =>
-  callback(null, { header: { revision: '7' }, ...response });
+const ok =
+  (response: object) => (_request: unknown, callback: (error: null, response: object) => void) =>
+    callback(null, { header: { revision: '7' }, ...response });
 
 test('sends writes to the reachable endpoints, and omits an absent range end', async (t) => {
   const ends: unknown[] = [];
-  const note = (request: Record<string, unknown>, callback: (error: null, response: object) => void): void => {
+  const note = (
+    request: Record<string, unknown>,
+    callback: (error: null, response: object) => void,
+  ): void => {
     ends.push(request['range_end']);
     callback(null, {});
   };
-  const member = await FakeMember.start(t, { 'KV/Put': ok({}), 'KV/Range': note, 'KV/DeleteRange': note });
+  const member = await FakeMember.start(t, {
+    'KV/Put': ok({}),
+    'KV/Range': note,
+    'KV/DeleteRange': note,
+  });
   const client = new RemoteClient({ endpoints: [NOBODY, member.endpoint] });
   t.after(() => client.close());
-  for (let count = 0; count < 4; count++) assert.equal((await client.put('k', 'v')).header.revision, 7);
+  for (let count = 0; count < 4; count++) {
+    assert.equal((await client.put('k', 'v')).header.revision, 7);
+  }
   await client.get('k');
   await client.del('k');
   await client.get('k', { rangeEnd: 'l' });
@@ -34,12 +44,20 @@ test('sends writes to the reachable endpoints, and omits an absent range end', a
 
 test('a write whose stream the server refuses was not applied, and may be repeated', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');
-  server.on('stream', (stream) => stream.on('error', () => undefined).close(constants.NGHTTP2_REFUSED_STREAM));
+  server.on('stream', (stream) =>
+    stream.on('error', () => undefined).close(constants.NGHTTP2_REFUSED_STREAM),
+  );
   await once(server, 'listening');
-  const client = new RemoteClient({ endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`] });
+  const client = new RemoteClient({
+    endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`],
+  });
   t.after(() => client.close());
   t.after(() => void server.close());
-  await assert.rejects(client.put('k', 'v'), { code: 'CLIENT_UNAVAILABLE', maybeApplied: false, retryable: true });
+  await assert.rejects(client.put('k', 'v'), {
+    code: 'CLIENT_UNAVAILABLE',
+    maybeApplied: false,
+    retryable: true,
+  });
 });
 
 test('names every endpoint and its error if none can be connected', async (t) => {
@@ -54,11 +72,18 @@ test('names every endpoint and its error if none can be connected', async (t) =>
 });
 
 test('a call without an answer ends at its timeout or with its signal', async (t) => {
-  const member = await FakeMember.start(t, { 'KV/Put': silence, 'KV/Range': silence, 'KV/DeleteRange': ok({}) });
+  const member = await FakeMember.start(t, {
+    'KV/Put': silence,
+    'KV/Range': silence,
+    'KV/DeleteRange': ok({}),
+  });
   const client = new RemoteClient({ endpoints: [member.endpoint] });
   t.after(() => client.close());
   await client.del('k'); // connects, so that the length of the timeout does not matter
-  await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 1 }), { code: 'CLIENT_TIMEOUT', maybeApplied: true });
+  await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 1 }), {
+    code: 'CLIENT_TIMEOUT',
+    maybeApplied: true,
+  });
   const stop = new AbortController();
   const waiting = client.get('k', {}, { signal: stop.signal });
   setImmediate(() => stop.abort());
@@ -67,7 +92,11 @@ test('a call without an answer ends at its timeout or with its signal', async (t
 
 test('rejects invalid endpoints at once', () => {
   for (const endpoint of ['localhost', 'unixs:///tmp/x', 'h:p', 'http://', 'a b:1']) {
-    assert.throws(() => new RemoteClient({ endpoints: [endpoint] }), { code: 'CLIENT_BAD_ENDPOINT' }, endpoint);
+    assert.throws(
+      () => new RemoteClient({ endpoints: [endpoint] }),
+      { code: 'CLIENT_BAD_ENDPOINT' },
+      endpoint,
+    );
   }
   assert.throws(() => new RemoteClient({ endpoints: [] }), { code: 'CLIENT_BAD_ENDPOINT' });
 });
@@ -84,5 +113,8 @@ test('a member is healthy if a linearizable read succeeds or is denied, and with
   const late = 'etcdserver: request timed out';
   assert.equal(await errorOf({ 'KV/Range': fail(Status.UNAVAILABLE, late) }), late);
   const alarms = ok({ alarms: [{ memberID: '1', alarm: 'NOSPACE' }] });
-  assert.equal(await errorOf({ 'KV/Range': ok({}), 'Maintenance/Alarm': alarms }), 'Active Alarm(s): NOSPACE ');
+  assert.equal(
+    await errorOf({ 'KV/Range': ok({}), 'Maintenance/Alarm': alarms }),
+    'Active Alarm(s): NOSPACE ',
+  );
 });

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
 import { loadSync, type MethodDefinition } from '@grpc/proto-loader';
 import {
-  ChannelError,
   type Channel,
   type ChannelCall,
+  ChannelError,
   type ChannelStream,
   type ChannelStreamListener,
 } from '../../src/client/channel.js';
@@ -85,7 +85,8 @@ export class ScriptedChannel implements Channel {
   readonly streams: ScriptedStream[] = [];
   readonly calls: ChannelCall[] = [];
   #isClosed = false;
-  answer: (call: ChannelCall, request: Uint8Array) => Promise<Buffer> = () => Promise.resolve(Buffer.alloc(0));
+  answer: (call: ChannelCall, request: Uint8Array) => Promise<Buffer> = () =>
+    Promise.resolve(Buffer.alloc(0));
 
   constructor(readonly endpoint: string) {}
 
@@ -96,10 +97,14 @@ export class ScriptedChannel implements Channel {
   ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
     this.dials++;
     const { endpoint } = this;
-    if (this.#isClosed || signal?.aborted === true) return Promise.reject(aborted(endpoint, signal));
+    if (this.#isClosed || signal?.aborted === true) {
+      return Promise.reject(aborted(endpoint, signal));
+    }
     if (this.state === 'up') return Promise.resolve();
     if (this.state === 'silent') return new Promise(() => undefined);
-    return Promise.reject(new ClientError('CLIENT_UNREACHABLE', 'refused', { endpoint, retryable: true }));
+    return Promise.reject(
+      new ClientError('CLIENT_UNREACHABLE', 'refused', { endpoint, retryable: true }),
+    );
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError } from '../../src/client/errors.js';
-import type { WatchOptions, WatchResponse, Watcher } from '../../src/client/types.js';
+import type { Watcher, WatchOptions, WatchResponse } from '../../src/client/types.js';
 import { ManualClock } from '../manual-clock.js';
 import { ScriptedChannel, type ScriptedStream } from './scripted-channel.js';
 
@@ -20,7 +20,9 @@ afterEach(() => client.close());
 
 /** Reads a watch until it ends. */
 class Reader {
-  /** The events of each response, such as `1:a 2:b`. A progress notification is only its revision. */
+  /**
+   * The events of each response, such as `1:a 2:b`. A progress notification is only its revision.
+   */
   readonly told: string[] = [];
   error: unknown = null;
   isOver = false;
@@ -44,7 +46,10 @@ function textOf({ events, header }: WatchResponse): string {
   return events.map(({ kv }) => `${kv.modRevision}:${kv.value.toString()}`).join(' ');
 }
 
-async function watching(options: WatchOptions = {}, key = 'k'): Promise<{ reader: Reader; stream: ScriptedStream }> {
+async function watching(
+  options: WatchOptions = {},
+  key = 'k',
+): Promise<{ reader: Reader; stream: ScriptedStream }> {
   const reader = new Reader(client.watch(key, options));
   await clock.run(0);
   return { reader, stream: one.newest };
@@ -53,14 +58,20 @@ async function watching(options: WatchOptions = {}, key = 'k'): Promise<{ reader
 const events = (...texts: readonly string[]): object =>
   texts.map((text) => {
     const [revision = '', value = ''] = text.split(':');
-    return { kv: { key: Buffer.from('k'), value: Buffer.from(value), mod_revision: Number(revision) } };
+    return {
+      kv: { key: Buffer.from('k'), value: Buffer.from(value), mod_revision: Number(revision) },
+    };
   });
 const created = (watchId: number, revision: number): object => ({
-  ...{ header: { revision }, watch_id: watchId, created: true },
+  header: { revision },
+  watch_id: watchId,
+  created: true,
 });
 /** The start revision of the last create request. */
 const startOf = (stream: ScriptedStream): unknown => {
-  const { create_request: create } = stream.look().at(-1) as { create_request: { start_revision?: number } };
+  const { create_request: create } = stream.look().at(-1) as {
+    create_request: { start_revision?: number };
+  };
   return create.start_revision ?? 0;
 };
 
@@ -179,7 +190,10 @@ test('a watch that the server rejects or cancels ends with the reason, without t
   await clock.run(0);
   assert.ok(reader.error instanceof ClientError);
   const { code, message, endpoint } = reader.error;
-  assert.deepEqual([code, message, endpoint], ['CLIENT_REJECTED', 'etcdserver: permission denied', 'one']);
+  assert.deepEqual(
+    [code, message, endpoint],
+    ['CLIENT_REJECTED', 'etcdserver: permission denied', 'one'],
+  );
   assert.equal(stream.isCanceled, true);
   await assert.rejects(reader.watch.created, { code: 'CLIENT_REJECTED' });
 });
@@ -213,7 +227,11 @@ test('closes the stream while the application does not read, and resumes without
   assert.equal(reader.told.length, revision - 5);
   assert.equal(startOf(other.newest), revision + 1);
   other.newest.reply(created(1, 99));
-  other.newest.reply({ header: { revision: 99 }, watch_id: 1, events: events(`${revision + 1}:again`) });
+  other.newest.reply({
+    header: { revision: 99 },
+    watch_id: 1,
+    events: events(`${revision + 1}:again`),
+  });
   await clock.run(0);
   assert.equal(reader.told.at(-1), `${revision + 1}:again`);
 });

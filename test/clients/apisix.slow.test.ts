@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { on, once } from 'node:events';
-import { request, type IncomingMessage } from 'node:http';
+import { type IncomingMessage, request } from 'node:http';
 import { test } from 'node:test';
 import { Cluster, program, TEST_TIMEOUT_MS } from '../cluster/harness.js';
 
 /*
- * Apache APISIX needs OpenResty. This test sends the requests of its etcd client, lua-resty-etcd 1.10.5: JSON without a
- * Content-Type, fields with their defaults, enum values as numbers, names in both spellings. It reads each message of a
- * watch from an HTTP chunk of its own.
+ * Apache APISIX needs OpenResty. This test sends the requests of its etcd client, lua-resty-etcd
+ * 1.10.5: JSON without a Content-Type, fields with their defaults, enum values as numbers, names in
+ * both spellings. It reads each message of a watch from an HTTP chunk of its own.
  */
 
 interface KeyValue {
@@ -32,8 +32,17 @@ interface Reply {
 const base64 = (text: string) => Buffer.from(text).toString('base64');
 /** Range requests contain them all. */
 const DEFAULTS = {
-  ...{ limit: 0, revision: 0, sort_order: 0, sort_target: 0, serializable: false, keys_only: false, count_only: false },
-  ...{ min_mod_revision: 0, max_mod_revision: 0, min_create_revision: 0, max_create_revision: 0 },
+  limit: 0,
+  revision: 0,
+  sort_order: 0,
+  sort_target: 0,
+  serializable: false,
+  keys_only: false,
+  count_only: false,
+  min_mod_revision: 0,
+  max_mod_revision: 0,
+  min_create_revision: 0,
+  max_create_revision: 0,
 };
 const ROUTES = { key: base64('/apisix/routes/'), range_end: base64('/apisix/routes0') };
 
@@ -51,7 +60,9 @@ async function call(endpoint: string, path: string, body: object): Promise<Reply
 }
 
 /** The messages of a watch, each from one HTTP chunk. */
-async function* messagesOf(watch: IncomingMessage): AsyncGenerator<NonNullable<Reply['result']>, undefined> {
+async function* messagesOf(
+  watch: IncomingMessage,
+): AsyncGenerator<NonNullable<Reply['result']>, undefined> {
   for await (const [chunk] of on(watch, 'data', { close: ['close'] }) as AsyncIterable<[Buffer]>) {
     yield (JSON.parse(chunk.toString()) as Reply).result ?? {};
   }
@@ -77,14 +88,26 @@ test('APISIX stores, reads and watches its routes', { timeout: TEST_TIMEOUT_MS }
   const create_request = { ...ROUTES, start_revision, progress_notify: true };
   const watch = messagesOf(await send(first, '/watch', { create_request }));
   assert.equal((await watch.next()).value?.created, true);
-  const isCurrent = { key, target: 'MOD', result: 'EQUAL', mod_revision: routes.kvs?.[1]?.mod_revision };
-  const change = { compare: [isCurrent], success: [{ requestPut: { key, value: base64('{"uri":"/b"}') } }] };
+  const isCurrent = {
+    key,
+    target: 'MOD',
+    result: 'EQUAL',
+    mod_revision: routes.kvs?.[1]?.mod_revision,
+  };
+  const change = {
+    compare: [isCurrent],
+    success: [{ requestPut: { key, value: base64('{"uri":"/b"}') } }],
+  };
   assert.equal((await call(second, '/kv/txn', change)).succeeded, true);
   assert.notEqual((await call(second, '/kv/txn', change)).succeeded, true);
   assert.equal((await watch.next()).value?.events?.[0]?.kv.key, key);
 
   const { ID } = await call(first, '/lease/grant', { TTL: 60, ID: 0 });
-  await call(second, '/kv/put', { key: base64('/apisix/data_plane/server_info/1'), value, lease: ID });
+  await call(second, '/kv/put', {
+    key: base64('/apisix/data_plane/server_info/1'),
+    value,
+    lease: ID,
+  });
   assert.equal((await call(second, '/lease/keepalive', { ID })).result?.TTL, '60');
 
   // Each member has the same history, so the watch continues on another one.

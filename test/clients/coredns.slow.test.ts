@@ -23,7 +23,9 @@ test('CoreDNS answers from the cluster while each member is killed once', option
   });
   t.after(() => process.kill(-(dns.pid ?? 0)));
   const endpoints = cluster.endpoints.map((endpoint) => `http://${endpoint}`).join(' ');
-  dns.stdin.end(`example.org {\n  etcd {\n    path /skydns\n    endpoint ${endpoints}\n  }\n  errors\n}\n`);
+  dns.stdin.end(
+    `example.org {\n  etcd {\n    path /skydns\n    endpoint ${endpoints}\n  }\n  errors\n}\n`,
+  );
 
   const resolver = new Resolver({ timeout: 2_000, tries: 1 });
   resolver.setServers([`127.0.0.1:${port}`]);

@@ -7,8 +7,9 @@ import { methods } from '../wire/etcd-messages.js';
 import { copyOf, missing } from './programs.js';
 
 /*
- * One program for each client library, in the folder of its language. It puts, reads, compares, locks and so on. Then it
- * watches `events/` and keeps a lease while each member is killed once. It must receive all events in order.
+ * One program for each client library, in the folder of its language. It puts, reads, compares,
+ * locks and so on. Then it watches `events/` and keeps a lease while each member is killed once. It
+ * must receive all events in order.
  */
 
 const python = (script: string) =>
@@ -16,9 +17,24 @@ const python = (script: string) =>
 
 const libraries = [
   { name: 'Go: clientv3 3.7.1', folder: 'go', needs: ['go'], command: 'go run .' },
-  { name: 'Go: clientv3 3.5.36', folder: 'go', needs: ['go'], command: 'go run -modfile=go-3.5.mod .' },
-  { name: 'Python: aetcd 1.0.0', folder: 'python', needs: ['python3'], command: python('aetcd_client.py') },
-  { name: 'Python: etcd3gw 2.8.0', folder: 'python', needs: ['python3'], command: python('etcd3gw_client.py') },
+  {
+    name: 'Go: clientv3 3.5.36',
+    folder: 'go',
+    needs: ['go'],
+    command: 'go run -modfile=go-3.5.mod .',
+  },
+  {
+    name: 'Python: aetcd 1.0.0',
+    folder: 'python',
+    needs: ['python3'],
+    command: python('aetcd_client.py'),
+  },
+  {
+    name: 'Python: etcd3gw 2.8.0',
+    folder: 'python',
+    needs: ['python3'],
+    command: python('etcd3gw_client.py'),
+  },
 ];
 
 for (const { name, folder, needs, command } of libraries) {

@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { callOnce, Cluster, program, type MemberProcess } from '../cluster/harness.js';
+import { callOnce, Cluster, type MemberProcess, program } from '../cluster/harness.js';
 import { auth } from '../wire/etcd-messages.js';
 import { LEASE_TTL_MS, PatroniCluster, type PatroniNode } from './patroni.js';
 import { missing } from './programs.js';
 
 /*
- * Patroni keeps one of several PostgreSQL servers writable: the one that owns a key with a lease. When the lease expires,
- * another server takes over. So the database must notice nothing while a member of raftkv is down.
+ * Patroni keeps one of several PostgreSQL servers writable: the one that owns a key with a lease.
+ * When the lease expires, another server takes over. So the database must notice nothing while a
+ * member of raftkv is down.
  */
 
 const PATRONI = '4.1.5';
@@ -28,7 +29,10 @@ before(async () => {
 
 after(() => cluster?.destroy());
 
-/** Adds the user of Patroni, who may read and write the keys that Patroni uses by default, and enables authentication. */
+/**
+ * Adds the user of Patroni, who may read and write the keys that Patroni uses by default, and
+ * enables authentication.
+ */
 async function addUser(port: number): Promise<void> {
   await callOnce(port, auth.roleAdd, { name: 'patroni' });
   const perm = { permType: 2, key: '/service/', range_end: '/service0' };
@@ -53,9 +57,13 @@ async function leaderOfCluster(): Promise<MemberProcess> {
 }
 
 /** The timeline changes with each promotion. */
-const timelineOf = (primary: PatroniNode) => primary.query('SELECT timeline_id FROM pg_control_checkpoint()');
+const timelineOf = (primary: PatroniNode) =>
+  primary.query('SELECT timeline_id FROM pg_control_checkpoint()');
 
-/** Writes to the primary while the cluster has a fault for longer than the lease lives. All writes must succeed. */
+/**
+ * Writes to the primary while the cluster has a fault for longer than the lease lives. All writes
+ * must succeed.
+ */
 async function assertPrimaryStays(primary: PatroniNode): Promise<void> {
   const timeline = await timelineOf(primary);
   const writer = primary.repeat('INSERT INTO writes DEFAULT VALUES');
@@ -103,20 +111,34 @@ test('patronictl changes the configuration of both servers', options, async () =
 test('a planned switchover makes the replica the primary', options, async () => {
   const primary = await patroni.healthy();
   const replica = patroni.replicaOf(primary);
-  await patroni.control('switchover', '--force', '--leader', primary.name, '--candidate', replica.name);
+  await patroni.control(
+    'switchover',
+    '--force',
+    '--leader',
+    primary.name,
+    '--candidate',
+    replica.name,
+  );
   assert.equal(await patroni.healthy(), replica);
 });
 
-test('the replica takes over when the primary is killed, and no write is lost', options, async () => {
-  const primary = await patroni.healthy();
-  const replica = patroni.replicaOf(primary);
-  const rows = await primary.query('SELECT count(*) FROM writes');
-  await primary.kill();
-  await patroni.until('the replica is the primary', (members) =>
-    members.some(({ name, role, state }) => name === replica.name && role === 'leader' && state === 'running'),
-  );
-  assert.equal(await replica.query('SELECT count(*) FROM writes'), rows);
-  await replica.query('INSERT INTO writes DEFAULT VALUES');
-  primary.start();
-  assert.equal(await patroni.healthy(), replica);
-});
+test(
+  'the replica takes over when the primary is killed, and no write is lost',
+  options,
+  async () => {
+    const primary = await patroni.healthy();
+    const replica = patroni.replicaOf(primary);
+    const rows = await primary.query('SELECT count(*) FROM writes');
+    await primary.kill();
+    await patroni.until('the replica is the primary', (members) =>
+      members.some(
+        ({ name, role, state }) =>
+          name === replica.name && role === 'leader' && state === 'running',
+      ),
+    );
+    assert.equal(await replica.query('SELECT count(*) FROM writes'), rows);
+    await replica.query('INSERT INTO writes DEFAULT VALUES');
+    primary.start();
+    assert.equal(await patroni.healthy(), replica);
+  },
+);

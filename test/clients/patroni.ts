@@ -1,6 +1,15 @@
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chownSync,
+  closeSync,
+  existsSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,7 +38,9 @@ function idOf(option: string): number {
 
 /** The folder of initdb, pg_rewind and others. Debian has only some of them in the PATH. */
 function postgresFolder(): string {
-  return dirname(spawnSync('sh', ['-c', 'realpath $(command -v postgres)'], { encoding: 'utf8' }).stdout.trim());
+  return dirname(
+    spawnSync('sh', ['-c', 'realpath $(command -v postgres)'], { encoding: 'utf8' }).stdout.trim(),
+  );
 }
 
 /** Two PostgreSQL servers with Patroni, which stores its state in `endpoints`. */
@@ -50,8 +61,16 @@ export class PatroniCluster {
     if (user.uid !== undefined) chownSync(directory, user.uid, user.gid);
     const cluster = new PatroniCluster(directory, { ...process.env, HOME: directory });
     await cluster.#run('python3', '-m', 'venv', 'python');
-    await cluster.#run('python/bin/pip', 'install', '--quiet', `patroni[etcd3]==${version}`, 'psycopg[binary]');
-    for (const name of ['pg1', 'pg2']) cluster.nodes.push(await PatroniNode.start(name, cluster, etcd3));
+    await cluster.#run(
+      'python/bin/pip',
+      'install',
+      '--quiet',
+      `patroni[etcd3]==${version}`,
+      'psycopg[binary]',
+    );
+    for (const name of ['pg1', 'pg2']) {
+      cluster.nodes.push(await PatroniNode.start(name, cluster, etcd3));
+    }
     return cluster;
   }
 
@@ -81,7 +100,11 @@ export class PatroniCluster {
   }
 
   /** Waits until `isSo` holds for the members of the cluster as Patroni reports them. */
-  async until(what: string, isSo: (members: readonly Member[]) => boolean, timeoutMs = 90_000): Promise<Member[]> {
+  async until(
+    what: string,
+    isSo: (members: readonly Member[]) => boolean,
+    timeoutMs = 90_000,
+  ): Promise<Member[]> {
     const deadline = performance.now() + timeoutMs;
     for (;;) {
       const members = await this.members();
@@ -127,10 +150,18 @@ export class PatroniNode {
     const settings = {
       scope: SCOPE,
       name,
-      restapi: { listen: `127.0.0.1:${node.apiPort}`, connect_address: `127.0.0.1:${node.apiPort}` },
+      restapi: {
+        listen: `127.0.0.1:${node.apiPort}`,
+        connect_address: `127.0.0.1:${node.apiPort}`,
+      },
       etcd3,
       bootstrap: {
-        dcs: { ttl: LEASE_TTL_MS / 1_000, loop_wait: 10, retry_timeout: 10, postgresql: { use_pg_rewind: true } },
+        dcs: {
+          ttl: LEASE_TTL_MS / 1_000,
+          loop_wait: 10,
+          retry_timeout: 10,
+          postgresql: { use_pg_rewind: true },
+        },
         initdb: ['data-checksums', { encoding: 'UTF8' }], // pg_rewind needs checksums
       },
       postgresql: {
@@ -139,7 +170,10 @@ export class PatroniNode {
         bin_dir: postgresFolder(),
         data_dir: join(cluster.directory, name),
         pgpass: join(cluster.directory, `${name}.pgpass`),
-        pg_hba: ['host all all 127.0.0.1/32 scram-sha-256', 'host replication replicator 127.0.0.1/32 scram-sha-256'],
+        pg_hba: [
+          'host all all 127.0.0.1/32 scram-sha-256',
+          'host replication replicator 127.0.0.1/32 scram-sha-256',
+        ],
         parameters: { unix_socket_directories: '' },
         authentication: {
           superuser: { username: 'postgres', password: PASSWORD },

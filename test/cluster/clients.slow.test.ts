@@ -14,7 +14,8 @@ import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harnes
 import { freeBasePort } from './ports.js';
 
 /*
- * What users and their tools do with a cluster: the commands of the README, etcdctl, monitoring and tracing.
+ * What users and their tools do with a cluster: the commands of the README, etcdctl, monitoring and
+ * tracing.
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
@@ -27,8 +28,11 @@ before(async () => {
   collector = await OtlpReceiver.start();
   const address = `127.0.0.1:${collector.port}`;
   const extraArgs = [
-    ...['--enable-distributed-tracing', '--distributed-tracing-address', address],
-    ...['--distributed-tracing-instance-id=n1', '--distributed-tracing-sampling-rate=1000000'],
+    '--enable-distributed-tracing',
+    '--distributed-tracing-address',
+    address,
+    '--distributed-tracing-instance-id=n1',
+    '--distributed-tracing-sampling-rate=1000000',
   ];
   cluster = await Cluster.start({ program: 'raftkv', members: 3, extraArgs });
 });
@@ -52,13 +56,19 @@ test('the commands of the README work', options, async (t) => {
     const shell = new Running(['-c', script], { RAFTKV_ENDPOINTS: endpoints }, { program: ['sh'] });
     t.after(() => shell.kill());
     await shell.said(/\S/);
-    if (!command.includes('until Ctrl+C')) assert.equal(await shell.ended, 0, command + shell.stderr);
+    if (!command.includes('until Ctrl+C')) {
+      assert.equal(await shell.ended, 0, command + shell.stderr);
+    }
   }
 });
 
 test('npm start runs a cluster, and stops it on SIGTERM', options, async (t) => {
   assert.ok(commands.includes('npm ci && npm start'));
-  const args = ['--members=1', `--base-port=${await freeBasePort()}`, `--data-dir=${join(cluster.directory, 'dev')}`];
+  const args = [
+    '--members=1',
+    `--base-port=${await freeBasePort()}`,
+    `--data-dir=${join(cluster.directory, 'dev')}`,
+  ];
   // Without the script that builds the program before.
   const npm = ['npm', `--prefix=${root}`, 'start', '--ignore-scripts', '--'] as const;
   const started = new Running(args, {}, { program: [...npm] });
@@ -71,11 +81,16 @@ test('npm start runs a cluster, and stops it on SIGTERM', options, async (t) => 
 test('etcdctl of every installed release works', options, async () => {
   for (const [release, folder] of etcdReleases()) {
     const etcdctl = async (...args: string[]): Promise<string> => {
-      const ran = await run(join(folder, 'etcdctl'), ['--endpoints', cluster.endpoints.join(), ...args]);
+      const ran = await run(join(folder, 'etcdctl'), [
+        '--endpoints',
+        cluster.endpoints.join(),
+        ...args,
+      ]);
       assert.equal(ran.code, 0, `etcdctl ${release} ${args.join(' ')}: ${ran.stderr}`);
       return ran.stdout;
     };
-    const [, lease = ''] = /^lease (\w+) granted/.exec(await etcdctl('lease', 'grant', '600')) ?? [];
+    const [, lease = ''] =
+      /^lease (\w+) granted/.exec(await etcdctl('lease', 'grant', '600')) ?? [];
     for (const [expected, ...args] of [
       [/^OK\n$/, 'put', 'key', release, `--lease=${lease}`],
       [new RegExp(`^key\n${release}\n$`), 'get', 'key'],
@@ -107,31 +122,43 @@ test("every member has the metrics that etcd's dashboards and alerts use", optio
   for (const { clientPort } of cluster.members) {
     await callOnce(clientPort, methods.put, { key: 'measured' });
     const metrics = await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text();
-    for (const name of MIXIN.trim().split(/\s+/)) assert.match(metrics, new RegExp(`^${name}[{ ]`, 'm'));
+    for (const name of MIXIN.trim().split(/\s+/)) {
+      assert.match(metrics, new RegExp(`^${name}[{ ]`, 'm'));
+    }
     assert.match(metrics, /^etcd_server_has_leader 1$/m);
-    assert.match(metrics, /^grpc_server_handled_total\{grpc_code="OK",grpc_method="Put".*\} [1-9]/m);
+    assert.match(
+      metrics,
+      /^grpc_server_handled_total\{grpc_code="OK",grpc_method="Put".*\} [1-9]/m,
+    );
     leaders += Number(/^etcd_server_is_leader (\d)$/m.exec(metrics)?.[1]);
   }
   assert.equal(leaders, 1);
 });
 
-test('sends the traces of etcd to a collector, as children of the traces of clients', options, async () => {
-  const [traceId, parentId] = ['0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'];
-  const { clientPort } = cluster.members[0] as MemberProcess;
-  const metadata = new Metadata();
-  metadata.set('traceparent', `00-${traceId}-${parentId}-01`);
-  const client = new Client(`127.0.0.1:${clientPort}`, credentials.createInsecure());
-  const bytes = (message: Buffer): Buffer => message;
-  const put = Buffer.from('\x0a\x06traced');
-  await new Promise((resolve) => {
-    client.makeUnaryRequest(methods.put.path, bytes, bytes, put, metadata, resolve);
-  });
-  client.close();
+test(
+  'sends the traces of etcd to a collector, as children of the traces of clients',
+  options,
+  async () => {
+    const [traceId, parentId] = ['0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'];
+    const { clientPort } = cluster.members[0] as MemberProcess;
+    const metadata = new Metadata();
+    metadata.set('traceparent', `00-${traceId}-${parentId}-01`);
+    const client = new Client(`127.0.0.1:${clientPort}`, credentials.createInsecure());
+    const bytes = (message: Buffer): Buffer => message;
+    const put = Buffer.from('\x0a\x06traced');
+    await new Promise((resolve) => {
+      client.makeUnaryRequest(methods.put.path, bytes, bytes, put, metadata, resolve);
+    });
+    client.close();
 
-  const find = () => collector.spans.find((span) => span.name === 'etcdserverpb.KV/Put' && span.traceId === traceId);
-  await until('the collector has the span', () => find() !== undefined);
-  const call = find()!;
-  assert.equal(call.parentId, parentId);
-  assert.equal(call.attributes['rpc.response.status_code'], 'OK');
-  assert.deepEqual(call.resource, { 'service.name': 'etcd', 'service.instance.id': 'n1' });
-});
+    const find = () =>
+      collector.spans.find(
+        (span) => span.name === 'etcdserverpb.KV/Put' && span.traceId === traceId,
+      );
+    await until('the collector has the span', () => find() !== undefined);
+    const call = find()!;
+    assert.equal(call.parentId, parentId);
+    assert.equal(call.attributes['rpc.response.status_code'], 'OK');
+    assert.deepEqual(call.resource, { 'service.name': 'etcd', 'service.instance.id': 'n1' });
+  },
+);

@@ -2,7 +2,14 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { COMMAND_VERSION } from '../../src/kv/commands.js';
 import { methods } from '../wire/etcd-messages.js';
-import { callOnce, Cluster, electionTimeoutMs, isInstalled, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import {
+  callOnce,
+  Cluster,
+  electionTimeoutMs,
+  isInstalled,
+  type MemberProcess,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 import { patch, release } from './releases.js';
 
 const NEXT = COMMAND_VERSION + 1;
@@ -25,7 +32,10 @@ async function commandVersionAt(member: MemberProcess): Promise<number> {
 
 async function untilAll(version: number): Promise<void> {
   for (const member of cluster.members) {
-    await member.until(`uses version ${version}`, async () => (await commandVersionAt(member)) === version);
+    await member.until(
+      `uses version ${version}`,
+      async () => (await commandVersionAt(member)) === version,
+    );
   }
 }
 
@@ -48,11 +58,15 @@ test(
       assert.equal(await member.ended(), 3, member.log);
       assert.match(
         member.log,
-        new RegExp(`uses commands of version ${NEXT}, this build understands them up to version ${COMMAND_VERSION}`),
+        new RegExp(
+          `uses commands of version ${NEXT}, this build understands them up to version ${COMMAND_VERSION}`,
+        ),
       );
     };
     const compact = (revision: number) => callOnce(first.clientPort, methods.compact, { revision });
-    for (let i = 0; i < 5; i++) await callOnce(first.clientPort, methods.put, { key: 'key', value: `${i}` });
+    for (let i = 0; i < 5; i++) {
+      await callOnce(first.clientPort, methods.put, { key: 'key', value: `${i}` });
+    }
 
     for (const member of [first, second]) {
       await member.terminate();

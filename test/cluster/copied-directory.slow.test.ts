@@ -3,11 +3,14 @@ import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { methods } from '../wire/etcd-messages.js';
-import { assertMembersEqual } from './writers.js';
 import { callOnce, Cluster, isInstalled, MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
+import { assertMembersEqual } from './writers.js';
 
-const options = { skip: !isInstalled('raftkv') && 'build it first: npm run build', timeout: TEST_TIMEOUT_MS };
+const options = {
+  skip: !isInstalled('raftkv') && 'build it first: npm run build',
+  timeout: TEST_TIMEOUT_MS,
+};
 const RUNS_NO_MORE = 3;
 
 let cluster: Cluster;
@@ -20,7 +23,10 @@ afterEach(async () => {
 });
 
 /** Copies the data directory of a member and starts the copy with the same flags. */
-function copyOf(member: MemberProcess, ports = { client: member.clientPort, peer: 0 }): MemberProcess {
+function copyOf(
+  member: MemberProcess,
+  ports = { client: member.clientPort, peer: 0 },
+): MemberProcess {
   const dataDir = join(cluster.directory, 'copy');
   cpSync(member.dataDir, dataDir, { recursive: true });
   const { client, peer } = ports;
@@ -46,7 +52,10 @@ test('a copy of a data directory that is in use stops without voting', options, 
   copy.start();
   assert.equal(await copy.ended(), RUNS_NO_MORE);
   assert.match(copy.log, /MEMBER_DATA_COPIED.*the cluster knows a later start of this member/);
-  assert.equal((await callOnce(leader.clientPort, methods.status, {}))['raftTerm'], before['raftTerm']);
+  assert.equal(
+    (await callOnce(leader.clientPort, methods.status, {}))['raftTerm'],
+    before['raftTerm'],
+  );
   await callOnce(member.clientPort, methods.put, { key: 'a', value: 'the original serves' });
 
   // The original may restart any number of times.
@@ -56,21 +65,28 @@ test('a copy of a data directory that is in use stops without voting', options, 
   await assertMembersEqual(cluster);
 });
 
-test('after a copy of a data directory has started, the original does not start again', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
-  const [member] = (await cluster.followers()) as [MemberProcess];
-  await member.kill();
-  copy = copyOf(member);
-  copy.start();
-  await cluster.memberReady(copy);
-  await callOnce(copy.clientPort, methods.put, { key: 'a', value: 'the folder was moved' });
-  await copy.kill();
+test(
+  'after a copy of a data directory has started, the original does not start again',
+  options,
+  async () => {
+    cluster = await Cluster.start({ program: 'raftkv', members: 3 });
+    const [member] = (await cluster.followers()) as [MemberProcess];
+    await member.kill();
+    copy = copyOf(member);
+    copy.start();
+    await cluster.memberReady(copy);
+    await callOnce(copy.clientPort, methods.put, { key: 'a', value: 'the folder was moved' });
+    await copy.kill();
 
-  member.start();
-  assert.equal(await member.ended(), RUNS_NO_MORE);
-  assert.match(member.log, /MEMBER_DATA_COPIED.*this data directory is a copy, or was put back/);
-  await callOnce((await cluster.leader()).clientPort, methods.put, { key: 'b', value: 'two of three serve' });
-});
+    member.start();
+    assert.equal(await member.ended(), RUNS_NO_MORE);
+    assert.match(member.log, /MEMBER_DATA_COPIED.*this data directory is a copy, or was put back/);
+    await callOnce((await cluster.leader()).clientPort, methods.put, {
+      key: 'b',
+      value: 'two of three serve',
+    });
+  },
+);
 
 test(
   'a member with an older copy of its data elects no leader with a peer that knows its later start',
@@ -97,7 +113,9 @@ test(
     await restored.logs(/campaigning/);
     witness.start();
     const read = async (member: MemberProcess): Promise<string | null> => {
-      const reply = await callOnce(member.clientPort, methods.range, { key: 'a' }, 1_000).catch(() => null);
+      const reply = await callOnce(member.clientPort, methods.range, { key: 'a' }, 1_000).catch(
+        () => null,
+      );
       const [kv] = (reply?.['kvs'] ?? []) as { readonly value: Buffer }[];
       return kv ? kv.value.toString() : null;
     };

@@ -6,11 +6,21 @@ import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
-import { callOnce, Cluster, type MemberProcess, electionTimeoutMs, program, TEST_TIMEOUT_MS } from './harness.js';
+import {
+  callOnce,
+  Cluster,
+  electionTimeoutMs,
+  type MemberProcess,
+  program,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 import { Writers } from './writers.js';
 
 const CORRUPT = 2n;
-const raftkvOnly = { timeout: TEST_TIMEOUT_MS, skip: program === 'etcd' && 'it finds this in its own way' };
+const raftkvOnly = {
+  timeout: TEST_TIMEOUT_MS,
+  skip: program === 'etcd' && 'it finds this in its own way',
+};
 let cluster: Cluster;
 
 before(async () => {
@@ -22,8 +32,11 @@ before(async () => {
       program === 'etcd'
         ? []
         : [
-            ...['--experimental-corrupt-check-time', '500ms', '--compact-hash-check-enabled'],
-            ...['--compact-hash-check-time=1s', '--log-level=debug'],
+            '--experimental-corrupt-check-time',
+            '500ms',
+            '--compact-hash-check-enabled',
+            '--compact-hash-check-time=1s',
+            '--log-level=debug',
           ],
   });
 });
@@ -42,9 +55,20 @@ async function alter(member: MemberProcess, key: string): Promise<void> {
       if (!change) continue;
       const kv = decodeKeyValue(change.kv);
       const wrong = Buffer.from('not what was put');
-      const record = encodeKeyValue(kv.key, kv.createRevision, kv.modRevision, kv.version, wrong, kv.lease);
-      const value = encodeChunk(changes.map((one) => (one === change ? { ...one, kv: record } : one)));
-      await store.write([null, value].map((next) => ({ table: 'revision', key: name, value: next })));
+      const record = encodeKeyValue(
+        kv.key,
+        kv.createRevision,
+        kv.modRevision,
+        kv.version,
+        wrong,
+        kv.lease,
+      );
+      const value = encodeChunk(
+        changes.map((one) => (one === change ? { ...one, kv: record } : one)),
+      );
+      await store.write(
+        [null, value].map((next) => ({ table: 'revision', key: name, value: next })),
+      );
       altered++;
     }
   }
@@ -63,7 +87,8 @@ async function idOf(member: MemberProcess): Promise<bigint> {
   return (status['header'] as Decoded)['member_id'] as bigint;
 }
 
-const comparisons = (member: MemberProcess) => member.log.split('finished peer corruption check').length - 1;
+const comparisons = (member: MemberProcess) =>
+  member.log.split('finished peer corruption check').length - 1;
 
 test(
   '--experimental-corrupt-check-time finds no difference under load and during compactions',
@@ -74,8 +99,12 @@ test(
     const begun = comparisons(leader);
     for (let count = 0; count < 3 || comparisons(leader) < begun + 4; count++) {
       await writers.progress(100);
-      const { header } = (await callOnce(leader.clientPort, methods.range, { key: 'any' })) as { header: Decoded };
-      await callOnce(leader.clientPort, methods.compact, { revision: (header['revision'] as bigint) - 5n });
+      const { header } = (await callOnce(leader.clientPort, methods.range, { key: 'any' })) as {
+        header: Decoded;
+      };
+      await callOnce(leader.clientPort, methods.compact, {
+        revision: (header['revision'] as bigint) - 5n,
+      });
     }
     await writers.stop();
     assert.deepEqual(await alarms(leader), []);
@@ -83,9 +112,13 @@ test(
 );
 
 test('--initial-corrupt-check stops a member with altered data', raftkvOnly, async () => {
-  await callOnce((await cluster.leader()).clientPort, methods.put, { key: 'altered', value: 'as it was put' });
+  await callOnce((await cluster.leader()).clientPort, methods.put, {
+    key: 'altered',
+    value: 'as it was put',
+  });
   const [member] = (await cluster.followers()) as [MemberProcess];
-  await callOnce(member.clientPort, methods.range, { key: 'altered' }); // the member has applied the put by now
+  // The member has applied the put by now.
+  await callOnce(member.clientPort, methods.range, { key: 'altered' });
   assert.equal(await member.terminate(), 0);
   await alter(member, 'altered');
   member.start(['--initial-corrupt-check']);

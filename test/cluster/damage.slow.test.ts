@@ -1,11 +1,18 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { zeroFirstFilter } from '../storage/fixtures.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
-import { callOnce, Cluster, type MemberProcess, electionTimeoutMs, program, TEST_TIMEOUT_MS } from './harness.js';
+import {
+  callOnce,
+  Cluster,
+  electionTimeoutMs,
+  type MemberProcess,
+  program,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 
 const raftkvOnly = { timeout: TEST_TIMEOUT_MS, skip: program === 'etcd' && 'its files are others' };
 /** After this exit code systemd starts the member again. */
@@ -17,10 +24,17 @@ const valueOf = (key: string) => `value of ${key}, `.repeat(10);
 async function clusterWithKey(t: TestContext, members: number): Promise<Cluster> {
   const cluster = await Cluster.start({ program, members, electionTimeoutMs });
   t.after(() => cluster.destroy());
-  await callOnce(cluster.members[0]!.clientPort, methods.put, { key: 'key', value: valueOf('key') });
+  await callOnce(cluster.members[0]!.clientPort, methods.put, {
+    key: 'key',
+    value: valueOf('key'),
+  });
   // So the key is not in the same block of a table as the records that every start looks up.
-  await callOnce(cluster.members[0]!.clientPort, methods.put, { key: 'large', value: 'v'.repeat(10_000) });
-  // A restart moves data from LevelDB's log into tables, which are read again for every value that is not cached.
+  await callOnce(cluster.members[0]!.clientPort, methods.put, {
+    key: 'large',
+    value: 'v'.repeat(10_000),
+  });
+  // A restart moves data from LevelDB's log into tables, which are read again for every value that
+  // is not cached.
   for (const member of cluster.members) await read(member, 'key');
   await Promise.all(cluster.members.map((member) => member.terminate()));
   for (const member of cluster.members) member.start();
@@ -44,7 +58,11 @@ function damage(member: MemberProcess, key: string): void {
   assert.ok(found > 0, `${key} is in no table of ${member.name}`);
 }
 
-async function read(member: MemberProcess, key: string, serializable = false): Promise<string | undefined> {
+async function read(
+  member: MemberProcess,
+  key: string,
+  serializable = false,
+): Promise<string | undefined> {
   const { kvs } = await callOnce(member.clientPort, methods.range, { key, serializable });
   return ((kvs as Decoded[])[0]?.['value'] as Buffer | undefined)?.toString();
 }
@@ -56,36 +74,48 @@ async function stopsAtDamage(member: MemberProcess): Promise<void> {
   assert.match(member.log, /start the member again.*MEMBER_DATA_DAMAGED/);
 }
 
-test('two of three members stop at damaged data, and receive snapshots after a restart', raftkvOnly, async (t) => {
-  const cluster = await clusterWithKey(t, 3);
-  const damaged = [await cluster.leader(), (await cluster.followers())[0]!];
-  for (const member of damaged) await stopsAtDamage(member);
-  for (const member of damaged) member.start();
-  await cluster.ready();
-  for (const member of damaged) {
-    assert.equal(await read(member, 'key'), valueOf('key'));
+test(
+  'two of three members stop at damaged data, and receive snapshots after a restart',
+  raftkvOnly,
+  async (t) => {
+    const cluster = await clusterWithKey(t, 3);
+    const damaged = [await cluster.leader(), (await cluster.followers())[0]!];
+    for (const member of damaged) await stopsAtDamage(member);
+    for (const member of damaged) member.start();
+    await cluster.ready();
+    for (const member of damaged) {
+      assert.equal(await read(member, 'key'), valueOf('key'));
+      await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
+    }
+  },
+);
+
+test(
+  'a member that a damaged filter has stopped while it applied a put gets a snapshot',
+  raftkvOnly,
+  async (t) => {
+    const cluster = await clusterWithKey(t, 3);
+    const [leader, member] = [await cluster.leader(), (await cluster.followers())[0]!];
+    zeroFirstFilter(join(member.dataDir, 'kv-0'));
+    await callOnce(leader.clientPort, methods.put, { key: 'key', value: 'new', prev_kv: true });
+    assert.equal(await member.ended(), FAILED);
+    member.start();
+    await cluster.memberReady(member);
     await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
-  }
-});
+    assert.equal(await read(member, 'key'), 'new');
+    assert.ok(!readdirSync(member.dataDir).includes('kv-0'));
+  },
+);
 
-test('a member that a damaged filter has stopped while it applied a put gets a snapshot', raftkvOnly, async (t) => {
-  const cluster = await clusterWithKey(t, 3);
-  const [leader, member] = [await cluster.leader(), (await cluster.followers())[0]!];
-  zeroFirstFilter(join(member.dataDir, 'kv-0'));
-  await callOnce(leader.clientPort, methods.put, { key: 'key', value: 'new', prev_kv: true });
-  assert.equal(await member.ended(), FAILED);
-  member.start();
-  await cluster.memberReady(member);
-  await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
-  assert.equal(await read(member, 'key'), 'new');
-  assert.ok(!readdirSync(member.dataDir).includes('kv-0'));
-});
-
-test('a single member with damaged data keeps them, and does not start again', raftkvOnly, async (t) => {
-  const [member] = (await clusterWithKey(t, 1)).members as [MemberProcess];
-  await stopsAtDamage(member);
-  member.start();
-  assert.equal(await member.ended(), UNUSABLE_DATA);
-  assert.match(member.log, /kv-0: the value of key \w+ is damaged.*STORAGE_DAMAGE/);
-  assert.ok(readdirSync(member.dataDir).includes('kv-0'));
-});
+test(
+  'a single member with damaged data keeps them, and does not start again',
+  raftkvOnly,
+  async (t) => {
+    const [member] = (await clusterWithKey(t, 1)).members as [MemberProcess];
+    await stopsAtDamage(member);
+    member.start();
+    assert.equal(await member.ended(), UNUSABLE_DATA);
+    assert.match(member.log, /kv-0: the value of key \w+ is damaged.*STORAGE_DAMAGE/);
+    assert.ok(readdirSync(member.dataDir).includes('kv-0'));
+  },
+);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { raftkv } from '../cli/raftkv.js';
 import { changeInTable, changeInWriteAheadLog } from '../storage/fixtures.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -30,62 +30,83 @@ async function killedMember(t: TestContext) {
   const backup = join(cluster.directory, 'backup.db');
   const save = () => raftkv(['snapshot', 'save', backup, '--data-dir', member.dataDir]);
   const savedKeys = async (): Promise<unknown> =>
-    Reflect.get(JSON.parse((await raftkv(['snapshot', 'status', backup, '-w', 'json'])).stdout) as object, 'totalKey');
+    Reflect.get(
+      JSON.parse((await raftkv(['snapshot', 'status', backup, '-w', 'json'])).stdout) as object,
+      'totalKey',
+    );
   return { cluster, member, log: join(member.dataDir, 'raft'), backup, save, savedKeys };
 }
 
-const filesOf = (database: string) => readdirSync(database).map((name) => [name, readFileSync(join(database, name))]);
+const filesOf = (database: string) =>
+  readdirSync(database).map((name) => [name, readFileSync(join(database, name))]);
 
-test('a member with damage near the end of its log does not start; the rest can be restored', options, async (t) => {
-  const { cluster, member, log, backup, save } = await killedMember(t);
-  changeInWriteAheadLog(log, valueOf(KEYS - 10));
-  const files = filesOf(log);
-  member.start();
-  assert.equal(await member.ended(), UNUSABLE_DATA);
-  assert.match(member.log, /at least 9 more follow it, so acknowledged writes would be lost/);
+test(
+  'a member with damage near the end of its log does not start; the rest can be restored',
+  options,
+  async (t) => {
+    const { cluster, member, log, backup, save } = await killedMember(t);
+    changeInWriteAheadLog(log, valueOf(KEYS - 10));
+    const files = filesOf(log);
+    member.start();
+    assert.equal(await member.ended(), UNUSABLE_DATA);
+    assert.match(member.log, /at least 9 more follow it, so acknowledged writes would be lost/);
 
-  const saved = await save();
-  assert.equal(saved.code, 0, saved.stderr);
-  assert.match(saved.stderr, /may lack acknowledged writes after revision 21: the end of the log/);
-  assert.deepEqual(filesOf(log), files);
+    const saved = await save();
+    assert.equal(saved.code, 0, saved.stderr);
+    assert.match(
+      saved.stderr,
+      /may lack acknowledged writes after revision 21: the end of the log/,
+    );
+    assert.deepEqual(filesOf(log), files);
 
-  rmSync(member.dataDir, { recursive: true });
-  const flags = ['--name', '--data-dir', '--initial-cluster', '--initial-advertise-peer-urls'];
-  const words = flags.flatMap((flag) => [flag, member.args[member.args.indexOf(flag) + 1]!]);
-  assert.equal((await raftkv(['snapshot', 'restore', backup, ...words])).code, 0);
-  member.start();
-  await cluster.ready();
-  const { count } = await callOnce(member.clientPort, methods.range, { key: 'key', range_end: 'kez' });
-  assert.equal(Number(count), KEYS - 10);
-});
+    rmSync(member.dataDir, { recursive: true });
+    const flags = ['--name', '--data-dir', '--initial-cluster', '--initial-advertise-peer-urls'];
+    const words = flags.flatMap((flag) => [flag, member.args[member.args.indexOf(flag) + 1]!]);
+    assert.equal((await raftkv(['snapshot', 'restore', backup, ...words])).code, 0);
+    member.start();
+    await cluster.ready();
+    const { count } = await callOnce(member.clientPort, methods.range, {
+      key: 'key',
+      range_end: 'kez',
+    });
+    assert.equal(Number(count), KEYS - 10);
+  },
+);
 
-test('snapshot save --data-dir needs the key space, but no old entries and no log', options, async (t) => {
-  const { cluster, member, log, backup, save, savedKeys } = await killedMember(t);
-  assert.deepEqual([(await save()).stderr, await savedKeys()], ['', KEYS]);
+test(
+  'snapshot save --data-dir needs the key space, but no old entries and no log',
+  options,
+  async (t) => {
+    const { cluster, member, log, backup, save, savedKeys } = await killedMember(t);
+    assert.deepEqual([(await save()).stderr, await savedKeys()], ['', KEYS]);
 
-  member.start();
-  await cluster.ready();
-  assert.match((await save()).stderr, /is in use by another process/);
-  await member.terminate();
-  changeInTable(log, valueOf(3));
-  member.start();
-  assert.equal(await member.ended(), UNUSABLE_DATA);
-  rmSync(backup);
-  assert.deepEqual([(await save()).stderr, await savedKeys()], ['', KEYS]);
+    member.start();
+    await cluster.ready();
+    assert.match((await save()).stderr, /is in use by another process/);
+    await member.terminate();
+    changeInTable(log, valueOf(3));
+    member.start();
+    assert.equal(await member.ended(), UNUSABLE_DATA);
+    rmSync(backup);
+    assert.deepEqual([(await save()).stderr, await savedKeys()], ['', KEYS]);
 
-  rmSync(log, { recursive: true });
-  rmSync(backup);
-  assert.match((await save()).stderr, /may lack acknowledged writes after revision 31: the log cannot be read/);
-  assert.equal(await savedKeys(), KEYS);
+    rmSync(log, { recursive: true });
+    rmSync(backup);
+    assert.match(
+      (await save()).stderr,
+      /may lack acknowledged writes after revision 31: the log cannot be read/,
+    );
+    assert.equal(await savedKeys(), KEYS);
 
-  rmSync(join(member.dataDir, 'kv-0'), { recursive: true });
-  rmSync(backup);
-  const refused = await save();
-  assert.notEqual(refused.code, 0);
-  assert.ok(refused.stderr.includes(member.dataDir), refused.stderr);
-  assert.equal(existsSync(backup), false);
-  assert.deepEqual(
-    readdirSync(cluster.directory).filter((name) => name.startsWith('backup')),
-    [],
-  );
-});
+    rmSync(join(member.dataDir, 'kv-0'), { recursive: true });
+    rmSync(backup);
+    const refused = await save();
+    assert.notEqual(refused.code, 0);
+    assert.ok(refused.stderr.includes(member.dataDir), refused.stderr);
+    assert.equal(existsSync(backup), false);
+    assert.deepEqual(
+      readdirSync(cluster.directory).filter((name) => name.startsWith('backup')),
+      [],
+    );
+  },
+);

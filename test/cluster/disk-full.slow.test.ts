@@ -9,7 +9,8 @@ import { SmallDisk } from './small-disk.js';
 import { assertMembersEqual, Writers } from './writers.js';
 
 /*
- * Members on a real file system that is full. test/member/disk-full.test.ts and disk-space.test.ts test the same without one.
+ * Members on a real file system that is full. test/member/disk-full.test.ts and disk-space.test.ts
+ * test the same without one.
  */
 
 const MIB = 1024 * 1024;
@@ -17,7 +18,10 @@ const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 const VALUE = Buffer.alloc(MIB, 'v');
 const LARGE = { key: 'large', range_end: 'largf' };
 
-/** A cluster whose first member has a small disk. The test is skipped where file systems may not be mounted. */
+/**
+ * A cluster whose first member has a small disk. The test is skipped where file systems may not be
+ * mounted.
+ */
 function onSmallDisk(
   title: string,
   members: number,
@@ -89,19 +93,25 @@ onSmallDisk(
   },
 );
 
-onSmallDisk('a start on a full disk removes the garbage of the member first', 1, async (cluster, disk, member) => {
-  await put(member, 'key', 'value');
-  await member.kill();
-  // The output of a merge, and a part of a snapshot. Neither frees enough alone.
-  mkdirSync(join(member.dataDir, 'kv-1'));
-  for (const name of ['kv-0', 'kv-1']) writeFileSync(join(member.dataDir, name, '000900.ldb'), Buffer.alloc(40 * MIB));
-  disk.fillUp(0);
-  member.start();
-  await cluster.ready();
-  assert.doesNotMatch(member.log, /waiting for space/);
-  const { kvs } = await callOnce(member.clientPort, methods.range, { key: 'key' });
-  assert.equal((kvs as unknown[]).length, 1);
-});
+onSmallDisk(
+  'a start on a full disk removes the garbage of the member first',
+  1,
+  async (cluster, disk, member) => {
+    await put(member, 'key', 'value');
+    await member.kill();
+    // The output of a merge, and a part of a snapshot. Neither frees enough alone.
+    mkdirSync(join(member.dataDir, 'kv-1'));
+    for (const name of ['kv-0', 'kv-1']) {
+      writeFileSync(join(member.dataDir, name, '000900.ldb'), Buffer.alloc(40 * MIB));
+    }
+    disk.fillUp(0);
+    member.start();
+    await cluster.ready();
+    assert.doesNotMatch(member.log, /waiting for space/);
+    const { kvs } = await callOnce(member.clientPort, methods.range, { key: 'key' });
+    assert.equal((kvs as unknown[]).length, 1);
+  },
+);
 
 onSmallDisk(
   'a write that fails stops the member, and no acknowledged write is lost',
@@ -110,10 +120,16 @@ onSmallDisk(
     await put(member, 'large before');
     disk.fillUp(0);
     // Faster than the member measures its disk.
-    const outcomes = await Promise.allSettled(Array.from({ length: 60 }, (_, count) => put(member, `large ${count}`)));
+    const outcomes = await Promise.allSettled(
+      Array.from({ length: 60 }, (_, count) => put(member, `large ${count}`)),
+    );
     const acknowledged = outcomes.filter(({ status }) => status === 'fulfilled').length;
     // The member may have noticed first, and rejected all.
-    if (!outcomes.every((one) => one.status === 'rejected' && (one.reason as Error).message === NO_SPACE)) {
+    if (
+      !outcomes.every(
+        (one) => one.status === 'rejected' && (one.reason as Error).message === NO_SPACE,
+      )
+    ) {
       assert.equal(await member.ended(), 1);
       assert.match(member.log, /cannot be written/);
     }
@@ -121,7 +137,10 @@ onSmallDisk(
     disk.makeRoom();
     member.start();
     await cluster.ready();
-    const { count } = await callOnce(member.clientPort, methods.range, { ...LARGE, count_only: true });
+    const { count } = await callOnce(member.clientPort, methods.range, {
+      ...LARGE,
+      count_only: true,
+    });
     assert.ok(Number(count) > acknowledged, `${Number(count)} of ${acknowledged + 1} are there`);
   },
 );
@@ -142,7 +161,9 @@ onSmallDisk(
     disk.fillUp(0);
     const before = member.log.length;
     member.start();
-    await member.until('waits for space', () => member.log.slice(before).includes('waiting for space'));
+    await member.until('waits for space', () =>
+      member.log.slice(before).includes('waiting for space'),
+    );
     await put(other, 'meanwhile', 'small');
     disk.makeRoom();
     await cluster.ready();
@@ -156,7 +177,8 @@ onSmallDisk(
     disk.fillUp(100 * MIB);
     member.start();
     await cluster.ready();
-    const sizeBytes = async () => Number((await callOnce(member.clientPort, methods.status, {}))['dbSize']);
+    const sizeBytes = async () =>
+      Number((await callOnce(member.clientPort, methods.status, {}))['dbSize']);
     await member.until('frees space', async () => (await sizeBytes()) < 2 * MIB);
     await assertMembersEqual(cluster);
   },

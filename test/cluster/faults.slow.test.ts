@@ -16,7 +16,8 @@ import { locks, Ownership, puts, reads, terms, transactions, type Workload } fro
 import { assertMembersEqual, assertNothingLost, Writers } from './writers.js';
 
 /*
- * One cluster with clients of every kind, while its members are killed, paused and restarted. CLUSTER_PROGRAM=etcd tests etcd.
+ * One cluster with clients of every kind, while its members are killed, paused and restarted.
+ * CLUSTER_PROGRAM=etcd tests etcd.
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
@@ -42,7 +43,11 @@ const endings: (() => unknown)[] = [];
 
 before(async () => {
   // Members compact their logs after a few entries, and compare their data all the time.
-  const extraArgs = ['--snapshot-count=50', '--snapshot-catchup-entries=10', '--corrupt-check-time=1s'];
+  const extraArgs = [
+    '--snapshot-count=50',
+    '--snapshot-catchup-entries=10',
+    '--corrupt-check-time=1s',
+  ];
   cluster = await Cluster.prepare({ program, members: 3, extraArgs });
   for (const member of cluster.members) start(member);
   await cluster.ready();
@@ -65,7 +70,8 @@ before(async () => {
 });
 
 after(async () => {
-  await Promise.allSettled(workloads.map((workload) => workload.stop())); // the tests report their failures
+  // The tests report their failures.
+  await Promise.allSettled(workloads.map((workload) => workload.stop()));
   for (const end of endings) void end();
   npm?.close();
   await client?.close();
@@ -77,12 +83,19 @@ function start(member: MemberProcess): void {
   const clock = join(cluster.directory, `${member.name}.mjs`);
   const offset = (cluster.members.indexOf(member) - 1) * 600_000;
   const jump = 'now() - begun > 2_000 ? 3_600_000 : 0';
-  writeFileSync(clock, `const { now } = Date; const begun = now(); Date.now = () => now() + ${offset} + (${jump});`);
+  writeFileSync(
+    clock,
+    `const { now } = Date; const begun = now(); Date.now = () => now() + ${offset} + (${jump});`,
+  );
   member.start([], ['env', `NODE_OPTIONS=--import=${clock}`]);
 }
 
 function run(tool: readonly [string, ...string[]], ...args: readonly string[]): Running {
-  const command = new Running([`--endpoints=${cluster.endpoints.join()}`, ...args], {}, { program: [...tool] });
+  const command = new Running(
+    [`--endpoints=${cluster.endpoints.join()}`, ...args],
+    {},
+    { program: [...tool] },
+  );
   endings.push(() => command.kill());
   return command;
 }
@@ -92,7 +105,11 @@ const call = (method: (typeof methods)[keyof typeof methods], fields: Fields) =>
 
 /** In the order of their last changes. */
 async function keysUnder(prefix: string) {
-  const { kvs = [] } = await call(methods.range, { key: prefix, range_end: `${prefix.slice(0, -1)}0`, sort_target: 3 });
+  const { kvs = [] } = await call(methods.range, {
+    key: prefix,
+    range_end: `${prefix.slice(0, -1)}0`,
+    sort_target: 3,
+  });
   return (kvs as Decoded[]).map(({ key, version, mod_revision: revision }) => ({
     key: (key as Buffer).toString(),
     version: Number(version),
@@ -111,7 +128,9 @@ async function watchWriters(): Promise<void> {
   })();
   const watcher = await npm.watch().prefix(prefix).startRevision('1').create();
   endings.push(() => watcher.cancel());
-  watcher.on('put', ({ key, mod_revision: revision }) => byNpm.push(`${revision} ${key.toString()}`));
+  watcher.on('put', ({ key, mod_revision: revision }) =>
+    byNpm.push(`${revision} ${key.toString()}`),
+  );
   mirror = await client.mirror(prefix);
   if (hasEtcdctl) void watchWithEtcdctl(prefix);
 }
@@ -121,13 +140,23 @@ async function watchWithEtcdctl(prefix: string): Promise<void> {
   received.set('etcdctl', events);
   const endpoints = `--endpoints=${cluster.endpoints.join()}`;
   let child: ChildProcess;
-  // It ends when its member has had no leader for four election timeouts. Then a user starts it again.
+  // It ends when its member has had no leader for four election timeouts. Then a user starts it
+  // again.
   do {
     const next = 1 + parseInt(events.at(-1) ?? '0');
-    child = spawn('etcdctl', [endpoints, 'watch', '--prefix', prefix, `--rev=${next}`, '--write-out=json']);
+    child = spawn('etcdctl', [
+      endpoints,
+      'watch',
+      '--prefix',
+      prefix,
+      `--rev=${next}`,
+      '--write-out=json',
+    ]);
     endings.push(() => child.kill());
     for await (const line of createInterface(child.stdout!)) {
-      const { Events } = JSON.parse(line) as { Events?: { kv: { key: string; mod_revision: number } }[] };
+      const { Events } = JSON.parse(line) as {
+        Events?: { kv: { key: string; mod_revision: number } }[];
+      };
       for (const { kv } of Events ?? []) events.push(`${kv.mod_revision} ${atob(kv.key)}`);
     }
   } while (!child.killed);
@@ -146,7 +175,12 @@ async function holdLeases(): Promise<void> {
 async function queueFor(what: string) {
   const queue: { key: string; command: Running }[] = [];
   for (const tool of [ETCDCTL, RAFTKV, ETCDCTL]) {
-    const command = run(tool, what, `queue-${what}`, what === 'lock' ? `--ttl=${TTL_SECONDS}` : 'a proposal');
+    const command = run(
+      tool,
+      what,
+      `queue-${what}`,
+      what === 'lock' ? `--ttl=${TTL_SECONDS}` : 'a proposal',
+    );
     await until(`${tool.join(' ')} ${what} is in the queue`, async () => {
       const keys = await keysUnder(`queue-${what}/`);
       if (keys.length > queue.length) queue.push({ key: keys.at(-1)!.key, command });
@@ -243,16 +277,22 @@ test('locks and elections had one owner at a time, with increasing tokens', opti
   }
 });
 
-test('etcdctl and raftkv get a lock, and are elected, in the order of their requests', options, async () => {
-  for (const queue of queues) {
-    for (const [place, { key, command }] of queue.entries()) {
-      await until(`${key} is printed`, () => command.stdout.includes(key));
-      for (const waiting of queue.slice(place + 1)) assert.ok(!waiting.command.stdout.includes(waiting.key));
-      command.signal('SIGINT');
-      await command.ended;
+test(
+  'etcdctl and raftkv get a lock, and are elected, in the order of their requests',
+  options,
+  async () => {
+    for (const queue of queues) {
+      for (const [place, { key, command }] of queue.entries()) {
+        await until(`${key} is printed`, () => command.stdout.includes(key));
+        for (const waiting of queue.slice(place + 1)) {
+          assert.ok(!waiting.command.stdout.includes(waiting.key));
+        }
+        command.signal('SIGINT');
+        await command.ended;
+      }
     }
-  }
-});
+  },
+);
 
 test('no lease was lost that its client renewed', options, async () => {
   const keys = await keysUnder('leases/');

@@ -1,13 +1,13 @@
-import { mkdtempSync, rmSync, existsSync } from 'node:fs';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, dirname } from 'node:path';
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ETCD_VERSION, withoutPatch } from '../../src/lib/version.js';
-import { methods, type Method } from '../wire/etcd-messages.js';
-import { GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
-import { decode, encode, type Decoded, type Fields } from '../wire/protobuf.js';
 import { until } from '../until.js';
+import { type Method, methods } from '../wire/etcd-messages.js';
+import { GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
+import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
 import { freePort } from './ports.js';
 
 interface ClusterOptions {
@@ -64,7 +64,12 @@ export async function call(
 }
 
 /** Makes one call on a new connection. @throws CallError */
-export async function callOnce(port: number, method: Method, fields: Fields, timeoutMs?: number): Promise<Decoded> {
+export async function callOnce(
+  port: number,
+  method: Method,
+  fields: Fields,
+  timeoutMs?: number,
+): Promise<Decoded> {
   const connection = await GrpcConnection.open('127.0.0.1', port);
   try {
     return await call(connection, method, fields, timeoutMs);
@@ -100,25 +105,37 @@ export class Cluster {
     const places: Place[] = [];
     const { peerScheme = 'http' } = options;
     for (const name of names) places.push(await freePlace(name));
-    const initialCluster = places.map(({ name, peer }) => `${name}=${peerScheme}://127.0.0.1:${peer}`).join(',');
-    const members = places.map((place) => memberOf(place, directory, options, initialCluster, 'new'));
+    const initialCluster = places
+      .map(({ name, peer }) => `${name}=${peerScheme}://127.0.0.1:${peer}`)
+      .join(',');
+    const members = places.map((place) =>
+      memberOf(place, directory, options, initialCluster, 'new'),
+    );
     return new Cluster(members, directory, options);
   }
 
   /** Adds a member with a call to `by`, and prepares it without starting it. */
   async add(name: string, by: MemberProcess, isLearner = false): Promise<MemberProcess> {
     const place = await freePlace(name);
-    const reply = await callOnce(by.clientPort, methods.memberAdd, { peerURLs: [peerUrlOf(place)], isLearner });
+    const reply = await callOnce(by.clientPort, methods.memberAdd, {
+      peerURLs: [peerUrlOf(place)],
+      isLearner,
+    });
     return this.prepareMember(place, reply['members'] as Decoded[]);
   }
 
-  /** Prepares a member that was added to the cluster. `all` are the members in the response to MemberAdd. */
+  /**
+   * Prepares a member that was added to the cluster. `all` are the members in the response to
+   * MemberAdd.
+   */
   prepareMember(place: Place, all: readonly Decoded[]): MemberProcess {
     const entries = (
       all as readonly { readonly ID: bigint; readonly name?: string; readonly peerURLs: string[] }[]
     ).map(({ ID, name, peerURLs }) => {
       const isIt = peerURLs.includes(peerUrlOf(place));
-      return peerURLs.map((url) => `${isIt ? place.name : name || `not-started-${ID}`}=${url}`).join(',');
+      return peerURLs
+        .map((url) => `${isIt ? place.name : name || `not-started-${ID}`}=${url}`)
+        .join(',');
     });
     const added = memberOf(place, this.directory, this.#options, entries.join(','), 'existing');
     this.#members = [...this.#members, added];
@@ -178,7 +195,9 @@ export class Cluster {
     return this.members.filter((member) => member !== leader);
   }
 
-  /** `stop` is called when the cluster is destroyed, so that a failed test leaves nothing running. */
+  /**
+   * `stop` is called when the cluster is destroyed, so that a failed test leaves nothing running.
+   */
   onDestroy(stop: () => Promise<void>): void {
     this.#onDestroy.push(stop);
   }
@@ -206,17 +225,30 @@ function memberOf(
     electionTimeoutMs === undefined
       ? []
       : [
-          ...['--heartbeat-interval', String(Math.ceil(electionTimeoutMs / 10))],
-          ...['--election-timeout', String(electionTimeoutMs)],
+          '--heartbeat-interval',
+          String(Math.ceil(electionTimeoutMs / 10)),
+          '--election-timeout',
+          String(electionTimeoutMs),
         ];
   return new MemberProcess(name, client, dataDir, options.program, [
-    ...['--name', name, '--data-dir', dataDir],
-    ...['--listen-client-urls', `http://127.0.0.1:${client}`],
-    ...['--advertise-client-urls', `http://127.0.0.1:${client}`],
-    ...['--listen-peer-urls', `${peerScheme}://127.0.0.1:${peer}`],
-    ...['--initial-advertise-peer-urls', `${peerScheme}://127.0.0.1:${peer}`],
-    ...['--initial-cluster', initialCluster, '--initial-cluster-token', directory],
-    ...['--initial-cluster-state', state],
+    '--name',
+    name,
+    '--data-dir',
+    dataDir,
+    '--listen-client-urls',
+    `http://127.0.0.1:${client}`,
+    '--advertise-client-urls',
+    `http://127.0.0.1:${client}`,
+    '--listen-peer-urls',
+    `${peerScheme}://127.0.0.1:${peer}`,
+    '--initial-advertise-peer-urls',
+    `${peerScheme}://127.0.0.1:${peer}`,
+    '--initial-cluster',
+    initialCluster,
+    '--initial-cluster-token',
+    directory,
+    '--initial-cluster-state',
+    state,
     ...timing,
     ...(options.extraArgs ?? []),
     ...(options.argsOf?.(place) ?? []),
@@ -238,7 +270,9 @@ async function isLeader({ clientPort }: MemberProcess): Promise<boolean> {
     const status = await callOnce(clientPort, methods.status, {}, 1_000);
     return (status['header'] as Decoded)['member_id'] === status['leader'];
   } catch (error) {
-    if (error instanceof CallError || (error as NodeJS.ErrnoException).code === 'ECONNREFUSED') return false;
+    if (error instanceof CallError || (error as NodeJS.ErrnoException).code === 'ECONNREFUSED') {
+      return false;
+    }
     throw error;
   }
 }
@@ -260,11 +294,15 @@ let release: string | null = null;
 
 /** The release of the etcd in the PATH, such as `3.4.23`. Empty if there is none. */
 export function etcdRelease(): string {
-  const versionOf = () => spawnSync('etcd', ['--version'], { encoding: 'utf8' }).stdout as string | null;
+  const versionOf = () =>
+    spawnSync('etcd', ['--version'], { encoding: 'utf8' }).stdout as string | null;
   return (release ??= /^etcd Version: (\S+)/.exec(versionOf() ?? '')?.[1] ?? '');
 }
 
-/** Why nothing can be compared with etcd; false if the etcd in the PATH has the behaviour that raftkv has. */
+/**
+ * Why nothing can be compared with etcd; false if the etcd in the PATH has the behaviour that
+ * raftkv has.
+ */
 export function cannotCompare(): string | false {
   const wanted = withoutPatch(ETCD_VERSION);
   return withoutPatch(etcdRelease()) !== wanted && `needs etcd ${wanted}: npm run etcd`;
@@ -315,7 +353,10 @@ export class MemberProcess {
     return this.#log;
   }
 
-  /** Resolves when `condition` holds. Rejects with the output of the member if it ends before, or if that takes too long. */
+  /**
+   * Resolves when `condition` holds. Rejects with the output of the member if it ends before, or if
+   * that takes too long.
+   */
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     try {
       await until(`${this.name} ${what}`, async () => {
@@ -334,13 +375,20 @@ export class MemberProcess {
     await this.until(`logs ${String(expected)}`, () => expected.test(this.#log));
   }
 
-  /** Starts the process, with `under` as a wrapper command such as strace. Does not wait until it serves. */
+  /**
+   * Starts the process, with `under` as a wrapper command such as strace. Does not wait until it
+   * serves.
+   */
   start(extraArgs: readonly string[] = [], under: readonly string[] = []): void {
     if (this.#child !== null) throw new Error(`member ${this.name} is running already`);
     const command = this.program === 'etcd' ? [this.executable] : [this.executable, 'server'];
-    // The process stays in the session of its client. Linux distributes CPU time by session, and on a busy machine a
-    // session of its own would wake up late. Both programs are started the same way.
-    const [program, ...words] = [...under, ...command, ...this.args, ...extraArgs] as [string, ...string[]];
+    // The process stays in the session of its client. Linux distributes CPU time by session, and on
+    // a busy machine a session of its own would wake up late. Both programs are started the same
+    // way.
+    const [program, ...words] = [...under, ...command, ...this.args, ...extraArgs] as [
+      string,
+      ...string[],
+    ];
     const child = spawn(program, words, { stdio: ['ignore', 'pipe', 'pipe'] });
     this.#child = child;
     running.add(child);

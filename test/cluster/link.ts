@@ -72,7 +72,10 @@ export class Link {
     await once(this.#server.listen(this.port, '127.0.0.1'), 'listening');
   }
 
-  /** Nobody can connect any more, and open connections break. The member itself can still connect to others. */
+  /**
+   * Nobody can connect any more, and open connections break. The member itself can still connect to
+   * others.
+   */
   close(): void {
     this.#server?.close();
     for (const socket of this.#sockets) socket.destroy();

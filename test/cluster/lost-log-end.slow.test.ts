@@ -2,10 +2,13 @@ import { cpSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { methods } from '../wire/etcd-messages.js';
-import { assertMembersEqual } from './writers.js';
 import { callOnce, Cluster, isInstalled, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import { assertMembersEqual } from './writers.js';
 
-const options = { skip: !isInstalled('raftkv') && 'build it first: npm run build', timeout: TEST_TIMEOUT_MS };
+const options = {
+  skip: !isInstalled('raftkv') && 'build it first: npm run build',
+  timeout: TEST_TIMEOUT_MS,
+};
 const LOST_BYTES = 1_500;
 
 let cluster: Cluster;
@@ -23,36 +26,43 @@ function cutNewestLog(member: MemberProcess): void {
   truncateSync(path, statSync(path).size - LOST_BYTES);
 }
 
-test('a follower whose disk lost acknowledged log entries recovers them, and counts again', options, async () => {
-  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
-  const leader = await cluster.leader();
-  const [member, third] = (await cluster.followers()) as [MemberProcess, MemberProcess];
-  const put = (key: string) => callOnce(leader.clientPort, methods.put, { key, value: 'v'.repeat(100) });
-  await put('first');
-  // A member refuses to start if its state machine has flushed an entry that the log has lost. Keep the state from before these entries.
-  const flushed = join(member.dataDir, 'kv-0');
-  const older = join(member.dataDir, '..', 'older-kv');
-  await member.kill();
-  cpSync(flushed, older, { recursive: true });
-  member.start();
-  await cluster.memberReady(member);
-  await Promise.all(Array.from({ length: 30 }, (_, i) => put(`key${i}`)));
-  await callOnce(member.clientPort, methods.range, { key: 'key0' }); // the follower has all entries
+test(
+  'a follower whose disk lost acknowledged log entries recovers them, and counts again',
+  options,
+  async () => {
+    cluster = await Cluster.start({ program: 'raftkv', members: 3 });
+    const leader = await cluster.leader();
+    const [member, third] = (await cluster.followers()) as [MemberProcess, MemberProcess];
+    const put = (key: string) =>
+      callOnce(leader.clientPort, methods.put, { key, value: 'v'.repeat(100) });
+    await put('first');
+    // A member refuses to start if its state machine has flushed an entry that the log has lost.
+    // Keep the state from before these entries.
+    const flushed = join(member.dataDir, 'kv-0');
+    const older = join(member.dataDir, '..', 'older-kv');
+    await member.kill();
+    cpSync(flushed, older, { recursive: true });
+    member.start();
+    await cluster.memberReady(member);
+    await Promise.all(Array.from({ length: 30 }, (_, i) => put(`key${i}`)));
+    // The follower has all entries.
+    await callOnce(member.clientPort, methods.range, { key: 'key0' });
 
-  await member.kill();
-  cutNewestLog(member);
-  rmSync(flushed, { recursive: true });
-  cpSync(older, flushed, { recursive: true });
-  member.start();
-  await cluster.memberReady(member);
-  await third.kill();
-  await put('written by the leader and the member that had lost entries');
+    await member.kill();
+    cutNewestLog(member);
+    rmSync(flushed, { recursive: true });
+    cpSync(older, flushed, { recursive: true });
+    member.start();
+    await cluster.memberReady(member);
+    await third.kill();
+    await put('written by the leader and the member that had lost entries');
 
-  await leader.logs(/the disk of a peer has lost log entries that it had acknowledged/);
-  third.start();
-  await cluster.ready();
-  await assertMembersEqual(cluster);
-});
+    await leader.logs(/the disk of a peer has lost log entries that it had acknowledged/);
+    third.start();
+    await cluster.ready();
+    await assertMembersEqual(cluster);
+  },
+);
 
 test(
   'if the others continue without entries that a disk has lost, the member that has them logs it',

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { methods } from '../wire/etcd-messages.js';
-import { assertMembersEqual } from './writers.js';
 import {
   callOnce,
   Cluster,
@@ -11,50 +10,66 @@ import {
   program,
   TEST_TIMEOUT_MS,
 } from './harness.js';
+import { assertMembersEqual } from './writers.js';
 
 /*
- * A majority that is alive always goes on, whichever members started when. `CLUSTER_PROGRAM=etcd` runs the same with etcd.
+ * A majority that is alive always goes on, whichever members started when. `CLUSTER_PROGRAM=etcd`
+ * runs the same with etcd.
  */
 
-const options = { skip: !isInstalled(program) && 'build it first: npm run build', timeout: TEST_TIMEOUT_MS };
+const options = {
+  skip: !isInstalled(program) && 'build it first: npm run build',
+  timeout: TEST_TIMEOUT_MS,
+};
 let cluster: Cluster;
 
 afterEach(() => cluster.destroy());
 
-const put = (member: MemberProcess, key: string) => callOnce(member.clientPort, methods.put, { key, value: 'v' });
+const put = (member: MemberProcess, key: string) =>
+  callOnce(member.clientPort, methods.put, { key, value: 'v' });
 
-test('one of three new members dies before the third has started for the first time', options, async () => {
-  cluster = await Cluster.prepare({ program, members: 3, electionTimeoutMs });
-  const [first, second, late] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
-  first.start();
-  second.start();
-  await cluster.ready();
-  await put(first, 'two of three');
-  await second.kill();
-  late.start();
-  await cluster.memberReady(late);
-  await put(late, 'another two of three');
-  second.start();
-  await cluster.ready();
-  await assertMembersEqual(cluster);
-});
+test(
+  'one of three new members dies before the third has started for the first time',
+  options,
+  async () => {
+    cluster = await Cluster.prepare({ program, members: 3, electionTimeoutMs });
+    const [first, second, late] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
+    first.start();
+    second.start();
+    await cluster.ready();
+    await put(first, 'two of three');
+    await second.kill();
+    late.start();
+    await cluster.memberReady(late);
+    await put(late, 'another two of three');
+    second.start();
+    await cluster.ready();
+    await assertMembersEqual(cluster);
+  },
+);
 
-test('a member dies before the replacement of another one has started for the first time', options, async () => {
-  cluster = await Cluster.start({ program, members: 3, electionTimeoutMs });
-  const [first, second, dead] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
-  const { header } = await callOnce(dead.clientPort, methods.status, {});
-  await dead.kill();
-  await callOnce(first.clientPort, methods.memberRemove, { ID: (header as { member_id: bigint }).member_id });
-  cluster.forget(dead);
-  const replacement = await cluster.add('m4', first);
-  await second.kill();
-  replacement.start();
-  await cluster.memberReady(replacement);
-  await put(replacement, 'two of three');
-  second.start();
-  await cluster.ready();
-  await assertMembersEqual(cluster);
-});
+test(
+  'a member dies before the replacement of another one has started for the first time',
+  options,
+  async () => {
+    cluster = await Cluster.start({ program, members: 3, electionTimeoutMs });
+    const [first, second, dead] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
+    const { header } = await callOnce(dead.clientPort, methods.status, {});
+    await dead.kill();
+    await callOnce(first.clientPort, methods.memberRemove, {
+      ID: (header as { member_id: bigint }).member_id,
+    });
+    cluster.forget(dead);
+    const replacement = await cluster.add('m4', first);
+    await second.kill();
+    replacement.start();
+    await cluster.memberReady(replacement);
+    await put(replacement, 'two of three');
+    second.start();
+    await cluster.ready();
+    await assertMembersEqual(cluster);
+  },
+);
 
 test(
   'two members restart while the machine of the third accepts connections and does not answer',
@@ -73,19 +88,28 @@ test(
   },
 );
 
-test('after a power failure, a learner with the longest log does not block the election', options, async () => {
-  cluster = await Cluster.start({ program, members: 3 });
-  const [leader, voters] = [await cluster.leader(), await cluster.followers()];
-  const learner = await cluster.add('m4', leader, true);
-  learner.start();
-  await learner.logs(/ready to serve client requests/);
-  await Promise.all(voters.map((member) => member.terminate())); // their flushed data contain the learner
-  await assert.rejects(callOnce(leader.clientPort, methods.put, { key: 'only the learner receives it' }, 1_000));
-  await Promise.all([leader.kill(), learner.kill()]);
-  for (const member of [learner, ...voters]) {
-    member.start(['--election-timeout=3000']);
-    await member.until('listens', () => callOnce(member.clientPort, methods.status, {}).then(Boolean, () => false));
-  }
-  // The first attempt succeeds: a write waits for 5 s and two election timeouts.
-  await put(voters[0] as MemberProcess, 'two of three');
-});
+test(
+  'after a power failure, a learner with the longest log does not block the election',
+  options,
+  async () => {
+    cluster = await Cluster.start({ program, members: 3 });
+    const [leader, voters] = [await cluster.leader(), await cluster.followers()];
+    const learner = await cluster.add('m4', leader, true);
+    learner.start();
+    await learner.logs(/ready to serve client requests/);
+    // Their flushed data contain the learner.
+    await Promise.all(voters.map((member) => member.terminate()));
+    await assert.rejects(
+      callOnce(leader.clientPort, methods.put, { key: 'only the learner receives it' }, 1_000),
+    );
+    await Promise.all([leader.kill(), learner.kill()]);
+    for (const member of [learner, ...voters]) {
+      member.start(['--election-timeout=3000']);
+      await member.until('listens', () =>
+        callOnce(member.clientPort, methods.status, {}).then(Boolean, () => false),
+      );
+    }
+    // The first attempt succeeds: a write waits for 5 s and two election timeouts.
+    await put(voters[0] as MemberProcess, 'two of three');
+  },
+);

@@ -111,21 +111,29 @@ test('a hash that would take days does not stop the logins of other users', opti
   assert.equal(await logIn(admin, 'right'), 'ok');
 });
 
-test('a right password is answered after the guesses before it, which all count', options, async (t) => {
-  const { member, open, newToken } = await start(t, '--bcrypt-cost=6');
-  await newToken();
-  const guesser = await open();
-  let failed = 0;
-  for (let guess = 0; guess < 20; guess++) void logIn(guesser, `${guess}`).then(() => failed++);
-  assert.deepEqual([await logIn(guesser, 'right'), failed], ['ok', 20]);
+test(
+  'a right password is answered after the guesses before it, which all count',
+  options,
+  async (t) => {
+    const { member, open, newToken } = await start(t, '--bcrypt-cost=6');
+    await newToken();
+    const guesser = await open();
+    let failed = 0;
+    for (let guess = 0; guess < 20; guess++) void logIn(guesser, `${guess}`).then(() => failed++);
+    assert.deepEqual([await logIn(guesser, 'right'), failed], ['ok', 20]);
 
-  const url = `http://127.0.0.1:${member.clientPort}`;
-  const body = JSON.stringify({ name: 'root', password: 'wrong' });
-  assert.equal((await fetch(`${url}/v3/auth/authenticate`, { method: 'POST', body })).status, 400);
-  assert.match(await (await fetch(`${url}/metrics`)).text(), /^raftkv_failed_logins_total 21$/m);
-  const logged = (): number => member.log.match(/"peerAddress".*"msg":"authentication failed"/g)?.length ?? 0;
-  await member.until('each guess is logged', () => logged() >= 21);
-});
+    const url = `http://127.0.0.1:${member.clientPort}`;
+    const body = JSON.stringify({ name: 'root', password: 'wrong' });
+    assert.equal(
+      (await fetch(`${url}/v3/auth/authenticate`, { method: 'POST', body })).status,
+      400,
+    );
+    assert.match(await (await fetch(`${url}/metrics`)).text(), /^raftkv_failed_logins_total 21$/m);
+    const logged = (): number =>
+      member.log.match(/"peerAddress".*"msg":"authentication failed"/g)?.length ?? 0;
+    await member.until('each guess is logged', () => logged() >= 21);
+  },
+);
 
 test('400 logins do not wait for the guesses of another connection', options, async (t) => {
   const { open, admin } = await start(t);
@@ -135,26 +143,34 @@ test('400 logins do not wait for the guesses of another connection', options, as
   for (const guess of guesses) void guess.then(() => failed++);
   assert.equal(await guesses[0], FAILED);
   const connections = [admin, ...(await Promise.all(Array.from({ length: 9 }, open)))];
-  const logins = connections.flatMap((one) => Array.from({ length: 40 }, () => logIn(one, 'right')));
+  const logins = connections.flatMap((one) =>
+    Array.from({ length: 40 }, () => logIn(one, 'right')),
+  );
   assert.deepEqual(new Set(await Promise.all(logins)), new Set(['ok']));
   assert.ok(failed < 100, `${failed} guesses came first`);
 });
 
-test('a new signed token does not wait for the bad tokens of other connections', options, async (t) => {
-  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-521' });
-  const key = files.write('jwt.key', privateKey.export({ type: 'sec1', format: 'pem' }));
-  const jwt = `--auth-token=jwt,sign-method=ES512,priv-key=${key}`;
-  const { open, admin, newToken } = await start(t, '--bcrypt-cost=4', jwt);
-  const token = await newToken();
-  const [header = '', , signature = ''] = token.split('.');
-  const forged = `${header}.${Buffer.from('{}').toString('base64url')}.${signature}`;
-  const flooders = await Promise.all(Array.from({ length: 10 }, open));
-  let answered = 0;
-  const flood = flooders.flatMap((flooder) =>
-    Array.from({ length: 200 }, () => outcome(flooder, methods.range, { key: Buffer.from('k') }, forged)),
-  );
-  for (const one of flood) void one.then(() => answered++);
-  assert.equal(await flood[0], 'etcdserver: invalid auth token');
-  assert.equal(await outcome(admin, methods.range, { key: Buffer.from('k') }, token), 'ok');
-  assert.ok(answered < flood.length / 2, `${answered} bad tokens came first`);
-});
+test(
+  'a new signed token does not wait for the bad tokens of other connections',
+  options,
+  async (t) => {
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-521' });
+    const key = files.write('jwt.key', privateKey.export({ type: 'sec1', format: 'pem' }));
+    const jwt = `--auth-token=jwt,sign-method=ES512,priv-key=${key}`;
+    const { open, admin, newToken } = await start(t, '--bcrypt-cost=4', jwt);
+    const token = await newToken();
+    const [header = '', , signature = ''] = token.split('.');
+    const forged = `${header}.${Buffer.from('{}').toString('base64url')}.${signature}`;
+    const flooders = await Promise.all(Array.from({ length: 10 }, open));
+    let answered = 0;
+    const flood = flooders.flatMap((flooder) =>
+      Array.from({ length: 200 }, () =>
+        outcome(flooder, methods.range, { key: Buffer.from('k') }, forged),
+      ),
+    );
+    for (const one of flood) void one.then(() => answered++);
+    assert.equal(await flood[0], 'etcdserver: invalid auth token');
+    assert.equal(await outcome(admin, methods.range, { key: Buffer.from('k') }, token), 'ok');
+    assert.ok(answered < flood.length / 2, `${answered} bad tokens came first`);
+  },
+);

@@ -2,8 +2,9 @@ import { randomInt } from 'node:crypto';
 import { createServer } from 'node:net';
 
 /*
- * Many test files run at the same time. A port that one of them has chosen may not be in use yet, or its member may be
- * down for a moment. So each process reserves a block of ports by listening on the last one of the block.
+ * Many test files run at the same time. A port that one of them has chosen may not be in use yet,
+ * or its member may be down for a moment. So each process reserves a block of ports by listening on
+ * the last one of the block.
  */
 
 /** Below the range that the operating system uses for outgoing connections. */
@@ -39,7 +40,9 @@ async function takeBlock(): Promise<number> {
     const first = LOWEST_PORT + randomInt(BLOCKS) * BLOCK;
     if (first !== DEV_BLOCK && (await hold(first + BLOCK - 1))) return first;
   }
-  throw new Error(`no ${BLOCK} ports in a row found above ${LOWEST_PORT} in ${MAX_ATTEMPTS} attempts`);
+  throw new Error(
+    `no ${BLOCK} ports in a row found above ${LOWEST_PORT} in ${MAX_ATTEMPTS} attempts`,
+  );
 }
 
 /** @returns false if another process listens on the port */

@@ -25,7 +25,8 @@ import { freePort } from './ports.js';
 import { Workload } from './workloads.js';
 
 /*
- * Hostile clients. The memory and the file descriptors that they can use are limited, and the member serves others meanwhile.
+ * Hostile clients. The memory and the file descriptors that they can use are limited, and the
+ * member serves others meanwhile.
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
@@ -81,28 +82,40 @@ class Attacker {
 
 const oddNumbers = (count: number) => Array.from({ length: count }, (_, place) => 1 + 2 * place);
 const LARGE_KEYS = { key: 'large', range_end: 'largf' };
-const readLarge = (stream: number) => callOf(stream, methods.range.path, encode(methods.range.request, LARGE_KEYS));
+const readLarge = (stream: number) =>
+  callOf(stream, methods.range.path, encode(methods.range.request, LARGE_KEYS));
 
 const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   'messages that are never completed': async (t) => {
     const client = await Attacker.connect(t);
     const streams = oddNumbers(300);
     const begun = Buffer.concat([Buffer.from([0]), uint32(1_900_000)]);
-    await client.say(opening, ...streams.flatMap((id) => [openCall(id, methods.put.path), frame(DATA, 0, id, begun)]));
+    await client.say(
+      opening,
+      ...streams.flatMap((id) => [openCall(id, methods.put.path), frame(DATA, 0, id, begun)]),
+    );
     // Each sends as much as its window allows, several times.
     for (let round = 0; round < 3; round++) {
-      for (const id of streams) await client.say(...Array.from({ length: 15 }, () => frame(DATA, 0, id, FRAME)));
+      for (const id of streams) {
+        await client.say(...Array.from({ length: 15 }, () => frame(DATA, 0, id, FRAME)));
+      }
     }
   },
   'HTTP bodies that never end': async (t) => {
     const bodies = Array.from({ length: 80 }, async () => {
       const client = await Attacker.connect(t);
-      await client.say(Buffer.from('POST /v3/kv/put HTTP/1.1\r\nhost: x\r\ncontent-length: 4000000\r\n\r\n'));
-      for (let sent = 0; sent < 3_900_000 && client.isOpen; sent += FRAME.length) await client.say(FRAME);
+      await client.say(
+        Buffer.from('POST /v3/kv/put HTTP/1.1\r\nhost: x\r\ncontent-length: 4000000\r\n\r\n'),
+      );
+      for (let sent = 0; sent < 3_900_000 && client.isOpen; sent += FRAME.length) {
+        await client.say(FRAME);
+      }
     });
     await Promise.all(bodies);
     const endless = await Attacker.connect(t);
-    await endless.say(Buffer.from('POST /v3/kv/put HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n'));
+    await endless.say(
+      Buffer.from('POST /v3/kv/put HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n'),
+    );
     while (endless.isOpen) await endless.say(Buffer.from('3e80\r\n'), FRAME, Buffer.from('\r\n'));
   },
   'streams that are reset at once': async (t) => {
@@ -122,8 +135,14 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     }
     // One entry of the header table, referenced many times.
     const bomb = await Attacker.connect(t);
-    const entry = Buffer.concat([Buffer.from([0x40, 1, 0x78, 0x7f, 0x81, 0x1e]), Buffer.alloc(4000, 'v')]);
-    await bomb.say(opening, frame(HEADERS, END_HEADERS, 1, Buffer.concat([headersOf(methods.put.path), entry])));
+    const entry = Buffer.concat([
+      Buffer.from([0x40, 1, 0x78, 0x7f, 0x81, 0x1e]),
+      Buffer.alloc(4000, 'v'),
+    ]);
+    await bomb.say(
+      opening,
+      frame(HEADERS, END_HEADERS, 1, Buffer.concat([headersOf(methods.put.path), entry])),
+    );
     for (let id = 3; bomb.isOpen; id += 2) {
       await bomb.say(frame(HEADERS, END_HEADERS, id, Buffer.alloc(FRAME.length, 0xbe)));
     }
@@ -135,7 +154,9 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       const client = await Attacker.connect(t, { reads: false });
       await client.say(opening, callOf(1, methods.txn.path, body), ...[3, 5].map(readLarge));
     }
-    await (await Attacker.connect(t, { reads: false })).say(opening, ...oddNumbers(1_000).map(readLarge));
+    await (
+      await Attacker.connect(t, { reads: false })
+    ).say(opening, ...oddNumbers(1_000).map(readLarge));
     await put('key'); // the member has received all earlier requests
   },
   'clients that do not read watches and snapshots': async (t) => {
@@ -143,7 +164,8 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       const client = await Attacker.connect(t, { reads: false });
       const watch = message(encode(messages.WatchRequest, { create_request: { key: 'watched' } }));
       await client.say(
-        ...[opening, ...oddNumbers(20).flatMap((id) => [openCall(id, WATCH), frame(DATA, 0, id, watch)])],
+        opening,
+        ...oddNumbers(20).flatMap((id) => [openCall(id, WATCH), frame(DATA, 0, id, watch)]),
         callOf(101, '/etcdserverpb.Maintenance/Snapshot'),
       );
     }
@@ -151,7 +173,8 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 };
 
-const peakMiB = () => Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${member.pid}/status`, 'utf8'))![1]) / 1024;
+const peakMiB = () =>
+  Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${member.pid}/status`, 'utf8'))![1]) / 1024;
 
 for (const [what, attack] of Object.entries(attacks)) {
   test(`serves others beside ${what}`, options, async (t) => {
@@ -179,38 +202,58 @@ test('starts with much data and a long log in little memory', options, async (t)
   await cluster.ready();
   t.diagnostic(`${peakMiB().toFixed()} MiB`);
   assert.ok(peakMiB() < 512, `${peakMiB()} MiB`);
-  const { count } = await callOnce(member.clientPort, methods.range, { ...LARGE_KEYS, count_only: true });
+  const { count } = await callOnce(member.clientPort, methods.range, {
+    ...LARGE_KEYS,
+    count_only: true,
+  });
   assert.equal(count, 60n);
 });
 
-test('silent connections leave file descriptors for clients, peers and databases', options, async (t) => {
-  const [pair, metrics] = [await Cluster.prepare({ program: 'raftkv', members: 2 }), await freePort()];
-  t.after(() => pair.destroy());
-  const [limited, peer] = pair.members as [MemberProcess, MemberProcess];
-  const underLimit = ['bash', '-c', 'ulimit -n 1024 && exec "$0" "$@"'];
-  limited.start([`--listen-metrics-urls=http://127.0.0.1:${metrics}`], underLimit);
-  peer.start();
-  await pair.ready();
-  const peerPort = Number(/--listen-peer-urls http:\/\/127\.0\.0\.1:(\d+)/.exec(limited.args.join(' '))?.[1]);
-  for (const port of [peerPort, limited.clientPort, metrics]) {
-    for (let opened = 0; opened < 1_200; opened += 100) {
-      const sockets = Array.from({ length: 100 }, () => connect(port, '127.0.0.1').on('error', () => undefined));
-      t.after(() => sockets.forEach((socket) => socket.destroy()));
-      await Promise.all(
-        sockets.map((socket) => new Promise((resolve) => socket.once('connect', resolve).once('close', resolve))),
-      );
-      for (const socket of sockets.slice(50)) socket.write(opening); // half of them speak HTTP/2, and make no call
+test(
+  'silent connections leave file descriptors for clients, peers and databases',
+  options,
+  async (t) => {
+    const [pair, metrics] = [
+      await Cluster.prepare({ program: 'raftkv', members: 2 }),
+      await freePort(),
+    ];
+    t.after(() => pair.destroy());
+    const [limited, peer] = pair.members as [MemberProcess, MemberProcess];
+    const underLimit = ['bash', '-c', 'ulimit -n 1024 && exec "$0" "$@"'];
+    limited.start([`--listen-metrics-urls=http://127.0.0.1:${metrics}`], underLimit);
+    peer.start();
+    await pair.ready();
+    const peerPort = Number(
+      /--listen-peer-urls http:\/\/127\.0\.0\.1:(\d+)/.exec(limited.args.join(' '))?.[1],
+    );
+    for (const port of [peerPort, limited.clientPort, metrics]) {
+      for (let opened = 0; opened < 1_200; opened += 100) {
+        const sockets = Array.from({ length: 100 }, () =>
+          connect(port, '127.0.0.1').on('error', () => undefined),
+        );
+        t.after(() => sockets.forEach((socket) => socket.destroy()));
+        await Promise.all(
+          sockets.map(
+            (socket) =>
+              new Promise((resolve) => socket.once('connect', resolve).once('close', resolve)),
+          ),
+        );
+        // Half of them speak HTTP/2, and make no call.
+        for (const socket of sockets.slice(50)) socket.write(opening);
+      }
     }
-  }
-  assert.ok(readdirSync(`/proc/${limited.pid}/fd`).length < 900);
-  // Without a new connection from its peer, the member serves nothing.
-  await peer.kill();
-  peer.start();
-  await pair.ready();
-  for (let i = 0; i < 20; i++) await callOnce(limited.clientPort, methods.put, { key: `${i % 4}`, value: LARGE });
-  await callOnce(limited.clientPort, methods.defragment, {});
-  assert.equal((await fetch(`http://127.0.0.1:${metrics}/metrics`)).status, 200);
-});
+    assert.ok(readdirSync(`/proc/${limited.pid}/fd`).length < 900);
+    // Without a new connection from its peer, the member serves nothing.
+    await peer.kill();
+    peer.start();
+    await pair.ready();
+    for (let i = 0; i < 20; i++) {
+      await callOnce(limited.clientPort, methods.put, { key: `${i % 4}`, value: LARGE });
+    }
+    await callOnce(limited.clientPort, methods.defragment, {});
+    assert.equal((await fetch(`http://127.0.0.1:${metrics}/metrics`)).status, 200);
+  },
+);
 
 test('a member without file descriptors stops, and loses nothing', options, async (t) => {
   const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);

@@ -5,11 +5,15 @@ import { VERSION } from '../../src/lib/version.js';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-/** Installs this build in `parent` under another version number. Returns the path of the program. */
+/**
+ * Installs this build in `parent` under another version number. Returns the path of the program.
+ */
 export function release(parent: string, version: string): string {
   const directory = join(parent, `raftkv-${version}`);
   mkdirSync(directory);
-  for (const part of ['bin', 'dist', 'proto']) cpSync(join(root, part), join(directory, part), { recursive: true });
+  for (const part of ['bin', 'dist', 'proto']) {
+    cpSync(join(root, part), join(directory, part), { recursive: true });
+  }
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   const executable = join(directory, 'bin', 'raftkv');
   patch(executable, `"${VERSION}"`, `"${version}"`);

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Running } from '../cli/processes.js';
-import { raftkv } from '../cli/raftkv.js';
 import { ClientError } from '../../src/client/errors.js';
 import { RemoteClient } from '../../src/client/remote-client.js';
-import { Cluster, MemberProcess, electionTimeoutMs, program, TEST_TIMEOUT_MS } from './harness.js';
+import { Running } from '../cli/processes.js';
+import { raftkv } from '../cli/raftkv.js';
+import { Cluster, electionTimeoutMs, MemberProcess, program, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
 
 let cluster: Cluster;
@@ -27,22 +27,44 @@ async function replace(id: string, name: string): Promise<MemberProcess> {
   const [clientPort, peerPort] = [await freePort(), await freePort()];
   const at = `--endpoints=${endpoints().join()}`;
   const url = `http://127.0.0.1:${peerPort}`;
-  const running = new Running([at, 'member', 'replace', id, name, `--peer-urls=${url}`, '-w', 'json']);
+  const running = new Running([
+    at,
+    'member',
+    'replace',
+    id,
+    name,
+    `--peer-urls=${url}`,
+    '-w',
+    'json',
+  ]);
   try {
     const [, line = ''] = await running.said(/^(\{"step":"added",.*\})$/m);
     const { environment } = JSON.parse(line) as Added;
     const member = new MemberProcess(name, clientPort, join(cluster.directory, name), program, [
       ...Object.entries(environment).flatMap(([variable, value]) => [flagOf(variable), value]),
-      ...['--data-dir', join(cluster.directory, name), '--listen-peer-urls', url],
-      ...['--listen-client-urls', `http://127.0.0.1:${clientPort}`],
-      ...['--advertise-client-urls', `http://127.0.0.1:${clientPort}`],
-      ...['--heartbeat-interval', String(electionTimeoutMs / 10), '--election-timeout', String(electionTimeoutMs)],
+      '--data-dir',
+      join(cluster.directory, name),
+      '--listen-peer-urls',
+      url,
+      '--listen-client-urls',
+      `http://127.0.0.1:${clientPort}`,
+      '--advertise-client-urls',
+      `http://127.0.0.1:${clientPort}`,
+      '--heartbeat-interval',
+      String(electionTimeoutMs / 10),
+      '--election-timeout',
+      String(electionTimeoutMs),
     ]);
     fresh.push(member);
     member.start();
-    await running.said(/"step":"done"/).catch((error: unknown) => assert.fail(`${String(error)}\n${member.log}`));
+    await running
+      .said(/"step":"done"/)
+      .catch((error: unknown) => assert.fail(`${String(error)}\n${member.log}`));
     assert.equal(await running.ended, 0, running.stderr + member.log);
-    assert.match(running.stdout, /\{"step":"done","id":"[0-9a-f]+","verdict":"cluster healthy: 3 of 3 members,/);
+    assert.match(
+      running.stdout,
+      /\{"step":"done","id":"[0-9a-f]+","verdict":"cluster healthy: 3 of 3 members,/,
+    );
     return member;
   } finally {
     await running.kill();
@@ -58,7 +80,11 @@ function flagOf(variable: string): string {
 async function writeUntil(signal: AbortSignal): Promise<string[]> {
   const acknowledged: string[] = [];
   for (let n = 0; !signal.aborted;) {
-    const client = new RemoteClient({ endpoints: endpoints(), dialTimeoutMs: 500, commandTimeoutMs: 2_000 });
+    const client = new RemoteClient({
+      endpoints: endpoints(),
+      dialTimeoutMs: 500,
+      commandTimeoutMs: 2_000,
+    });
     try {
       while (!signal.aborted) {
         const key = `replaced/${String(n++).padStart(6, '0')}`;
@@ -76,7 +102,8 @@ async function writeUntil(signal: AbortSignal): Promise<string[]> {
 
 /** The current members, by name. */
 const serving = new Map<string, MemberProcess>();
-const endpoints = (): string[] => [...serving.values()].map(({ clientPort }) => `127.0.0.1:${clientPort}`);
+const endpoints = (): string[] =>
+  [...serving.values()].map(({ clientPort }) => `127.0.0.1:${clientPort}`);
 
 async function replaceAll(): Promise<void> {
   const list = (await raftkv(['member', 'list', `--endpoints=${endpoints().join()}`])).stdout;
@@ -97,7 +124,10 @@ async function replaceAll(): Promise<void> {
 
 test(
   'replacing every member under load loses no write',
-  { timeout: TEST_TIMEOUT_MS, skip: program === 'etcd' && 'its members are replaced in another test' },
+  {
+    timeout: TEST_TIMEOUT_MS,
+    skip: program === 'etcd' && 'its members are replaced in another test',
+  },
   async () => {
     for (const member of cluster.members) serving.set(member.name, member);
     const stop = new AbortController();

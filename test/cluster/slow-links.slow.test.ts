@@ -1,8 +1,15 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { Decoded } from '../wire/protobuf.js';
 import { methods } from '../wire/etcd-messages.js';
-import { callOnce, Cluster, isInstalled, type MemberProcess, program, TEST_TIMEOUT_MS } from './harness.js';
+import type { Decoded } from '../wire/protobuf.js';
+import {
+  callOnce,
+  Cluster,
+  isInstalled,
+  type MemberProcess,
+  program,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 import { Link } from './link.js';
 import { freePort } from './ports.js';
 
@@ -12,7 +19,10 @@ const MB = 1_000_000;
 const ELECTION_TIMEOUT_MS = 2_000;
 /** A value of 1 MB takes longer than an election timeout. */
 const SLOW = 0.3 * MB;
-const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled(program) && 'build it first: npm run build' };
+const options = {
+  timeout: TEST_TIMEOUT_MS,
+  skip: !isInstalled(program) && 'build it first: npm run build',
+};
 
 /** Three members that connect to each other over links. */
 async function clusterOverLinks(t: TestContext) {
@@ -52,24 +62,36 @@ function put(member: MemberProcess, key: string, value = Buffer.from('v')): Prom
 /** What the leader has sent to the member with this id. */
 async function sentBytes(leader: MemberProcess, id: bigint): Promise<number> {
   const text = await (await fetch(`http://127.0.0.1:${leader.clientPort}/metrics`)).text();
-  const pattern = new RegExp(`^etcd_network_peer_sent_bytes_total\\{To="${id.toString(16)}"\\} (\\S+)`, 'm');
+  const pattern = new RegExp(
+    `^etcd_network_peer_sent_bytes_total\\{To="${id.toString(16)}"\\} (\\S+)`,
+    'm',
+  );
   return Number(pattern.exec(text)?.[1]);
 }
 
-test('all members serve while nobody can connect to the leader, which still reaches the others', options, async (t) => {
-  const { cluster, links } = await clusterOverLinks(t);
-  const leader = await cluster.leader();
-  const term = await termOf(leader);
-  links.get(leader.name)?.close();
-  for (let round = 0; round < 10; round++) {
-    for (const member of cluster.members) {
-      await put(member, `from ${member.name}`, Buffer.from(String(round)));
-      const { kvs } = await callOnce(member.clientPort, methods.range, { key: `from ${member.name}` }, 60_000);
-      assert.equal(((kvs as Decoded[])[0]?.['value'] as Buffer).toString(), String(round));
+test(
+  'all members serve while nobody can connect to the leader, which still reaches the others',
+  options,
+  async (t) => {
+    const { cluster, links } = await clusterOverLinks(t);
+    const leader = await cluster.leader();
+    const term = await termOf(leader);
+    links.get(leader.name)?.close();
+    for (let round = 0; round < 10; round++) {
+      for (const member of cluster.members) {
+        await put(member, `from ${member.name}`, Buffer.from(String(round)));
+        const { kvs } = await callOnce(
+          member.clientPort,
+          methods.range,
+          { key: `from ${member.name}` },
+          60_000,
+        );
+        assert.equal(((kvs as Decoded[])[0]?.['value'] as Buffer).toString(), String(round));
+      }
     }
-  }
-  assert.equal(await termOf(leader), term, 'there was an election');
-});
+    assert.equal(await termOf(leader), term, 'there was an election');
+  },
+);
 
 test('large values over slow links cause no election', options, async (t) => {
   const { cluster, links } = await clusterOverLinks(t);
@@ -78,30 +100,39 @@ test('large values over slow links cause no election', options, async (t) => {
   const term = await termOf(leader);
   for (const link of links.values()) link.bytesPerSecond = SLOW;
   for (let round = 0; round < 2; round++) {
-    for (const member of [leader, follower as MemberProcess]) await put(member, 'large', Buffer.alloc(MB, round));
+    for (const member of [leader, follower as MemberProcess]) {
+      await put(member, 'large', Buffer.alloc(MB, round));
+    }
   }
   assert.equal(await termOf(leader), term, 'there was an election');
 });
 
-test('a follower catches up over a slow link, and is sent each entry about once', options, async (t) => {
-  const { cluster, links } = await clusterOverLinks(t);
-  const leader = await cluster.leader();
-  const [late, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
-  const term = await termOf(leader);
-  const id = ((await statusOf(late))['header'] as Decoded)['member_id'] as bigint;
-  await late.kill();
-  const count = 3;
-  for (let written = 0; written < count; written++) await put(other, `key ${written}`, Buffer.alloc(MB, written));
-  const before = await sentBytes(leader, id);
-  (links.get(late.name) as Link).bytesPerSecond = SLOW;
-  late.start();
-  await late.until('has caught up', async () => {
-    const sent = (await sentBytes(leader, id)) - before;
-    assert.ok(sent < 2 * count * MB, `${sent} bytes were sent to the follower`);
-    const found = await callOnce(late.clientPort, methods.range, { key: `key ${count - 1}`, serializable: true }).catch(
-      () => null,
-    );
-    return (found?.['kvs'] as Decoded[] | undefined)?.length === 1;
-  });
-  assert.equal(await termOf(leader), term, 'there was an election');
-});
+test(
+  'a follower catches up over a slow link, and is sent each entry about once',
+  options,
+  async (t) => {
+    const { cluster, links } = await clusterOverLinks(t);
+    const leader = await cluster.leader();
+    const [late, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
+    const term = await termOf(leader);
+    const id = ((await statusOf(late))['header'] as Decoded)['member_id'] as bigint;
+    await late.kill();
+    const count = 3;
+    for (let written = 0; written < count; written++) {
+      await put(other, `key ${written}`, Buffer.alloc(MB, written));
+    }
+    const before = await sentBytes(leader, id);
+    (links.get(late.name) as Link).bytesPerSecond = SLOW;
+    late.start();
+    await late.until('has caught up', async () => {
+      const sent = (await sentBytes(leader, id)) - before;
+      assert.ok(sent < 2 * count * MB, `${sent} bytes were sent to the follower`);
+      const found = await callOnce(late.clientPort, methods.range, {
+        key: `key ${count - 1}`,
+        serializable: true,
+      }).catch(() => null);
+      return (found?.['kvs'] as Decoded[] | undefined)?.length === 1;
+    });
+    assert.equal(await termOf(leader), term, 'there was an election');
+  },
+);

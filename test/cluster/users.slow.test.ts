@@ -41,7 +41,10 @@ const NO_USER = 'user name is empty';
 
 async function outcomeOf(path: string, body: object, user: User | null): Promise<string> {
   const response = await post(path, body, user);
-  return /permission denied|user name is empty/.exec(response)?.[0] ?? (response.includes('"error"') ? response : 'ok');
+  return (
+    /permission denied|user name is empty/.exec(response)?.[0] ??
+    (response.includes('"error"') ? response : 'ok')
+  );
 }
 
 async function asRoot(path: string, body: object = {}): Promise<void> {
@@ -70,7 +73,9 @@ before(async () => {
   await cluster.ready();
   [member] = cluster.members as [MemberProcess];
   auditLog = logOf(member.name);
-  for (const [name, password] of Object.entries(PASSWORDS)) await asRoot('auth/user/add', { name, password });
+  for (const [name, password] of Object.entries(PASSWORDS)) {
+    await asRoot('auth/user/add', { name, password });
+  }
   await asRoot('auth/role/add', { name: 'app' });
   await asRoot('auth/role/grant', { name: 'app', perm: { permType: 'READ', ...range('a', 'c') } });
   await asRoot('auth/role/grant', { name: 'app', perm: { permType: 'WRITE', ...range('b', 'd') } });
@@ -93,7 +98,11 @@ test('no API reads or writes a key without the permission for it', options, asyn
     ['kv/range', (key) => ({ ...range(key), count_only: true })],
     ['kv/txn', (key) => ({ failure: [{ requestRange: range(key) }] })],
     ['kv/txn', (key) => nested({ requestRange: range(key) })],
-    ['kv/txn', (key) => nested({ requestTxn: { compare: [{ ...range(key), target: 'MOD', mod_revision: 1 }] } })],
+    [
+      'kv/txn',
+      (key) =>
+        nested({ requestTxn: { compare: [{ ...range(key), target: 'MOD', mod_revision: 1 }] } }),
+    ],
     ['watch', (key) => ({ create_request: range(key) })],
   ];
   const writes: typeof reads = [
@@ -114,7 +123,11 @@ test('no API reads or writes a key without the permission for it', options, asyn
         await outcomeOf(path, body(forbidden), 'alice'),
         await outcomeOf(path, body(permitted), null),
       ];
-      assert.deepEqual(outcomes, ['ok', DENIED, NO_USER], `${path} ${JSON.stringify(body(forbidden))}`);
+      assert.deepEqual(
+        outcomes,
+        ['ok', DENIED, NO_USER],
+        `${path} ${JSON.stringify(body(forbidden))}`,
+      );
     }
   }
 });
@@ -147,7 +160,8 @@ test('a request needs the permissions for all that it returns and changes', opti
 });
 
 test('clients log in again when their token was revoked', options, async (t) => {
-  // Another member may not have applied the change yet. It then returns an error after which this client does not log in.
+  // Another member may not have applied the change yet. It then returns an error after which this
+  // client does not log in.
   const hosts = `http://127.0.0.1:${member.clientPort}`;
   const npm = new Etcd3({ hosts, auth: { username: 'alice', password: PASSWORDS.alice } });
   t.after(() => npm.close());
@@ -162,40 +176,51 @@ test('clients log in again when their token was revoked', options, async (t) => 
   await logIn();
 });
 
-test('members stay equal while authentication is disabled and enabled under load', options, async () => {
-  const writer = new Workload('writes of alice', () => post('kv/put', put('b'), 'alice'));
-  for (let round = 0; round < 3; round++) {
+test(
+  'members stay equal while authentication is disabled and enabled under load',
+  options,
+  async () => {
+    const writer = new Workload('writes of alice', () => post('kv/put', put('b'), 'alice'));
+    for (let round = 0; round < 3; round++) {
+      await asRoot('auth/disable');
+      await asRoot('auth/role/revoke', { role: 'app', ...range('b', 'd') });
+      await asRoot('auth/enable');
+      await logIn();
+      await asRoot('auth/role/grant', {
+        name: 'app',
+        perm: { permType: 'WRITE', ...range('b', 'd') },
+      });
+      await writer.progress(2);
+    }
+    await writer.stop();
     await asRoot('auth/disable');
-    await asRoot('auth/role/revoke', { role: 'app', ...range('b', 'd') });
+    await assertMembersEqual(cluster);
     await asRoot('auth/enable');
     await logIn();
-    await asRoot('auth/role/grant', { name: 'app', perm: { permType: 'WRITE', ...range('b', 'd') } });
-    await writer.progress(2);
-  }
-  await writer.stop();
-  await asRoot('auth/disable');
-  await assertMembersEqual(cluster);
-  await asRoot('auth/enable');
-  await logIn();
-});
+  },
+);
 
-test('the audit log names user, call and key, and continues in a new file after SIGHUP', options, async () => {
-  const logged = (expected: object) =>
-    until(`the audit log contains ${JSON.stringify(expected)}`, () => {
-      const lines = readFileSync(auditLog, 'utf8').split('\n').slice(0, -1);
-      return lines.some((line) => {
-        const { method, user, outcome } = JSON.parse(line) as Record<string, unknown>;
-        return JSON.stringify({ method, user, outcome }) === JSON.stringify(expected);
+test(
+  'the audit log names user, call and key, and continues in a new file after SIGHUP',
+  options,
+  async () => {
+    const logged = (expected: object) =>
+      until(`the audit log contains ${JSON.stringify(expected)}`, () => {
+        const lines = readFileSync(auditLog, 'utf8').split('\n').slice(0, -1);
+        return lines.some((line) => {
+          const { method, user, outcome } = JSON.parse(line) as Record<string, unknown>;
+          return JSON.stringify({ method, user, outcome }) === JSON.stringify(expected);
+        });
       });
-    });
-  await outcomeOf('kv/put', put('z'), 'alice');
-  await logged({ method: '/etcdserverpb.KV/Put', user: 'alice', outcome: 'PERMISSION_DENIED' });
-  renameSync(auditLog, `${auditLog}.old`);
-  process.kill(member.pid, 'SIGHUP');
-  await until('there is a new audit log', () => existsSync(auditLog));
-  await asRoot('auth/role/add', { name: 'other' });
-  await logged({ method: '/etcdserverpb.Auth/RoleAdd', user: 'root', outcome: 'OK' });
-});
+    await outcomeOf('kv/put', put('z'), 'alice');
+    await logged({ method: '/etcdserverpb.KV/Put', user: 'alice', outcome: 'PERMISSION_DENIED' });
+    renameSync(auditLog, `${auditLog}.old`);
+    process.kill(member.pid, 'SIGHUP');
+    await until('there is a new audit log', () => existsSync(auditLog));
+    await asRoot('auth/role/add', { name: 'other' });
+    await logged({ method: '/etcdserverpb.Auth/RoleAdd', user: 'root', outcome: 'OK' });
+  },
+);
 
 test('files, logs and metrics contain no passwords and no tokens', options, async () => {
   await post('auth/authenticate', { name: 'alice', password: 'wrong-pw-9911' }, null);
@@ -212,7 +237,8 @@ test('files, logs and metrics contain no passwords and no tokens', options, asyn
     ...cluster.members.map(({ name, log }) => [`log of ${name}`, log] as const),
     ['metrics', await (await fetch(`http://127.0.0.1:${member.clientPort}/metrics`)).text()],
   ]);
-  for (const [place, text] of texts)
+  for (const [place, text] of texts) {
     for (const secret of secrets) assert.ok(!text.includes(secret), `${secret} in ${place}`);
+  }
   for (const { dataDir } of cluster.members) assert.equal(statSync(dataDir).mode & 0o777, 0o700);
 });

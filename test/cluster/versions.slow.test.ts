@@ -1,8 +1,14 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import {
+  Cluster,
+  electionTimeoutMs,
+  isInstalled,
+  type MemberProcess,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 import { release } from './releases.js';
 import { assertMembersEqual, assertNothingLost, Writers } from './writers.js';
-import { Cluster, isInstalled, type MemberProcess, electionTimeoutMs, TEST_TIMEOUT_MS } from './harness.js';
 
 const LATER = '0.99.7';
 let cluster: Cluster;
@@ -41,11 +47,15 @@ test(
     await writers.stop();
     await assertNothingLost(cluster, writers);
     await assertMembersEqual(cluster);
-    // The first member that changed met peers with its former version, the others also one with the new version.
-    for (const member of cluster.members)
+    // The first member that changed met peers with its former version, the others also one with the
+    // new version.
+    for (const member of cluster.members) {
       assert.match(
         member.log,
-        new RegExp(`"version":"${member === first ? own : LATER}","msg":"a peer runs another version"`),
+        new RegExp(
+          `"version":"${member === first ? own : LATER}","msg":"a peer runs another version"`,
+        ),
       );
+    }
   },
 );

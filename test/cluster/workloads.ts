@@ -25,7 +25,9 @@ export class Workload {
     readonly name: string,
     action: () => Promise<unknown>,
   ) {
-    this.#running = this.#repeat(action).catch((error: unknown) => void (this.#failure = error as Error));
+    this.#running = this.#repeat(action).catch(
+      (error: unknown) => void (this.#failure = error as Error),
+    );
   }
 
   async #repeat(action: () => Promise<unknown>): Promise<void> {
@@ -52,7 +54,10 @@ export class Workload {
 }
 
 /** Repeats `run` after errors that a fault may cause. */
-async function insist(run: () => Promise<unknown>, isExpected: (error: unknown) => boolean): Promise<void> {
+async function insist(
+  run: () => Promise<unknown>,
+  isExpected: (error: unknown) => boolean,
+): Promise<void> {
   await until('a client succeeds again after a fault', async () => {
     try {
       await run();
@@ -67,7 +72,10 @@ async function insist(run: () => Promise<unknown>, isExpected: (error: unknown) 
 const isOutage = (error: unknown) =>
   /^(CLIENT_|COORDINATION_LEASE_LOST|COORDINATION_TIMEOUT)/.test((error as ClientError).code);
 
-/** Linearizable reads through each member. None may miss a write that was acknowledged before the read was sent. */
+/**
+ * Linearizable reads through each member. None may miss a write that was acknowledged before the
+ * read was sent.
+ */
 export function reads(cluster: Cluster, writers: Writers): Workload {
   const connections = new Map<MemberProcess, GrpcConnection>();
   const request = encode(methods.range.request, { key: 'any' });
@@ -77,7 +85,8 @@ export function reads(cluster: Cluster, writers: Writers): Workload {
     for (const member of cluster.members) {
       const connection = await connected(connections, member);
       const known = writers.revision;
-      // A paused member answers later. Nobody waits for it, so that it has many reads in its socket when it resumes.
+      // A paused member answers later. Nobody waits for it, so that it has many reads in its socket
+      // when it resumes.
       void connection?.call(methods.range.path, request).then((reply) => {
         if (reply.status !== 0 || revisionOf(reply) >= known) return;
         stale = `${member.name} answered with revision ${revisionOf(reply)}, and ${known} was acknowledged before`;
@@ -86,7 +95,10 @@ export function reads(cluster: Cluster, writers: Writers): Workload {
   });
 }
 
-/** Puts through the client of raftkv, with keys like those of the writers. An error says whether the put had an effect. */
+/**
+ * Puts through the client of raftkv, with keys like those of the writers. An error says whether the
+ * put had an effect.
+ */
 export function puts(client: Coordinator, { prefix, sent, acknowledged }: Writers): Workload {
   let count = 0;
   return new Workload('puts', async () => {
@@ -107,8 +119,13 @@ export class Ownership {
   readonly #owners = new Set<{ throwIfLost(): void }>();
   readonly tokens: number[] = [];
 
-  async hold(owned: { readonly token: number; throwIfLost(): void }, work: Promise<unknown>): Promise<void> {
-    for (const other of this.#owners) assert.throws(() => other.throwIfLost(), 'two clients own it');
+  async hold(
+    owned: { readonly token: number; throwIfLost(): void },
+    work: Promise<unknown>,
+  ): Promise<void> {
+    for (const other of this.#owners) {
+      assert.throws(() => other.throwIfLost(), 'two clients own it');
+    }
     this.#owners.add(owned);
     this.tokens.push(owned.token);
     await work.finally(() => this.#owners.delete(owned));
@@ -116,12 +133,14 @@ export class Ownership {
 }
 
 export function locks(client: Coordinator, owned: Ownership): Workload {
-  const lock = () => client.withLock('lock', { ttlMs: LOCK_TTL_MS }, (held) => owned.hold(held, client.get('any')));
+  const lock = () =>
+    client.withLock('lock', { ttlMs: LOCK_TTL_MS }, (held) => owned.hold(held, client.get('any')));
   return new Workload('locks', () => insist(lock, isOutage));
 }
 
 export function terms(client: Coordinator, owned: Ownership): Workload {
-  const lead = () => client.lead('office', (term) => owned.hold(term, client.get('any')), { ttlMs: LOCK_TTL_MS });
+  const lead = () =>
+    client.lead('office', (term) => owned.hold(term, client.get('any')), { ttlMs: LOCK_TTL_MS });
   return new Workload('elections', () => insist(lead, isOutage));
 }
 
@@ -132,7 +151,10 @@ export function transactions(client: Etcd3, name: string): Workload {
     client.stm().transact(async (tx) => {
       const counts = JSON.parse(String((await tx.get('counts')) ?? '{}')) as Record<string, number>;
       // An earlier attempt may have been committed although its response was lost.
-      assert.ok([count - 1, count].includes(counts[name] ?? 0), `${name} has lost its last transaction`);
+      assert.ok(
+        [count - 1, count].includes(counts[name] ?? 0),
+        `${name} has lost its last transaction`,
+      );
       await tx.put('counts').value(JSON.stringify({ ...counts, [name]: count }));
     });
   return new Workload(name, () => {

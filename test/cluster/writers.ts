@@ -1,25 +1,26 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import assert from 'node:assert/strict';
-import { methods, messages } from '../wire/etcd-messages.js';
-import { GrpcConnection, messagesOf, type Reply } from '../wire/grpc-connection.js';
-import { decode, encode, type Decoded } from '../wire/protobuf.js';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../until.js';
-import { type Cluster, type MemberProcess, CallError, callOnce } from './harness.js';
+import { messages, methods } from '../wire/etcd-messages.js';
+import { GrpcConnection, messagesOf, type Reply } from '../wire/grpc-connection.js';
+import { decode, type Decoded, encode } from '../wire/protobuf.js';
+import { CallError, callOnce, type Cluster, type MemberProcess } from './harness.js';
 
 /**
- * Without a response, a client continues at the next member after this long. The outcome of the write is unknown then.
+ * Without a response, a client continues at the next member after this long. The outcome of the
+ * write is unknown then.
  */
 const WRITE_TIMEOUT_MS = 3_000;
 const PAUSE_AFTER_FAILURE_MS = 20;
 /**
- * Pause between two writes of one client. It leaves CPU time for other tests, and there are still writes in flight
- * whenever a member is killed.
+ * Pause between two writes of one client. It leaves CPU time for other tests, and there are still
+ * writes in flight whenever a member is killed.
  */
 const PAUSE_MS = 20;
 
 /**
- * Clients that write all the time, each to one member after the other. They never repeat a write, so the content of the
- * cluster can be compared with the acknowledged writes.
+ * Clients that write all the time, each to one member after the other. They never repeat a write,
+ * so the content of the cluster can be compared with the acknowledged writes.
  */
 export class Writers {
   static #instances = 0;
@@ -84,7 +85,9 @@ export const valueOf = (key: string) => `value of ${key}`;
 
 /** The revision in the header of any successful reply. */
 export function revisionOf({ body }: Reply): bigint {
-  const { header } = decode(messages.PutResponse, messagesOf(body)[0] as Buffer) as { header: { revision: bigint } };
+  const { header } = decode(messages.PutResponse, messagesOf(body)[0] as Buffer) as {
+    header: { revision: bigint };
+  };
   return header.revision;
 }
 
@@ -110,7 +113,10 @@ const EVERYTHING = { key: Buffer.from([0]), range_end: Buffer.from([0]) };
 /** All keys of a member with their metadata, after it has applied all earlier writes. */
 export async function contentOf(member: MemberProcess): Promise<Decoded[]> {
   await callOnce(member.clientPort, methods.range, { key: 'barrier' });
-  const reply = await callOnce(member.clientPort, methods.range, { ...EVERYTHING, serializable: true });
+  const reply = await callOnce(member.clientPort, methods.range, {
+    ...EVERYTHING,
+    serializable: true,
+  });
   return (reply['kvs'] ?? []) as Decoded[];
 }
 
@@ -131,14 +137,22 @@ export async function assertMembersEqual(cluster: Cluster): Promise<void> {
   const expected = await contentOf(first);
   const hash = await hashOf(first);
   for (const member of others) {
-    assert.deepEqual(await contentOf(member), expected, `${member.name} differs from ${first.name}`);
-    assert.equal(await hashOf(member), hash, `${member.name} and ${first.name} differ in their checksums`);
+    assert.deepEqual(
+      await contentOf(member),
+      expected,
+      `${member.name} differs from ${first.name}`,
+    );
+    assert.equal(
+      await hashOf(member),
+      hash,
+      `${member.name} and ${first.name} differ in their checksums`,
+    );
   }
 }
 
 /**
- * Asserts that each acknowledged write exists, that each key was put once and has its value, and that no other key
- * exists.
+ * Asserts that each acknowledged write exists, that each key was put once and has its value, and
+ * that no other key exists.
  */
 export async function assertNothingLost(cluster: Cluster, writers: Writers): Promise<void> {
   const found = new Set<string>();
@@ -151,5 +165,9 @@ export async function assertNothingLost(cluster: Cluster, writers: Writers): Pro
     assert.ok(writers.sent.has(key), `${key} is there and was never sent`);
   }
   const lost = [...writers.acknowledged].filter((key) => !found.has(key));
-  assert.deepEqual(lost, [], `${lost.length} of ${writers.acknowledged.size} acknowledged writes are missing`);
+  assert.deepEqual(
+    lost,
+    [],
+    `${lost.length} of ${writers.acknowledged.size} acknowledged writes are missing`,
+  );
 }

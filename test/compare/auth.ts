@@ -8,7 +8,7 @@ import {
   WatchService,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import * as any from '../kv/generators.js';
-import { call, step, type Step, type Subject } from './engine.js';
+import { call, type Step, step, type Subject } from './engine.js';
 import { lease, txnRequest } from './keys.js';
 import type { Side } from './side.js';
 import { create } from './watches.js';
@@ -16,7 +16,10 @@ import { create } from './watches.js';
 const user = fc.constantFrom('root', 'ann', 'ann', 'bob', 'cyd', '');
 const role = fc.constantFrom('root', 'r', 'r', 's', 't', '');
 const password = any.mostly<string>('x', fc.constant('y'));
-/** No two begin with the same key, because etcd confuses such permissions of a role (docs/divergence.md). */
+/**
+ * No two begin with the same key, because etcd confuses such permissions of a role
+ * (docs/divergence.md).
+ */
 const permitted = fc.constantFrom(
   { key: 'a', rangeEnd: 'b' },
   { key: 'aa', rangeEnd: '' },
@@ -25,14 +28,19 @@ const permitted = fc.constantFrom(
   { key: 'c', rangeEnd: '\0' },
 );
 
-/** Whether etcd permits a range that ends before it begins depends on the order of the permissions. */
+/**
+ * Whether etcd permits a range that ends before it begins depends on the order of the permissions.
+ */
 function hasOnlyProperRanges(request: unknown): boolean {
   if (typeof request !== 'object' || request === null) return true;
   const { key = '', rangeEnd = '' } = request as { key?: string; rangeEnd?: string };
   return (rangeEnd <= '\0' || rangeEnd > key) && Object.values(request).every(hasOnlyProperRanges);
 }
 
-/** Of an invalid request with an invalid token, the sides report different errors (docs/divergence.md). */
+/**
+ * Of an invalid request with an invalid token, the sides report different errors
+ * (docs/divergence.md).
+ */
 const passes =
   <T>(check: (request: T) => void) =>
   (request: T) => {
@@ -52,7 +60,10 @@ async function logIn(side: Side, request: { name: string; password: string }): P
 async function enable(side: Side): Promise<void> {
   for (const name of ['root', 'ann', 'bob']) await side.call(Auth.UserAdd, { name, password: 'x' });
   await side.call(Auth.RoleAdd, { name: 'r' });
-  await side.call(Auth.RoleGrantPermission, { name: 'r', perm: { permType: 2, key: 'a', rangeEnd: 'b' } });
+  await side.call(Auth.RoleGrantPermission, {
+    name: 'r',
+    perm: { permType: 2, key: 'a', rangeEnd: 'b' },
+  });
   await side.call(Auth.UserGrantRole, { user: 'ann', role: 'r' });
   await side.call(Auth.UserGrantRole, { user: 'root', role: 'root' });
   await side.call(Auth.AuthEnable, {});
@@ -93,9 +104,13 @@ const manage = any.weighted(
 );
 
 const range = any.deleteRangeRequest.filter(hasOnlyProperRanges);
-const txn = txnRequest.filter(hasOnlyProperRanges).filter(passes((request) => checkTxn(request, 128)));
+const txn = txnRequest
+  .filter(hasOnlyProperRanges)
+  .filter(passes((request) => checkTxn(request, 128)));
 const use = fc.oneof(
-  step('Put', any.putRequest.filter(passes(checkPut)), (side, request) => side.call(KV.Put, request)),
+  step('Put', any.putRequest.filter(passes(checkPut)), (side, request) =>
+    side.call(KV.Put, request),
+  ),
   lease,
   step('Range', range, (side, request) => side.call(KV.Range, request)),
   step('DeleteRange', range, (side, request) => side.call(KV.DeleteRange, request)),

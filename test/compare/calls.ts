@@ -32,12 +32,17 @@ export abstract class Call<Request, Response> {
 
   get responses(): Response[] {
     const type = root.lookupType(this.method.response.name);
-    return this.received.map((json) => this.method.response.decode(type.encode(type.fromObject(json)).finish()));
+    return this.received.map((json) =>
+      this.method.response.decode(type.encode(type.fromObject(json)).finish()),
+    );
   }
 
   /** Waits for the end of the call, or until it has received `count` messages. */
   async wait(count = Infinity): Promise<this> {
-    await until(`${this.method.name} is answered`, () => this.status !== null || this.received.length >= count);
+    await until(
+      `${this.method.name} is answered`,
+      () => this.status !== null || this.received.length >= count,
+    );
     return this;
   }
 }
@@ -51,7 +56,10 @@ export class GrpcCall<Request, Response> extends Call<Request, Response> {
     // On the wire, a unary call is a stream with one message in each direction.
     this.#stream = client.makeBidiStreamRequest(method.path, asIs, asIs, metadata);
     this.#stream.on('data', (bytes: Buffer) => this.received.push(toJson(method.response, bytes)));
-    this.#stream.on('error', ({ code, details }: StatusObject) => (this.status = { code, message: details }));
+    this.#stream.on(
+      'error',
+      ({ code, details }: StatusObject) => (this.status = { code, message: details }),
+    );
     this.#stream.on('end', () => (this.status ??= { code: 0 }));
   }
 
@@ -68,7 +76,10 @@ export class GrpcCall<Request, Response> extends Call<Request, Response> {
   }
 }
 
-/** A call through the JSON gateway. Of an error it keeps code and message; raftkv sends more fields (docs/divergence.md). */
+/**
+ * A call through the JSON gateway. Of an error it keeps code and message; raftkv sends more fields
+ * (docs/divergence.md).
+ */
 export class GatewayCall<Request, Response> extends Call<Request, Response> {
   readonly #request;
 
@@ -88,7 +99,8 @@ export class GatewayCall<Request, Response> extends Call<Request, Response> {
 
   send(request: Input<Request>): void {
     const text = JSON.stringify(toJson(this.method.request, this.method.request.encode(request)));
-    // The gateway also accepts names in camel case, and 64-bit integers as numbers. Requests to the older path use these forms.
+    // The gateway also accepts names in camel case, and 64-bit integers as numbers. Requests to the
+    // older path use these forms.
     const otherForm = text
       .replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())
       .replace(/"(-?\d{1,3})"/g, '$1');
@@ -105,7 +117,9 @@ export class GatewayCall<Request, Response> extends Call<Request, Response> {
 
   #onLine(line: string, isOk: boolean): void {
     const json = (line.startsWith('{') ? JSON.parse(line) : { message: line }) as Json;
-    const { result, error }: Json = this.method.serverStreams ? json : { [isOk ? 'result' : 'error']: json };
+    const { result, error }: Json = this.method.serverStreams
+      ? json
+      : { [isOk ? 'result' : 'error']: json };
     if (result !== undefined) return void this.received.push(result as Json);
     const { code, message } = (error ?? json) as { code: number; message: string };
     this.status = { code, message };

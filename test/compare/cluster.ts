@@ -51,11 +51,19 @@ const use = any.weighted(
   ],
 );
 
-const raised = fc.record({ alarm: fc.constantFrom(1, 2), members: fc.subarray([0, 1000]), steps: fc.array(use) });
+const raised = fc.record({
+  alarm: fc.constantFrom(1, 2),
+  members: fc.subarray([0, 1000]),
+  steps: fc.array(use),
+});
 const duringAlarm = step('alarm', raised, async (side, { alarm, members, steps }) => {
-  for (const index of members) await side.call(Maintenance.Alarm, { action: 1, alarm, memberID: idOf(side, index) });
+  for (const index of members) {
+    await side.call(Maintenance.Alarm, { action: 1, alarm, memberID: idOf(side, index) });
+  }
   for (const { run } of steps) await run(side);
-  for (const index of [0, 1000]) await side.call(Maintenance.Alarm, { action: 2, alarm, memberID: idOf(side, index) });
+  for (const index of [0, 1000]) {
+    await side.call(Maintenance.Alarm, { action: 2, alarm, memberID: idOf(side, index) });
+  }
 });
 
 const hashKv = step('HashKV', fc.integer({ min: -1, max: 4 }), async (side, age) => {
@@ -65,7 +73,10 @@ const hashKv = step('HashKV', fc.integer({ min: -1, max: 4 }), async (side, age)
   await side.call(Maintenance.HashKV, { revision: age === 0 ? 0 : revision });
 });
 
-const downgrade = call(Maintenance.Downgrade, { action: fc.nat(1), version: fc.constantFrom('x', '3.2.0') });
+const downgrade = call(Maintenance.Downgrade, {
+  action: fc.nat(1),
+  version: fc.constantFrom('x', '3.2.0'),
+});
 
 export const maintenance: Subject = {
   steps: any.weighted([20, use], [6, duringAlarm], [6, hashKv], [1, moveLeader], [1, downgrade]),
@@ -87,13 +98,19 @@ async function addMember(side: Side, peerURLs: readonly string[], isLearner: boo
   return response;
 }
 
-/** Lists differ from each other, because etcd derives the ID from the URLs and the time. Some share a URL. */
+/**
+ * Lists differ from each other, because etcd derives the ID from the URLs and the time. Some share
+ * a URL.
+ */
 const urls = fc
   .tuple(fc.ipV4(), fc.subarray(['http://127.9.0.1:1']))
   .map(([host, shared]) => [`http://${host.replace(/^\d+/, '127')}:1`, ...shared]);
-const invalidUrls = fc.subarray(['127.0.0.1:1', 'http://127.0.0.1', 'http://a:1/path', 'ftp://a:1', ''], {
-  maxLength: 1,
-});
+const invalidUrls = fc.subarray(
+  ['127.0.0.1:1', 'http://127.0.0.1', 'http://a:1/path', 'ftp://a:1', ''],
+  {
+    maxLength: 1,
+  },
+);
 
 const add = step(
   'MemberAdd',
@@ -110,7 +127,9 @@ const change = step(
   async (side, [name, index, peerURLs]) => {
     // Without such a member: one that was probably removed, or an unknown one.
     const ID = (await listAdded(side))[index]?.ID ?? idOf(side, RUNNING + index);
-    await (name === 'MemberUpdate' ? side.call(Cluster[name], { ID, peerURLs }) : side.call(Cluster[name], { ID }));
+    await (name === 'MemberUpdate'
+      ? side.call(Cluster[name], { ID, peerURLs })
+      : side.call(Cluster[name], { ID }));
   },
 );
 
@@ -126,18 +145,25 @@ const join = step('join', fc.array(fc.oneof(put, range, inspect)), async (side, 
     members.map((one) => ({ ...one, peerURLs: [...one.peerURLs], clientURLs: [] })),
   );
   learner.start();
-  await learner.until('publishes its name', async () => (await listAdded(side))[0]?.name === place.name);
+  await learner.until(
+    'publishes its name',
+    async () => (await listAdded(side))[0]?.name === place.name,
+  );
   side.route = { member: RUNNING };
   await learner.until('has all keys', async () => {
     const response = await side.probe(KV.Range, { key: 'a', serializable: true });
     return (
-      response?.header?.revision === side.revision && (await side.probe(Maintenance.Status, {}))?.isLearner === true
+      response?.header?.revision === side.revision &&
+      (await side.probe(Maintenance.Status, {}))?.isLearner === true
     );
   });
   for (const { run } of steps) await run(side);
   side.route = route;
   const ID = idOf(side, -1);
-  await learner.until('is promoted', async () => (await side.probe(Cluster.MemberPromote, { ID })) !== undefined);
+  await learner.until(
+    'is promoted',
+    async () => (await side.probe(Cluster.MemberPromote, { ID })) !== undefined,
+  );
   await side.call(Cluster.MemberList, { linearizable: true });
   await side.call(Cluster.MemberRemove, { ID });
   cluster.forget(learner);

@@ -5,7 +5,10 @@ import type { Method } from '../../src/rpc/service.js';
 import { Cluster, type Program } from '../cluster/harness.js';
 import { type Route, Side } from './side.js';
 
-/** Something that a client does. It runs on both sides, and they must record the same. It must work after any other steps. */
+/**
+ * Something that a client does. It runs on both sides, and they must record the same. It must work
+ * after any other steps.
+ */
 export interface Step {
   readonly title: string;
   readonly run: (side: Side) => Promise<unknown>;
@@ -16,7 +19,10 @@ export function step<T>(
   input: fc.Arbitrary<T>,
   run: (side: Side, drawn: T) => Promise<unknown>,
 ): fc.Arbitrary<Step> {
-  return input.map((drawn) => ({ title: `${name} ${oneLine(drawn)}`, run: (side) => run(side, drawn) }));
+  return input.map((drawn) => ({
+    title: `${name} ${oneLine(drawn)}`,
+    run: (side) => run(side, drawn),
+  }));
 }
 
 /** A step that is one call. */
@@ -24,7 +30,9 @@ export function call<Request, Response>(
   method: Method<Request, Response>,
   fields: { [Name in keyof Request]?: NoInfer<fc.Arbitrary<Input<Request[Name]>>> } = {},
 ): fc.Arbitrary<Step> {
-  return step(method.name, fc.record<object>(fields), (side, request) => side.call(method, request as Input<Request>));
+  return step(method.name, fc.record<object>(fields), (side, request) =>
+    side.call(method, request as Input<Request>),
+  );
 }
 
 function oneLine(value: unknown): string {
@@ -50,7 +58,9 @@ export interface Options {
   readonly programs: readonly [Program, Program];
   readonly members: number;
   readonly seed: number;
-  /** How long to search for a shorter sequence after a difference. Each attempt starts new clusters. */
+  /**
+   * How long to search for a shorter sequence after a difference. Each attempt starts new clusters.
+   */
   readonly shrinkMs: number;
 }
 
@@ -65,13 +75,23 @@ interface Run {
  * @returns method and status of each compared call
  * @throws Error with the shortest sequence that was found to show a difference
  */
-export async function compare(subject: Subject, { programs, seed, shrinkMs, ...options }: Options): Promise<string[]> {
+export async function compare(
+  subject: Subject,
+  { programs, seed, shrinkMs, ...options }: Options,
+): Promise<string[]> {
   const { members = options.members, flags = [], prepare } = subject;
   // A single member elects itself, so a longer timeout would only cost time.
-  const cluster = { members, extraArgs: flags, ...(members === 1 ? { electionTimeoutMs: 100 } : {}) };
+  const cluster = {
+    members,
+    extraArgs: flags,
+    ...(members === 1 ? { electionTimeoutMs: 100 } : {}),
+  };
   const route = fc.record<Route>({
     member: fc.nat(members - 1),
-    gateway: fc.oneof({ weight: 3, arbitrary: fc.constant(undefined) }, fc.constantFrom('v3', 'v3beta')),
+    gateway: fc.oneof(
+      { weight: 3, arbitrary: fc.constant(undefined) },
+      fc.constantFrom('v3', 'v3beta'),
+    ),
   });
   const command = fc.tuple(subject.steps, route).map((drawn) => ({
     check: () => true,
@@ -87,7 +107,9 @@ export async function compare(subject: Subject, { programs, seed, shrinkMs, ...o
     if (performance.now() >= deadline) return;
     const run: Run = { sides: [], transcript: [] };
     try {
-      for (const program of programs) run.sides.push(new Side(await Cluster.start({ program, ...cluster })));
+      for (const program of programs) {
+        run.sides.push(new Side(await Cluster.start({ program, ...cluster })));
+      }
       for (const side of run.sides) await side.identifyMembers();
       if (prepare) await runStep(run, { title: 'prepare', run: prepare }, {});
       await fc.asyncModelRun(() => ({ model: {}, real: run }), commands);
@@ -104,7 +126,11 @@ export async function compare(subject: Subject, { programs, seed, shrinkMs, ...o
   return outcomes;
 }
 
-async function runStep({ sides, transcript }: Run, { title, run }: Step, route: Route): Promise<void> {
+async function runStep(
+  { sides, transcript }: Run,
+  { title, run }: Step,
+  route: Route,
+): Promise<void> {
   transcript.push(`${title} ${oneLine(route)}`);
   const [left = [], right = []] = await Promise.all(
     sides.map(async (side) => {
@@ -117,7 +143,10 @@ async function runStep({ sides, transcript }: Run, { title, run }: Step, route: 
     }),
   );
   for (let at = 0; at < Math.max(left.length, right.length); at++) {
-    if (left[at] !== right[at])
-      throw new Error(`call ${at + 1} of this step differs\nleft:  ${left[at]}\nright: ${right[at]}`);
+    if (left[at] !== right[at]) {
+      throw new Error(
+        `call ${at + 1} of this step differs\nleft:  ${left[at]}\nright: ${right[at]}`,
+      );
+    }
   }
 }

@@ -1,5 +1,9 @@
 import fc from 'fast-check';
-import { KVService as KV, LeaseService as Lease, type TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  KVService as KV,
+  LeaseService as Lease,
+  type TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import * as any from '../kv/generators.js';
 import { get } from '../kv/support.js';
 import { until } from '../until.js';
@@ -15,11 +19,17 @@ export function nearNow<T>(side: Side, value: T, name = ''): T {
   if (typeof value !== 'object' || Buffer.isBuffer(value)) return value;
   if (Array.isArray(value)) return value.map((one: unknown) => nearNow(side, one)) as T;
   const message = value as Json & { case?: string };
-  const fields = Object.entries(message).map(([field, one]) => [field, nearNow(side, one, message.case ?? field)]);
+  const fields = Object.entries(message).map(([field, one]) => [
+    field,
+    nearNow(side, one, message.case ?? field),
+  ]);
   return Object.fromEntries(fields) as T;
 }
 
-/** etcd crashes if a put keeps the value or the lease of a key that the transaction has deleted (docs/divergence.md). */
+/**
+ * etcd crashes if a put keeps the value or the lease of a key that the transaction has deleted
+ * (docs/divergence.md).
+ */
 function canCrashEtcd(txn: TxnRequest): boolean {
   const text = fc.stringify(txn);
   return text.includes('requestDeleteRange') && /"ignore\w+":true/.test(text);
@@ -30,13 +40,19 @@ export const put = step('Put', any.putRequest, (side, request) => side.call(KV.P
 export const deleteRange = step('DeleteRange', any.deleteRangeRequest, (side, range) =>
   side.call(KV.DeleteRange, range),
 );
-export const txn = step('Txn', txnRequest, (side, request) => side.call(KV.Txn, nearNow(side, request)));
-export const range = step('Range', any.rangeRequest, (side, request) => side.call(KV.Range, nearNow(side, request)));
+export const txn = step('Txn', txnRequest, (side, request) =>
+  side.call(KV.Txn, nearNow(side, request)),
+);
+export const range = step('Range', any.rangeRequest, (side, request) =>
+  side.call(KV.Range, nearNow(side, request)),
+);
 export const compact = step('Compact', any.compactionRequest, (side, request) =>
   side.call(KV.Compact, nearNow(side, request)),
 );
 
-/** The server chooses the size of the parts. A sort target without an order is a known difference. */
+/**
+ * The server chooses the size of the parts. A sort target without an order is a known difference.
+ */
 const rangeStream = step('RangeStream', any.rangeRequest, async (side, request) => {
   const sortTarget = request.sortOrder === 0 ? 0 : request.sortTarget;
   const stream = await side.start(KV.RangeStream, nearNow(side, { ...request, sortTarget })).wait();
@@ -46,7 +62,13 @@ const rangeStream = step('RangeStream', any.rangeRequest, async (side, request) 
 
 const ID = any.leaseId;
 export const lease = any.weighted(
-  [4, call(Lease.LeaseGrant, { ID, TTL: fc.constantFrom(10_000, 20_000, 9_000_000_000, 9_000_000_001) })],
+  [
+    4,
+    call(Lease.LeaseGrant, {
+      ID,
+      TTL: fc.constantFrom(10_000, 20_000, 9_000_000_000, 9_000_000_001),
+    }),
+  ],
   [1, call(Lease.LeaseRevoke, { ID })],
   [1, call(Lease.LeaseKeepAlive, { ID })],
   [2, call(Lease.LeaseTimeToLive, { ID, keys: fc.boolean() })],
@@ -81,12 +103,18 @@ export const kv: Subject = {
   length: 2000,
 };
 
-const expiring = fc.record({ TTL: fc.constantFrom(-1, 0, 1, 3, 3, 3), keys: fc.array(any.key, { maxLength: 4 }) });
+const expiring = fc.record({
+  TTL: fc.constantFrom(-1, 0, 1, 3, 3, 3),
+  keys: fc.array(any.key, { maxLength: 4 }),
+});
 const expire = step('expire', expiring, async (side, { TTL, keys }) => {
   await side.call(Lease.LeaseGrant, { ID: 1n, TTL });
   // A shorter lease could expire between the puts.
   if (TTL === 3) for (const key of keys) await side.call(KV.Put, { key, lease: 1n });
-  await until('the lease expires', async () => (await side.probe(Lease.LeaseLeases, {}))?.leases.length === 0);
+  await until(
+    'the lease expires',
+    async () => (await side.probe(Lease.LeaseLeases, {}))?.leases.length === 0,
+  );
   await side.call(KV.Range, { key: '\0', rangeEnd: '\0' });
   await side.call(Lease.LeaseTimeToLive, { ID: 1n, keys: true });
   await side.call(Lease.LeaseKeepAlive, { ID: 1n });

@@ -19,10 +19,16 @@ interface Contender {
 function queueOf(...ends: Contender['end'][]) {
   const lease = fc.constantFrom(0x11n, 0x22n, 0x1234_5678_9abc_def0n, -5n);
   const contender = fc.record({ lease, end: fc.constantFrom(...ends) });
-  return fc.record({ name, contenders: fc.uniqueArray(contender, { selector: (one) => one.lease, minLength: 1 }) });
+  return fc.record({
+    name,
+    contenders: fc.uniqueArray(contender, { selector: (one) => one.lease, minLength: 1 }),
+  });
 }
 
-/** Lets all contenders enter the queue, and then ends one after the other. A response is compared when it is due. */
+/**
+ * Lets all contenders enter the queue, and then ends one after the other. A response is compared
+ * when it is due.
+ */
 async function contend<Request, Response>(
   side: Side,
   queue: { readonly name: string; readonly contenders: readonly Contender[] },
@@ -51,7 +57,9 @@ async function contend<Request, Response>(
   for (const { lease, end, waiting } of remaining) {
     const response = side.recordCall(await waiting.wait());
     if (response === undefined) continue;
-    await (end === 'releases' ? release(response, lease) : side.call(Lease.LeaseRevoke, { ID: lease }));
+    await (end === 'releases'
+      ? release(response, lease)
+      : side.call(Lease.LeaseRevoke, { ID: lease }));
   }
 }
 
@@ -65,7 +73,8 @@ const lock = step('lock', queueOf('releases', 'revokes', 'cancels', 'expires'), 
 
 /** etcd lets a campaign win whose lease has expired (docs/divergence.md). */
 const elect = step('elect', queueOf('releases', 'revokes', 'cancels'), (side, queue) => {
-  const enter = (lease: bigint) => side.start(Election.Campaign, { name: queue.name, lease, value });
+  const enter = (lease: bigint) =>
+    side.start(Election.Campaign, { name: queue.name, lease, value });
   return contend(side, queue, enter, async ({ leader }, lease) => {
     const observer = await side.start(Election.Observe, { name: queue.name }).wait(1);
     await side.call(Election.Proclaim, { leader, value: Buffer.from('two') });

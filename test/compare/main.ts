@@ -56,7 +56,10 @@ if (values.help) {
 /** @returns the folder of etcd's programs */
 function buildEtcd(): string {
   const script = fileURLToPath(new URL('../etcd.js', import.meta.url));
-  return execFileSync(process.execPath, [script], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim();
+  return execFileSync(process.execPath, [script], {
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'inherit'],
+  }).trim();
 }
 
 if (!isInstalled('raftkv')) throw new Error('raftkv is not built: run npm run build first');
@@ -64,12 +67,18 @@ const etcdFolder = values.etcd ?? (cannotCompare() && buildEtcd());
 if (etcdFolder) process.env['PATH'] = `${etcdFolder}${delimiter}${process.env['PATH']}`;
 
 const programs = ['etcd', values.self ? 'etcd' : 'raftkv'] as const;
-const options = { programs, members: Number(values.members), shrinkMs: 1000 * Number(values.shrink) };
+const options = {
+  programs,
+  members: Number(values.members),
+  shrinkMs: 1000 * Number(values.shrink),
+};
 let total = 0;
 let differences = 0;
 for (const name of positionals.length > 0 ? positionals : Object.keys(SUBJECTS)) {
   const subject = SUBJECTS[name];
-  if (subject === undefined) throw new Error(`unknown subject ${name}: expected ${Object.keys(SUBJECTS).join(', ')}`);
+  if (subject === undefined) {
+    throw new Error(`unknown subject ${name}: expected ${Object.keys(SUBJECTS).join(', ')}`);
+  }
   const outcomes: string[] = [];
   let seed = Number(values.seed);
   try {
@@ -78,7 +87,9 @@ for (const name of positionals.length > 0 ? positionals : Object.keys(SUBJECTS))
   } catch (error) {
     differences++;
     console.log(asError(error).message);
-    console.log(`DIFFERENT: npm run compare -- ${name} --seed ${seed} --sequences 1 --members ${values.members}`);
+    console.log(
+      `DIFFERENT: npm run compare -- ${name} --seed ${seed} --sequences 1 --members ${values.members}`,
+    );
   }
   const counts = new Map<string, number>();
   for (const outcome of outcomes.sort()) counts.set(outcome, (counts.get(outcome) ?? 0) + 1);

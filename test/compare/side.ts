@@ -15,20 +15,29 @@ export interface Route {
   readonly user?: string;
 }
 
-/** Fields that depend on the machine, the time or the format of files. Only their presence is compared. */
+/**
+ * Fields that depend on the machine, the time or the format of files. Only their presence is
+ * compared.
+ */
 const LOCAL = /^(cluster_id|raft_term|raftTerm|raftIndex|raftAppliedIndex|dbSize|hash|token)$/;
 /** Fields that one side may lack. */
 const IGNORED = /^(storageVersion|raftkvVersion|dbSizeInUse)$/;
 /** Lists in an unspecified order, or in the order of member IDs. */
 const UNORDERED = /^(leases|keys|members|alarms|errors)$/;
 
-/** One of the two clusters. It records what its client observes, in a form that the other side must agree with. */
+/**
+ * One of the two clusters. It records what its client observes, in a form that the other side must
+ * agree with.
+ */
 export class Side {
   /** The route of the current step. */
   route: Route = {};
   /** The highest revision in a response. */
   revision = 1;
-  /** All members that the cluster has had, in their order. IDs differ between the sides, so records contain the index. */
+  /**
+   * All members that the cluster has had, in their order. IDs differ between the sides, so records
+   * contain the index.
+   */
   readonly memberIds: bigint[] = [];
   /** By user. */
   readonly tokens = new Map<string, string>();
@@ -62,7 +71,11 @@ export class Side {
   }
 
   /** Starts a call with one request. */
-  start<Request, Response>(method: Method<Request, Response>, request: NoInfer<Input<Request>>, route = this.route) {
+  start<Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Input<Request>>,
+    route = this.route,
+  ) {
     const call = this.open(method, route);
     call.send(request);
     call.end();
@@ -70,7 +83,10 @@ export class Side {
   }
 
   /** Makes a call and records its result. Returns undefined if it fails. */
-  async call<Request, Response>(method: Method<Request, Response>, request: NoInfer<Input<Request>>) {
+  async call<Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Input<Request>>,
+  ) {
     return this.recordCall(await this.start(method, request).wait());
   }
 
@@ -80,12 +96,19 @@ export class Side {
     request: NoInfer<Input<Request>>,
     route: Route = {},
   ) {
-    return (await this.start(method, request, { ...this.route, gateway: undefined, ...route }).wait()).responses[0];
+    return (
+      await this.start(method, request, { ...this.route, gateway: undefined, ...route }).wait()
+    ).responses[0];
   }
 
-  /** Waits until the member of this step has applied all earlier writes. Otherwise serializable reads would depend on timing. */
+  /**
+   * Waits until the member of this step has applied all earlier writes. Otherwise serializable
+   * reads would depend on timing.
+   */
   async catchUp(): Promise<void> {
-    if (this.cluster.members.length > 1) await this.probe(KVService.Range, { key: 'a' }, { user: '' });
+    if (this.cluster.members.length > 1) {
+      await this.probe(KVService.Range, { key: 'a' }, { user: '' });
+    }
   }
 
   /** @param content what counts of the messages. @returns the first response */
@@ -115,12 +138,15 @@ export class Side {
     if (typeof value === 'object' && value !== null) {
       const fields = Object.entries(value).filter(([field]) => !IGNORED.test(field));
       const texts = fields.map(
-        ([field, one]) => `${field}: ${isLocalIn(value as Json, field) ? '*' : this.#textOf(one, field)}`,
+        ([field, one]) =>
+          `${field}: ${isLocalIn(value as Json, field) ? '*' : this.#textOf(one, field)}`,
       );
       return `{${texts.sort().join(', ')}}`;
     }
     let text = JSON.stringify(value ?? null);
-    for (const [index, id] of this.memberIds.entries()) text = text.replaceAll(String(id), `member ${index}`);
+    for (const [index, id] of this.memberIds.entries()) {
+      text = text.replaceAll(String(id), `member ${index}`);
+    }
     // Go's protobuf package varies the spaces in the texts of alarms.
     return text.replaceAll(/127\.0\.0\.1:\d+/g, 'host').replaceAll(/ +(?=alarm:)/g, ' ');
   }

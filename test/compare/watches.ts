@@ -1,5 +1,9 @@
 import fc from 'fast-check';
-import { KVService as KV, type WatchCreateRequest, WatchService } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  KVService as KV,
+  type WatchCreateRequest,
+  WatchService,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import * as any from '../kv/generators.js';
 import { until } from '../until.js';
 import type { Json } from './calls.js';
@@ -11,7 +15,8 @@ export const create = (value: Partial<WatchCreateRequest>) => ({
   requestUnion: { case: 'createRequest' as const, value },
 });
 
-const isProgress = (response: Json) => response['watch_id'] === '-1' && response['created'] !== true;
+const isProgress = (response: Json) =>
+  response['watch_id'] === '-1' && response['created'] !== true;
 const revisionOf = (response: Json) => Number((response['header'] as Json)['revision']);
 
 /** A gRPC stream with several watches. */
@@ -34,21 +39,31 @@ class Watches {
     this.#call.send({ requestUnion: { case: 'cancelRequest', value: { watchId } } });
   }
 
-  /** Waits for all events. A server answers a progress request only when all watches have started and have received everything. */
+  /**
+   * Waits for all events. A server answers a progress request only when all watches have started
+   * and have received everything.
+   */
   async settle(): Promise<void> {
     const { received } = this.#call;
     await until('the watches have received everything', () => {
       // etcd also waits until the client has cancelled compacted watches (docs/divergence.md).
-      for (const response of received.filter((one) => one['compact_revision'] && !this.#compacted.has(one))) {
+      for (const response of received.filter(
+        (one) => one['compact_revision'] && !this.#compacted.has(one),
+      )) {
         this.#compacted.add(response);
         this.cancel(BigInt((response['watch_id'] ?? '0') as string));
       }
       this.#call.send({ requestUnion: { case: 'progressRequest', value: {} } });
-      return received.some((response) => isProgress(response) && revisionOf(response) >= this.side.revision);
+      return received.some(
+        (response) => isProgress(response) && revisionOf(response) >= this.side.revision,
+      );
     });
   }
 
-  /** Records what each watch has received. Servers may distribute events over responses differently, but must not split a revision. */
+  /**
+   * Records what each watch has received. Servers may distribute events over responses differently,
+   * but must not split a revision.
+   */
   close(): void {
     const byWatch: Record<string, unknown[]> = {};
     for (const response of this.#call.received.filter((one) => !isProgress(one))) {
@@ -57,7 +72,9 @@ class Watches {
       if (events.length === 0) log.push(response);
       for (const revision of new Set(events.map(({ kv }) => kv['mod_revision']))) {
         log.push(events.filter(({ kv }) => kv['mod_revision'] === revision));
-        if (revisionOf(response) < Number(revision)) log.push('the header is older than its events');
+        if (revisionOf(response) < Number(revision)) {
+          log.push('the header is older than its events');
+        }
       }
     }
     this.side.recordCall(this.#call, byWatch);
@@ -89,7 +106,9 @@ const severalWatches = step('watch', plan, async (side, { watches, before, cance
   // Progress requests need a watch that stays.
   for (const request of [{ key: 'a', watchId: 1000n }, ...requests]) await stream.create(request);
   for (const { run } of before) await run(side);
-  while (requests.some(({ startRevision }) => startRevision > side.revision)) await side.call(KV.Put, { key: 'b' });
+  while (requests.some(({ startRevision }) => startRevision > side.revision)) {
+    await side.call(KV.Put, { key: 'b' });
+  }
   await side.call(KV.Put, { key: 'a' });
   await stream.settle();
   stream.cancel(cancelled);

@@ -19,7 +19,10 @@ const planOf = (text: string): JwtPlan => {
 const keysOf = (text: string) => readJwtKeys(planOf(text), '--auth-token');
 
 /** Both halves of a pair in files, in PEM. */
-function pair(name: string, keys: { readonly privateKey: KeyObject; readonly publicKey: KeyObject }) {
+function pair(
+  name: string,
+  keys: { readonly privateKey: KeyObject; readonly publicKey: KeyObject },
+) {
   const { privateKey, publicKey } = keys;
   return {
     secret: authority.write(`${name}.key`, privateKey.export({ type: 'pkcs8', format: 'pem' })),
@@ -34,8 +37,14 @@ const p384 = pair('p384', generateKeyPairSync('ec', { namedCurve: 'P-384' }));
 const ed = pair('ed', generateKeyPairSync('ed25519'));
 
 test('simple tokens are the default', async () => {
-  for (const text of ['simple', '', 'simple,ttl=1']) assert.deepEqual(parse(text), { kind: 'simple' });
-  const { config, warnings } = await loadConfig({ args: [], environment: {}, stderrIsTerminal: false });
+  for (const text of ['simple', '', 'simple,ttl=1']) {
+    assert.deepEqual(parse(text), { kind: 'simple' });
+  }
+  const { config, warnings } = await loadConfig({
+    args: [],
+    environment: {},
+    stderrIsTerminal: false,
+  });
   assert.deepEqual([config.authToken, warnings], [{ kind: 'simple' }, []]);
 });
 
@@ -68,7 +77,10 @@ test('reports invalid token options in one line', () => {
     ['jwt,sign-method', /expected name=value pairs, found "sign-method"/],
     ['jwt,sign-method=RS256=x', /expected name=value/],
     ['jwt,priv-key=a,sign-method=RS256,priv-key=b', /priv-key is set twice/],
-    ['jwt,priv-key=a,sign-method=RS256,ttl=5', /expected a ttl such as 5m, from 1s to ten years, found "5"/],
+    [
+      'jwt,priv-key=a,sign-method=RS256,ttl=5',
+      /expected a ttl such as 5m, from 1s to ten years, found "5"/,
+    ],
     ['jwt,priv-key=a,sign-method=RS256,ttl=-5m', /found "-5m"/],
   ];
   for (const [text, expected] of cases) {
@@ -83,7 +95,9 @@ test('accepts keys of each kind, also only a public key, and one in a certificat
   assert.equal(keysOf(`jwt,sign-method=ES384,pub-key=${p384.open}`).signing, null);
   assert.ok(keysOf(`jwt,sign-method=EdDSA,pub-key=${ed.open},priv-key=${ed.secret}`).signing);
   const certificate = authority.issue('signer');
-  const keys = keysOf(`jwt,sign-method=ES256,pub-key=${certificate.cert},priv-key=${certificate.key}`);
+  const keys = keysOf(
+    `jwt,sign-method=ES256,pub-key=${certificate.cert},priv-key=${certificate.key}`,
+  );
   assert.equal(keys.verifying.type, 'public');
   const secret = authority.write('secret', 'anything at all');
   assert.equal(keysOf(`jwt,sign-method=HS512,priv-key=${secret}`).verifying.type, 'secret');
@@ -101,10 +115,19 @@ test('rejects keys that are missing, have the wrong type or do not match', () =>
     [`sign-method=RS256,pub-key=${rsa.secret}`, /is a private key; use priv-key/],
     [`sign-method=RS256,pub-key=${empty}`, /contains neither a public key nor a certificate/],
     [`sign-method=RS256,priv-key=${p256.secret}`, /is of type ec, but RS256 needs rsa/],
-    [`sign-method=ES256,priv-key=${p384.secret}`, /has the curve secp384r1, but ES256 needs prime256v1/],
+    [
+      `sign-method=ES256,priv-key=${p384.secret}`,
+      /has the curve secp384r1, but ES256 needs prime256v1/,
+    ],
     [`sign-method=EdDSA,pub-key=${rsa.open}`, /is of type rsa, but EdDSA needs ed25519/],
-    [`sign-method=RS256,priv-key=${small.secret}`, /has 1024 bits, but an RSA key needs at least 2048/],
-    [`sign-method=RS256,priv-key=${rsa.secret},pub-key=${otherRsa.open}`, /do not belong together$/],
+    [
+      `sign-method=RS256,priv-key=${small.secret}`,
+      /has 1024 bits, but an RSA key needs at least 2048/,
+    ],
+    [
+      `sign-method=RS256,priv-key=${rsa.secret},pub-key=${otherRsa.open}`,
+      /do not belong together$/,
+    ],
   ];
   for (const [text, expected] of cases) {
     assert.throws(() => keysOf(`jwt,${text}`), { code: 'CONFIG_INVALID', message: expected }, text);

@@ -8,8 +8,8 @@ import { gatherOptions, loadConfig } from '../../src/config/config.js';
 import { ConfigError } from '../../src/config/errors.js';
 import { etcdVariables } from '../../src/config/flags.js';
 import { memberIdOf } from '../../src/config/initial-cluster.js';
-import { options, optionKeys } from '../../src/config/options.js';
-import { requireBootstrap, type LoadedConfig } from '../../src/config/server-config.js';
+import { optionKeys, options } from '../../src/config/options.js';
+import { type LoadedConfig, requireBootstrap } from '../../src/config/server-config.js';
 import type { HostPort } from '../../src/config/urls.js';
 import { identityAtStart, isExposed, prepareDataDir } from '../../src/server/data-directory.js';
 import { chooseFreePorts } from '../../src/server/listeners.js';
@@ -29,7 +29,8 @@ function file(content: string): string {
   writeFileSync(path, content);
   return path;
 }
-const loadFile = (content: string, ...args: string[]) => load(['--config-file', file(content), ...args]);
+const loadFile = (content: string, ...args: string[]) =>
+  load(['--config-file', file(content), ...args]);
 
 /** The message of the refusal. */
 async function refusal(args: string[], environment: Environment = {}): Promise<string> {
@@ -49,26 +50,43 @@ test('the default configuration is a single member on the ports of etcd', async 
   assert.deepEqual(urlsOf(config.listenClientUrls), ['http://localhost:2379']);
   assert.deepEqual(urlsOf(config.advertiseClientUrls), ['http://localhost:2379']);
   const { members, memberId } = requireBootstrap(config);
-  assert.deepEqual(members, [{ name: 'default', peerURLs: ['http://localhost:2380'], id: memberId }]);
+  assert.deepEqual(members, [
+    { name: 'default', peerURLs: ['http://localhost:2380'], id: memberId },
+  ]);
 });
 
 test('flags override the environment, which overrides the file, which overrides the defaults', async () => {
-  const path = file('name: from-file\nheartbeat-interval: 20\nelection-timeout: 400ms\nsnapshot-count: 7\n');
-  const environment = { RAFTKV_CONFIG_FILE: path, RAFTKV_NAME: 'ours', ETCD_NAME: 'x', ETCD_HEARTBEAT_INTERVAL: '30' };
+  const path = file(
+    'name: from-file\nheartbeat-interval: 20\nelection-timeout: 400ms\nsnapshot-count: 7\n',
+  );
+  const environment = {
+    RAFTKV_CONFIG_FILE: path,
+    RAFTKV_NAME: 'ours',
+    ETCD_NAME: 'x',
+    ETCD_HEARTBEAT_INTERVAL: '30',
+  };
   const { config } = await load(['--name=from-flag'], environment);
-  const { name, heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries } = config;
+  const { name, heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries } =
+    config;
   assert.deepEqual(
     [name, heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries],
     ['from-flag', 30, 400, 7, 5000],
   );
   assert.equal((await load([], environment)).config.name, 'ours');
-  assert.deepEqual(etcdVariables(await gatherOptions({ args: [], environment })), ['ETCD_HEARTBEAT_INTERVAL']);
+  assert.deepEqual(etcdVariables(await gatherOptions({ args: [], environment })), [
+    'ETCD_HEARTBEAT_INTERVAL',
+  ]);
 });
 
 test('warns about unknown environment variables, except those of Kubernetes, images and the client', async () => {
   const { warnings } = await load([], {
-    ...{ RAFTKV_SERVICE_HOST: '10.0.0.1', RAFTKV_PORT_2379_TCP_ADDR: '10.0.0.1', RAFTKV_ENDPOINTS: 'h:1' },
-    ...{ ETCD_VERSION: '3.7.1', ETCD_SERVICE_HOST: '10.0.0.1', ETCD_LOCK_KEY: 'lock/1', RAFTKV_NAME: '' },
+    RAFTKV_SERVICE_HOST: '10.0.0.1',
+    RAFTKV_PORT_2379_TCP_ADDR: '10.0.0.1',
+    RAFTKV_ENDPOINTS: 'h:1',
+    ETCD_VERSION: '3.7.1',
+    ETCD_SERVICE_HOST: '10.0.0.1',
+    ETCD_LOCK_KEY: 'lock/1',
+    RAFTKV_NAME: '',
     ETCD_NMAE: 'x',
   });
   assert.deepEqual(warnings, ['unknown environment variable ETCD_NMAE; did you mean ETCD_NAME?']);
@@ -80,12 +98,21 @@ test('feature gates set the options that raftkv has for them', async () => {
   const inFile = await loadFile('feature-gates: CompactHashCheck=true,FastLeaseKeepAlive=true\n');
   assert.equal(inFile.config.comparison.compactionIntervalMs, 60_000);
   const alpha = await load(['--feature-gates=CompactHashCheck=false,AllAlpha=true']);
-  assert.deepEqual([alpha.config.initialCorruptCheck, alpha.config.comparison.compactionIntervalMs], [true, null]);
-  assert.deepEqual((await load(['--feature-gates=SetMemberLocalAddr=1,FastLeaseKeepAlive=f'])).warnings, [
-    '--feature-gates: FastLeaseKeepAlive=false has no effect: raftkv always has this feature',
-    '--feature-gates: SetMemberLocalAddr=true has no effect: raftkv does not have this feature',
-  ]);
-  assert.match(await refusal(['--feature-gates=InitialCoruptCheck=true']), /did you mean InitialCorruptCheck\?$/);
+  assert.deepEqual(
+    [alpha.config.initialCorruptCheck, alpha.config.comparison.compactionIntervalMs],
+    [true, null],
+  );
+  assert.deepEqual(
+    (await load(['--feature-gates=SetMemberLocalAddr=1,FastLeaseKeepAlive=f'])).warnings,
+    [
+      '--feature-gates: FastLeaseKeepAlive=false has no effect: raftkv always has this feature',
+      '--feature-gates: SetMemberLocalAddr=true has no effect: raftkv does not have this feature',
+    ],
+  );
+  assert.match(
+    await refusal(['--feature-gates=InitialCoruptCheck=true']),
+    /did you mean InitialCorruptCheck\?$/,
+  );
 });
 
 test('reads YAML and JSON files, and those of etcd', async () => {
@@ -107,7 +134,10 @@ test('reads YAML and JSON files, and those of etcd', async () => {
     'name:\nclient-transport-security:\n  cert-file:\n  client-cert-auth: false\nproxy: "off"\nproxy-failure-wait: 5000\n' +
       'enable-pprof: true\ngrpc-keepalive-interval: 7200000000000\n',
   );
-  assert.deepEqual([sample.config.name, sample.config.grpcKeepaliveIntervalMs], ['default', 7_200_000]);
+  assert.deepEqual(
+    [sample.config.name, sample.config.grpcKeepaliveIntervalMs],
+    ['default', 7_200_000],
+  );
   assert.equal(sample.warnings.length, 4);
   const tls = await loadFile(
     'client-transport-security:\n  cert-file: /c\n  key-file: /k\n  client-cert-auth: true\n' +
@@ -120,8 +150,13 @@ test('reads YAML and JSON files, and those of etcd', async () => {
 });
 
 test('keeps text values of a file that look like numbers, also through a YAML alias', async () => {
-  const { config } = await loadFile('data-dir: &id 0123\nname: *id\ninitial-cluster-token: 12345678901234567890\n');
-  assert.deepEqual([config.name, config.dataDir, config.initialClusterToken], ['0123', '0123', '12345678901234567890']);
+  const { config } = await loadFile(
+    'data-dir: &id 0123\nname: *id\ninitial-cluster-token: 12345678901234567890\n',
+  );
+  assert.deepEqual(
+    [config.name, config.dataDir, config.initialClusterToken],
+    ['0123', '0123', '12345678901234567890'],
+  );
 });
 
 test('rejects each invalid file with its line', async () => {
@@ -133,7 +168,10 @@ test('rejects each invalid file with its line', async () => {
     ['name: a\nsnapshot-count: many\n', /yaml:2: snapshot-count: expected a whole number/],
     ['name:\n  first: a\n', /yaml:1: name: expected a single value, found a map/],
     ['\nca-file: /x\n', /yaml:2: ca-file is not supported/],
-    ['client-transport-security:\n  cert-fil: /x\n', /security: cert-fil: unknown key; did you mean cert-file\?/],
+    [
+      'client-transport-security:\n  cert-fil: /x\n',
+      /security: cert-fil: unknown key; did you mean cert-file\?/,
+    ],
     ['peer-transport-security: on\n', /yaml:1: peer-transport-security: expected a map/],
   ] as const) {
     assert.match(await refusal(['--config-file', file(content)]), expected, content);
@@ -147,21 +185,42 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--pre-vote false', /"false" is not a flag/],
     ['--cert-file /x', /^--cert-file needs --key-file$/],
     ['--peer-key-file /x', /^--peer-key-file needs --peer-cert-file$/],
-    ['--auto-tls --client-cert-auth', /^--auto-tls cannot verify certificates, but --client-cert-auth requires it/],
-    ['--cipher-suites=TLS_RSA_WITH_RC4_128_SHA', /^--cipher-suites: unknown cipher suite "TLS_RSA_WITH_RC4_128_SHA"/],
+    [
+      '--auto-tls --client-cert-auth',
+      /^--auto-tls cannot verify certificates, but --client-cert-auth requires it/,
+    ],
+    [
+      '--cipher-suites=TLS_RSA_WITH_RC4_128_SHA',
+      /^--cipher-suites: unknown cipher suite "TLS_RSA_WITH_RC4_128_SHA"/,
+    ],
     ['--tls-min-version=TLS1.3 --tls-max-version=TLS1.2', /is above --tls-max-version TLS1.2/],
     ['--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256', /has no effect on TLS 1.3/],
     ['--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b', /cannot be used together/],
-    ['--quota-backend-bytes=much', /^--quota-backend-bytes: expected a whole number, found "much"$/],
-    ['--auto-compaction-retention=soon', /^--auto-compaction-retention: expected a duration such as 30m or 24h/],
-    ['--auto-compaction-mode=revision --auto-compaction-retention=1h', /expected a number of revisions, found "1h"/],
+    [
+      '--quota-backend-bytes=much',
+      /^--quota-backend-bytes: expected a whole number, found "much"$/,
+    ],
+    [
+      '--auto-compaction-retention=soon',
+      /^--auto-compaction-retention: expected a duration such as 30m or 24h/,
+    ],
+    [
+      '--auto-compaction-mode=revision --auto-compaction-retention=1h',
+      /expected a number of revisions, found "1h"/,
+    ],
     ['--backup-dir=default.raftkv/backups', /is inside --data-dir default.raftkv/],
     ['--wal-dir=default.raftkv/kv-0', /is reserved by the data in --data-dir/],
     ['--election-timeout=400', /400 ms is too short for --heartbeat-interval 100 ms; .*500 ms/],
-    ['--election-timeout=51s', /--election-timeout: expected a duration such as .*50s, found "51s"/],
+    [
+      '--election-timeout=51s',
+      /--election-timeout: expected a duration such as .*50s, found "51s"/,
+    ],
     ['--shutdown-grace=1', /expected a duration .*, found "1"/],
     ['--initial-cluster=a=http://h:1', /--name default is not in --initial-cluster \(a\)/],
-    ['--initial-cluster=default=http://h:1', /has default=http:\/\/h:1, but --initial-advertise-peer-urls is/],
+    [
+      '--initial-cluster=default=http://h:1',
+      /has default=http:\/\/h:1, but --initial-advertise-peer-urls is/,
+    ],
     ['--initial-cluster=a=http://h:1,a=http://h:1', /a=http:\/\/h:1 is listed twice/],
     ['--initial-cluster=a=http://h:1,b=http://h:1', /a and b have the same URL http:\/\/h:1/],
     ['--initial-cluster=http://h:1', /expected name=http:\/\/host:port entries/],
@@ -170,7 +229,10 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--listen-client-urls=http://localhost', /the port is missing/],
     ['--listen-client-urls=http://localhost:99999', /between 0 and 65535/],
     ['--listen-client-urls=http://localhost:1/x', /remove the path/],
-    ['--listen-client-urls=https://localhost:1', /https:\/\/ needs --cert-file and --key-file, or --auto-tls$/],
+    [
+      '--listen-client-urls=https://localhost:1',
+      /https:\/\/ needs --cert-file and --key-file, or --auto-tls$/,
+    ],
     ['--listen-client-urls=unix://', /the socket path is missing, as in unix:\/\/\/run/],
     ['--listen-client-urls=', /remove the empty entry/],
     ['--listen-client-urls=http://a:1,http://a:1', /listed twice/],
@@ -186,22 +248,35 @@ test('rejects each invalid configuration with one line that says what to do', as
   ] as const) {
     assert.match(await refusal(line.split(' ')), expected, line);
   }
-  assert.match(await refusal([], { RAFTKV_AUTH_TOKEN: 'jwt' }), /^RAFTKV_AUTH_TOKEN: jwt needs sign-method/);
+  assert.match(
+    await refusal([], { RAFTKV_AUTH_TOKEN: 'jwt' }),
+    /^RAFTKV_AUTH_TOKEN: jwt needs sign-method/,
+  );
 });
 
 test('warns about URLs that other machines cannot use, and about TLS options for a URL without TLS', async () => {
   const { config, warnings } = await load([
-    ...['--listen-client-urls=http://0.0.0.0:2379', '--listen-peer-urls=http://0.0.0.0:2380'],
+    '--listen-client-urls=http://0.0.0.0:2379',
+    '--listen-peer-urls=http://0.0.0.0:2380',
     '--initial-advertise-peer-urls=http://h1:2380',
     '--initial-cluster=default=http://h1:2380,b=http://h2:2380',
   ]);
   assert.deepEqual(urlsOf(config.advertiseClientUrls), ['http://localhost:2379']);
   assert.equal(warnings.length, 2);
-  assert.match(warnings[0] ?? '', /^--advertise-client-urls http:\/\/localhost:2379 is a loopback address/);
-  assert.match(warnings[1] ?? '', /^--listen-peer-urls http:\/\/0.0.0.0:2380: anybody who reaches this port/);
-  assert.deepEqual((await load(['--cert-file=/c', '--key-file=/k', '--client-cert-auth'])).warnings, [
-    '--listen-client-urls http://localhost:2379 is not encrypted: TLS options have no effect on it',
-  ]);
+  assert.match(
+    warnings[0] ?? '',
+    /^--advertise-client-urls http:\/\/localhost:2379 is a loopback address/,
+  );
+  assert.match(
+    warnings[1] ?? '',
+    /^--listen-peer-urls http:\/\/0.0.0.0:2380: anybody who reaches this port/,
+  );
+  assert.deepEqual(
+    (await load(['--cert-file=/c', '--key-file=/k', '--client-cert-auth'])).warnings,
+    [
+      '--listen-client-urls http://localhost:2379 is not encrypted: TLS options have no effect on it',
+    ],
+  );
 });
 
 test('a member may have several URLs of each kind, in any order', async () => {
@@ -212,7 +287,10 @@ test('a member may have several URLs of each kind, in any order', async () => {
     '--listen-peer-urls=http://h1:1,http://h1:2',
   ]);
   const { members, memberId } = requireBootstrap(config);
-  assert.deepEqual(members.find(({ id }) => id === memberId)?.peerURLs, ['http://h1:1', 'http://h1:2']);
+  assert.deepEqual(members.find(({ id }) => id === memberId)?.peerURLs, [
+    'http://h1:1',
+    'http://h1:2',
+  ]);
   assert.equal(memberId, memberIdOf(['http://h1:1', 'http://h1:2'], 'etcd-cluster'));
   assert.deepEqual(
     config.listenClientUrls.map(({ host, port, socketPath }) => [host, port, socketPath]),
@@ -225,31 +303,69 @@ test('a member may have several URLs of each kind, in any order', async () => {
 });
 
 test('replaces port 0 by a free port, the same for http and https, and advertises it', async () => {
-  const flags = ['--listen-client-urls=http://127.0.0.1:0,https://127.0.0.1:0,http://[::1]:0', '--auto-tls'];
-  const { listenClientUrls, advertiseClientUrls } = await chooseFreePorts((await load(flags)).config);
+  const flags = [
+    '--listen-client-urls=http://127.0.0.1:0,https://127.0.0.1:0,http://[::1]:0',
+    '--auto-tls',
+  ];
+  const { listenClientUrls, advertiseClientUrls } = await chooseFreePorts(
+    (await load(flags)).config,
+  );
   const [plain, secure, other] = listenClientUrls;
   assert.ok(plain && secure && other && plain.port > 0 && other.port > 0);
   assert.deepEqual(
     [plain.url, secure.url, other.url],
-    [`http://127.0.0.1:${plain.port}`, `https://127.0.0.1:${plain.port}`, `http://[::1]:${other.port}`],
+    [
+      `http://127.0.0.1:${plain.port}`,
+      `https://127.0.0.1:${plain.port}`,
+      `http://[::1]:${other.port}`,
+    ],
   );
   assert.deepEqual(urlsOf(advertiseClientUrls), urlsOf(listenClientUrls));
-  const advertised = await load(['--listen-client-urls=http://0.0.0.0:0', '--advertise-client-urls=http://h:0']);
-  assert.match((await chooseFreePorts(advertised.config)).advertiseClientUrls[0]?.url ?? '', /^http:\/\/h:[1-9]\d*$/);
+  const advertised = await load([
+    '--listen-client-urls=http://0.0.0.0:0',
+    '--advertise-client-urls=http://h:0',
+  ]);
+  assert.match(
+    (await chooseFreePorts(advertised.config)).advertiseClientUrls[0]?.url ?? '',
+    /^http:\/\/h:[1-9]\d*$/,
+  );
 });
 
 test('any input gives a configuration or an error of one line', async () => {
   const flag = fc.constantFrom(...optionKeys.map((key) => options[key].flag));
   const words = fc.oneof(
-    fc.constantFrom('--', '-', '--=', '--name', '--name=', '--pre-vote', '--config-file', '-x', '--cert-file', '=', ''),
+    fc.constantFrom(
+      '--',
+      '-',
+      '--=',
+      '--name',
+      '--name=',
+      '--pre-vote',
+      '--config-file',
+      '-x',
+      '--cert-file',
+      '=',
+      '',
+    ),
     flag.map((name) => `--${name}`),
     fc.tuple(flag, fc.string()).map((pair) => `--${pair.join('=')}`),
-    fc.constantFrom('http://a:1', 'http://[::1]:1', 'a=http://b:1', '100', '5s', 'new', 'true', 'default'),
+    fc.constantFrom(
+      'http://a:1',
+      'http://[::1]:1',
+      'a=http://b:1',
+      '100',
+      '5s',
+      'new',
+      'true',
+      'default',
+    ),
     fc.string(),
   );
   await fc.assert(
     fc.asyncProperty(fc.array(words, { maxLength: 5 }), async (args) => {
-      await load(args).catch((thrown: unknown) => assert.ok(thrown instanceof ConfigError, String(thrown)));
+      await load(args).catch((thrown: unknown) =>
+        assert.ok(thrown instanceof ConfigError, String(thrown)),
+      );
     }),
   );
 });

@@ -3,22 +3,29 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { parseAllDocuments } from 'yaml';
-import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
 import { loadConfig } from '../../src/config/config.js';
+import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
 
 const read = (name: string): string =>
   readFileSync(fileURLToPath(new URL(`../../config/${name}`, import.meta.url)), 'utf8');
 
-async function load(args: readonly string[], environment: Readonly<Record<string, string>>): Promise<ServerConfig> {
+async function load(
+  args: readonly string[],
+  environment: Readonly<Record<string, string>>,
+): Promise<ServerConfig> {
   const { config, warnings } = await loadConfig({ args, environment, stderrIsTerminal: false });
   assert.deepEqual(warnings, []);
   return config;
 }
 
 test('the Dockerfile copies every file that the build needs', () => {
-  const { scripts } = JSON.parse(read('../package.json')) as { readonly scripts: Readonly<Record<string, string>> };
+  const { scripts } = JSON.parse(read('../package.json')) as {
+    readonly scripts: Readonly<Record<string, string>>;
+  };
   const [buildStage = ''] = read('../Dockerfile').split(/^FROM .*slim$/m);
-  const copied = [...buildStage.matchAll(/^COPY (.*) \S+$/gm)].flatMap(([, names = '']) => names.split(' '));
+  const copied = [...buildStage.matchAll(/^COPY (.*) \S+$/gm)].flatMap(([, names = '']) =>
+    names.split(' '),
+  );
   const commands = `${scripts['generate']} ${scripts['build']}`;
   const needed = ['src', 'tsconfig.json', ...(commands.match(/[\w./-]+\.js(on)?\b/g) ?? [])];
   assert.deepEqual(
@@ -37,7 +44,9 @@ test('the systemd unit uses options that exist', async () => {
   // The file is the operator's: here, the example with every option at its default.
   const example = fileURLToPath(new URL('../../config/raftkv.example.yaml', import.meta.url));
   const [environment = ''] = of('Environment');
-  const variables = Object.fromEntries(environment.split(' ').map((one) => one.split('=') as [string, string]));
+  const variables = Object.fromEntries(
+    environment.split(' ').map((one) => one.split('=') as [string, string]),
+  );
   const config = await load([flag.replace(/=.*/, `=${example}`)], variables);
   assert.equal(config.dataDir, '/var/lib/raftkv');
   assert.deepEqual(of('StateDirectory'), ['raftkv']);
@@ -63,7 +72,10 @@ interface StatefulSet {
     readonly replicas: number;
     readonly serviceName: string;
     readonly template: {
-      readonly spec: { readonly containers: readonly Container[]; readonly terminationGracePeriodSeconds: number };
+      readonly spec: {
+        readonly containers: readonly Container[];
+        readonly terminationGracePeriodSeconds: number;
+      };
     };
   };
 }
@@ -76,12 +88,17 @@ test('the Kubernetes manifest gives each pod a valid configuration of the same c
   const { spec } = set;
   const [container] = spec.template.spec.containers;
   assert.ok(container);
-  const services = documents.filter(({ kind }) => kind === 'Service').map(({ metadata }) => metadata.name);
+  const services = documents
+    .filter(({ kind }) => kind === 'Service')
+    .map(({ metadata }) => metadata.name);
   assert.ok(services.includes(spec.serviceName));
   for (let place = 0; place < spec.replicas; place++) {
     const name = `${set.metadata.name}-${place}`;
     const environment = Object.fromEntries(
-      container.env.map((variable) => [variable.name, (variable.value ?? name).replaceAll('$(RAFTKV_NAME)', name)]),
+      container.env.map((variable) => [
+        variable.name,
+        (variable.value ?? name).replaceAll('$(RAFTKV_NAME)', name),
+      ]),
     );
     const config = await load([], environment);
     assert.equal(config.name, name);
@@ -98,7 +115,9 @@ test('the Kubernetes manifest gives each pod a valid configuration of the same c
       config.listenMetricsUrls,
       config.listenClientHttpUrls,
     ].flat();
-    const ports: string[] = container.ports.map(({ containerPort }) => `http://0.0.0.0:${containerPort}`);
+    const ports: string[] = container.ports.map(
+      ({ containerPort }) => `http://0.0.0.0:${containerPort}`,
+    );
     assert.deepEqual(
       listened.map(({ url }) => url),
       ports,

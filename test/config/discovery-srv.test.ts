@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { requireBootstrap } from '../../src/config/server-config.js';
 import { discoverEndpoints } from '../../src/cli/discovery.js';
 import { gatherOptions, resolveOptions } from '../../src/config/config.js';
 import { withDiscovered } from '../../src/config/discovery-srv.js';
+import { requireBootstrap } from '../../src/config/server-config.js';
 import type { Resolver, SrvTarget } from '../../src/lib/srv.js';
 
 /** `h1:2380` for a target. */
@@ -28,7 +28,10 @@ function resolverOf(
 }
 
 async function discovered(args: readonly string[], resolver: Resolver, hasData = false) {
-  const gathered = await gatherOptions({ args: ['--discovery-srv=e.test', ...args], environment: {} });
+  const gathered = await gatherOptions({
+    args: ['--discovery-srv=e.test', ...args],
+    environment: {},
+  });
   const { given, warnings } = await withDiscovered(gathered, async () => hasData, resolver);
   return { ...resolveOptions({ given, warnings }, false), given };
 }
@@ -38,11 +41,17 @@ const OWN = ['--name=n1', '--initial-advertise-peer-urls=http://h1:2380'];
 test('builds the initial cluster from SRV records and finds the local member by its URL', async () => {
   const resolver = resolverOf({ '_etcd-server._tcp.e.test': ['h1:2380', 'h2:2380', 'h3:2380'] });
   const { given, config } = await discovered(OWN, resolver);
-  assert.equal(given.get('initial-cluster')?.text, 'n1=http://h1:2380,0=http://h2:2380,1=http://h3:2380');
+  assert.equal(
+    given.get('initial-cluster')?.text,
+    'n1=http://h1:2380,0=http://h2:2380,1=http://h3:2380',
+  );
   const { members, clusterId, memberId } = requireBootstrap(config);
   assert.equal(members.length, 3);
   // Another member comes to the same ids.
-  const other = await discovered(['--name=n3', '--initial-advertise-peer-urls=http://h3:2380'], resolver);
+  const other = await discovered(
+    ['--name=n3', '--initial-advertise-peer-urls=http://h3:2380'],
+    resolver,
+  );
   assert.equal(requireBootstrap(other.config).clusterId, clusterId);
   assert.notEqual(requireBootstrap(other.config).memberId, memberId);
 });
@@ -54,10 +63,17 @@ test('finds the local member by its IP address, and adds --discovery-srv-name to
   );
   const flags = ['--discovery-srv-name=blue', '--name=0', '--peer-auto-tls'];
   const { given } = await discovered(
-    [...flags, '--listen-peer-urls=https://10.0.0.2:2380', '--initial-advertise-peer-urls=https://node-2.e.test:2380'],
+    [
+      ...flags,
+      '--listen-peer-urls=https://10.0.0.2:2380',
+      '--initial-advertise-peer-urls=https://node-2.e.test:2380',
+    ],
     resolver,
   );
-  assert.equal(given.get('initial-cluster')?.text, '1=https://node-1.e.test:2380,0=https://node-2.e.test:2380');
+  assert.equal(
+    given.get('initial-cluster')?.text,
+    '1=https://node-1.e.test:2380,0=https://node-2.e.test:2380',
+  );
 });
 
 test('rejects missing DNS records and records that contradict the flags', async () => {
@@ -77,9 +93,15 @@ test('rejects missing DNS records and records that contradict the flags', async 
       resolverOf({ '_etcd-server-ssl._tcp.e.test': ['h1:2380'] }),
       /scheme mismatch with expected peer http:\/\/h1:2380$/,
     ],
-    [[...OWN, '--initial-cluster=n1=http://h1:2380'], resolverOf({}), /^multiple discovery or bootstrap flags are set/],
+    [
+      [...OWN, '--initial-cluster=n1=http://h1:2380'],
+      resolverOf({}),
+      /^multiple discovery or bootstrap flags are set/,
+    ],
   ];
-  for (const [args, resolver, said] of cases) await assert.rejects(discovered(args, resolver), { message: said });
+  for (const [args, resolver, said] of cases) {
+    await assert.rejects(discovered(args, resolver), { message: said });
+  }
 });
 
 test('does not query DNS when the member has data', async () => {
@@ -89,10 +111,18 @@ test('does not query DNS when the member has data', async () => {
 });
 
 test('clients use the endpoints of both SRV services, or only those with TLS', async () => {
-  const resolver = resolverOf({ '_etcd-client-ssl._tcp.e.test': ['h1:2379'], '_etcd-client._tcp.e.test': ['h2:2379'] });
+  const resolver = resolverOf({
+    '_etcd-client-ssl._tcp.e.test': ['h1:2379'],
+    '_etcd-client._tcp.e.test': ['h2:2379'],
+  });
   const discovery = { domain: 'e.test', serviceName: '', isInsecure: true };
-  assert.deepEqual(await discoverEndpoints(discovery, resolver), ['https://h1:2379', 'http://h2:2379']);
-  assert.deepEqual(await discoverEndpoints({ ...discovery, isInsecure: false }, resolver), ['https://h1:2379']);
+  assert.deepEqual(await discoverEndpoints(discovery, resolver), [
+    'https://h1:2379',
+    'http://h2:2379',
+  ]);
+  assert.deepEqual(await discoverEndpoints({ ...discovery, isInsecure: false }, resolver), [
+    'https://h1:2379',
+  ]);
   await assert.rejects(
     discoverEndpoints({ ...discovery, serviceName: 'x' }, resolver),
     /^Error: dns lookup errors: .* and /,

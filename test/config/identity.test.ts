@@ -6,12 +6,18 @@ test('computes member ids from peer URLs and token like etcd 3.4.23', () => {
   assert.equal(memberIdOf(['http://127.0.0.1:24380'], 'etcd-cluster'), 13049071153751544597n);
   assert.equal(clusterIdOf([13049071153751544597n]), 6001611773266757492n);
   // What every etcd with default flags has had for years.
-  assert.equal(memberIdOf(['http://localhost:2380'], 'etcd-cluster').toString(16), '8e9e05c52164694d');
+  assert.equal(
+    memberIdOf(['http://localhost:2380'], 'etcd-cluster').toString(16),
+    '8e9e05c52164694d',
+  );
   assert.equal(clusterIdOf([0x8e9e05c52164694dn]).toString(16), 'cdf818194e3a8c32');
 });
 
 test('the order of members and URLs does not change the ids', () => {
-  assert.equal(memberIdOf(['http://b:1', 'http://a:1'], 't'), memberIdOf(['http://a:1', 'http://b:1'], 't'));
+  assert.equal(
+    memberIdOf(['http://b:1', 'http://a:1'], 't'),
+    memberIdOf(['http://a:1', 'http://b:1'], 't'),
+  );
   const one = { name: 'one', peerURLs: ['http://a:1'] };
   const two = { name: 'two', peerURLs: ['http://b:1'] };
   assert.deepEqual(identifyCluster([one, two], 't'), identifyCluster([two, one], 't'));

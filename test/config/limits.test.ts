@@ -15,7 +15,11 @@ test('accepts the values of etcd for --max-request-bytes, and warns about large 
     [4_294_967_296, MOST_REQUEST_BYTES, /requests above 62914560 bytes are always rejected/],
   ] as const) {
     const args = [`--max-request-bytes=${given}`];
-    const { config, warnings } = await loadConfig({ args, environment: {}, stderrIsTerminal: false });
+    const { config, warnings } = await loadConfig({
+      args,
+      environment: {},
+      stderrIsTerminal: false,
+    });
     assert.equal(config.maxRequestBytes, expected);
     assert.match(warnings.join(), warning ?? /^$/);
   }
@@ -23,7 +27,12 @@ test('accepts the values of etcd for --max-request-bytes, and warns about large 
 
 test('the largest write fits into one message between members, also together with others', () => {
   const payload = encodeCommand(CommandKind.put, 1, 1, Buffer.alloc(MOST_REQUEST_BYTES));
-  const before = encodeCommand(CommandKind.put, 1, 1, Buffer.alloc(defaultRaftOptions.maxAppendBytes));
+  const before = encodeCommand(
+    CommandKind.put,
+    1,
+    1,
+    Buffer.alloc(defaultRaftOptions.maxAppendBytes),
+  );
   const entries = [makeEntry(1, 1, before), makeEntry(1, 2, payload)];
   const args = {
     term: 1,

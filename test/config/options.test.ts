@@ -4,7 +4,13 @@ import { test } from 'node:test';
 import { loadConfig } from '../../src/config/config.js';
 import { isBooleanFlag } from '../../src/config/flags.js';
 import { boolean } from '../../src/config/option.js';
-import { currentName, findOption, type OptionKey, optionKeys, options } from '../../src/config/options.js';
+import {
+  currentName,
+  findOption,
+  type OptionKey,
+  optionKeys,
+  options,
+} from '../../src/config/options.js';
 import type { ServerConfig } from '../../src/config/server-config.js';
 import { unsupportedFlags } from '../../src/config/unsupported.js';
 
@@ -13,30 +19,69 @@ const load = (...args: string[]) => loadConfig({ args, environment: {}, stderrIs
 const TLS = '--cert-file=/c --key-file=/k';
 const PEER_TLS = '--peer-cert-file=/c --peer-key-file=/k';
 
-/** Options that the configuration has elsewhere than under their own name: flags, and what the first of them sets. */
-const resolved: readonly (readonly [flags: string, at: (config: ServerConfig) => unknown, expected: unknown])[] = [
+/**
+ * Options that the configuration has elsewhere than under their own name: flags, and what the first
+ * of them sets.
+ */
+const resolved: readonly (readonly [
+  flags: string,
+  at: (config: ServerConfig) => unknown,
+  expected: unknown,
+])[] = [
   [TLS, ({ clientTls }) => clientTls.cert?.path, '/c'],
   ['--key-file=/k --cert-file=/c', ({ clientTls }) => clientTls.key?.path, '/k'],
   [`--client-cert-auth ${TLS}`, ({ clientTls }) => clientTls.requiresClientCertificate, true],
   [`--trusted-ca-file=/a ${TLS}`, ({ clientTls }) => clientTls.ca?.path, '/a'],
   [`--client-crl-file=/r ${TLS}`, ({ clientTls }) => clientTls.crl?.path, '/r'],
-  [`--client-cert-allowed-hostname=a.b,c.d ${TLS}`, ({ clientTls }) => clientTls.allowed.hostnames, ['a.b', 'c.d']],
+  [
+    `--client-cert-allowed-hostname=a.b,c.d ${TLS}`,
+    ({ clientTls }) => clientTls.allowed.hostnames,
+    ['a.b', 'c.d'],
+  ],
   ['--auto-tls', ({ clientTls }) => clientTls.isAuto, true],
-  [`--client-cert-file=/x --client-key-file=/y ${TLS}`, ({ clientTls }) => clientTls.clientCert?.path, '/x'],
-  [`--client-key-file=/y --client-cert-file=/x ${TLS}`, ({ clientTls }) => clientTls.clientKey?.path, '/y'],
+  [
+    `--client-cert-file=/x --client-key-file=/y ${TLS}`,
+    ({ clientTls }) => clientTls.clientCert?.path,
+    '/x',
+  ],
+  [
+    `--client-key-file=/y --client-cert-file=/x ${TLS}`,
+    ({ clientTls }) => clientTls.clientKey?.path,
+    '/y',
+  ],
   [PEER_TLS, ({ peerTls }) => peerTls.cert?.path, '/c'],
   ['--peer-key-file=/k --peer-cert-file=/c', ({ peerTls }) => peerTls.key?.path, '/k'],
   [`--peer-client-cert-auth ${PEER_TLS}`, ({ peerTls }) => peerTls.requiresClientCertificate, true],
   [`--peer-trusted-ca-file=/a ${PEER_TLS}`, ({ peerTls }) => peerTls.ca?.path, '/a'],
   [`--peer-crl-file=/r ${PEER_TLS}`, ({ peerTls }) => peerTls.crl?.path, '/r'],
-  [`--peer-cert-allowed-cn=a,b ${PEER_TLS}`, ({ peerTls }) => peerTls.allowed.commonNames, ['a', 'b']],
-  [`--peer-cert-allowed-hostname=a.b ${PEER_TLS}`, ({ peerTls }) => peerTls.allowed.hostnames, ['a.b']],
+  [
+    `--peer-cert-allowed-cn=a,b ${PEER_TLS}`,
+    ({ peerTls }) => peerTls.allowed.commonNames,
+    ['a', 'b'],
+  ],
+  [
+    `--peer-cert-allowed-hostname=a.b ${PEER_TLS}`,
+    ({ peerTls }) => peerTls.allowed.hostnames,
+    ['a.b'],
+  ],
   [`--peer-skip-client-san-verification ${PEER_TLS}`, ({ peerTls }) => peerTls.checksOrigin, false],
   ['--peer-auto-tls', ({ peerTls }) => peerTls.isAuto, true],
-  [`--peer-client-cert-file=/x --peer-client-key-file=/y ${PEER_TLS}`, ({ peerTls }) => peerTls.clientCert?.path, '/x'],
-  [`--peer-client-key-file=/y --peer-client-cert-file=/x ${PEER_TLS}`, ({ peerTls }) => peerTls.clientKey?.path, '/y'],
+  [
+    `--peer-client-cert-file=/x --peer-client-key-file=/y ${PEER_TLS}`,
+    ({ peerTls }) => peerTls.clientCert?.path,
+    '/x',
+  ],
+  [
+    `--peer-client-key-file=/y --peer-client-cert-file=/x ${PEER_TLS}`,
+    ({ peerTls }) => peerTls.clientKey?.path,
+    '/y',
+  ],
   ['--self-signed-cert-validity=5', ({ clientTls }) => clientTls.autoValidityYears, 5],
-  ['--cipher-suites=TLS_RSA_WITH_AES_128_GCM_SHA256', ({ peerTls }) => peerTls.rules.ciphers !== null, true],
+  [
+    '--cipher-suites=TLS_RSA_WITH_AES_128_GCM_SHA256',
+    ({ peerTls }) => peerTls.rules.ciphers !== null,
+    true,
+  ],
   ['--tls-min-version=TLS1.3', ({ clientTls }) => clientTls.rules.minVersion, 'TLSv1.3'],
   ['--tls-max-version=TLS1.2', ({ clientTls }) => clientTls.rules.maxVersion, 'TLSv1.2'],
   ['--quota-backend-bytes=1000', ({ quotaBytes }) => quotaBytes, 1000],
@@ -46,7 +91,11 @@ const resolved: readonly (readonly [flags: string, at: (config: ServerConfig) =>
     ({ autoCompaction }) => autoCompaction,
     { mode: 'revision', retainedRevisions: 9 },
   ],
-  ['--auto-compaction-retention=30m', ({ autoCompaction }) => autoCompaction, { mode: 'periodic', retentionMs: 18e5 }],
+  [
+    '--auto-compaction-retention=30m',
+    ({ autoCompaction }) => autoCompaction,
+    { mode: 'periodic', retentionMs: 18e5 },
+  ],
   ['--corrupt-check-time=12h', ({ comparison }) => comparison.intervalMs, 43_200_000],
   ['--compact-hash-check-enabled', ({ comparison }) => comparison.compactionIntervalMs, 60_000],
   [
@@ -67,7 +116,9 @@ test('options that the configuration has under another name arrive there', async
     const [first = '', ...others] = flags.split(' ');
     assert.deepEqual(at((await load(first, ...others)).config), expected, flags);
     const without = await load(...others).catch(() => null);
-    if (without !== null) assert.notDeepEqual(at(without.config), expected, `${first} changes nothing`);
+    if (without !== null) {
+      assert.notDeepEqual(at(without.config), expected, `${first} changes nothing`);
+    }
   }
 });
 
@@ -85,8 +136,16 @@ test('accepts values in every form of Go, from flags and the environment, and wi
     const { flag } = options[key];
     const name = `ETCD_EXPERIMENTAL_${flag.toUpperCase().replaceAll('-', '_')}`;
     for (const text of texts) {
-      assert.deepEqual((await load(`--${flag}=${text}`)).config[key as 'preVote'], expected, `--${flag}=${text}`);
-      const { config } = await loadConfig({ args: [], environment: { [name]: text }, stderrIsTerminal: false });
+      assert.deepEqual(
+        (await load(`--${flag}=${text}`)).config[key as 'preVote'],
+        expected,
+        `--${flag}=${text}`,
+      );
+      const { config } = await loadConfig({
+        args: [],
+        environment: { [name]: text },
+        stderrIsTerminal: false,
+      });
       assert.deepEqual(config[key as 'preVote'], expected, `${name}=${text}`);
     }
   }
@@ -101,7 +160,10 @@ const etcdFlags = readFileSync(new URL('etcd-3.7.1-flags.txt', import.meta.url),
   .map((line) => {
     const [, flag = '', quoted, number] = /^--([a-z0-9-]+)(?: '(.*)'| (\d+))?$/.exec(line) ?? [];
     const value = quoted ?? number;
-    return [flag, value === '${name}.etcd' || value === 'math.MaxUint32' ? undefined : value] as const;
+    return [
+      flag,
+      value === '${name}.etcd' || value === 'math.MaxUint32' ? undefined : value,
+    ] as const;
   });
 
 test('accepts every flag of etcd with its default', async () => {
@@ -121,13 +183,20 @@ test('has the defaults of etcd, except those that docs/divergence.md lists', () 
     const option = findOption(flag);
     // The two defaults of URLs that members advertise are only derived in another way.
     if (!option || !value || /advertise|initial-cluster$/.test(flag)) return false;
-    return JSON.stringify(option.read(undefined, flag)) !== JSON.stringify(option.read(value, flag));
+    return (
+      JSON.stringify(option.read(undefined, flag)) !== JSON.stringify(option.read(value, flag))
+    );
   });
   assert.deepEqual(
     different.map(([flag]) => flag),
     [
-      ...['grpc-keepalive-min-time', 'grpc-keepalive-interval', 'grpc-keepalive-timeout'],
-      ...['auto-compaction-retention', 'cors', 'host-whitelist', 'log-format'],
+      'grpc-keepalive-min-time',
+      'grpc-keepalive-interval',
+      'grpc-keepalive-timeout',
+      'auto-compaction-retention',
+      'cors',
+      'host-whitelist',
+      'log-format',
     ],
   );
 });
@@ -139,10 +208,17 @@ test('a flag that only etcd has is rejected, or accepted with a warning that it 
       ({ warnings }) => warnings.join(),
       (thrown: Error) => thrown.message,
     );
-    const expected = flag === 'logger' ? /^$/ : /^--\S+ (is not supported by raftkv .*; remove it|has no effect: .*)$/;
+    const expected =
+      flag === 'logger'
+        ? /^$/
+        : /^--\S+ (is not supported by raftkv .*; remove it|has no effect: .*)$/;
     assert.match(said, expected, flag);
   }
-  assert.deepEqual((await load('--enable-v2=false', '--proxy=off')).warnings.length, 2, 'switched off');
+  assert.deepEqual(
+    (await load('--enable-v2=false', '--proxy=off')).warnings.length,
+    2,
+    'switched off',
+  );
 });
 
 test('every flag has one name, one option, and a default that is valid', () => {

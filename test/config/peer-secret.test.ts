@@ -21,7 +21,10 @@ async function warningsOf(...args: string[]): Promise<readonly string[]> {
 test('reads one secret, or two while it is being replaced', () => {
   assert.equal(readPeerSecret({ peerSecretFile: null, peerSecretOptional: false }, ''), null);
   assert.deepEqual(read(authority.write('one', `${old}\n`))?.secrets.map(String), [old]);
-  assert.deepEqual(read(authority.write('two', `${next}\r\n${old}\n\n`))?.secrets.map(String), [next, old]);
+  assert.deepEqual(read(authority.write('two', `${next}\r\n${old}\n\n`))?.secrets.map(String), [
+    next,
+    old,
+  ]);
   const made = join(authority.folder, 'made');
   createPeerSecret(made);
   assert.equal(statSync(made).mode & 0o777, 0o600);
@@ -37,7 +40,10 @@ test('rejects a file without a good secret, and says how to create one', () => {
       authority.write('short', `${old}\nhunter2`),
       /has a secret of 7 characters, expected at least 32; create one with/,
     ],
-    [authority.write('three', [old, next, old].join('\n')), /has 3 secrets, expected one, or two while it is being/],
+    [
+      authority.write('three', [old, next, old].join('\n')),
+      /has 3 secrets, expected one, or two while it is being/,
+    ],
   ];
   for (const [path, expected] of cases) assert.throws(() => read(path), { message: expected });
 });
@@ -45,8 +51,13 @@ test('rejects a file without a good secret, and says how to create one', () => {
 test('warns when anybody who reaches the peer port can act as a member', async () => {
   const secret = `--peer-secret-file=${authority.write('secret', old)}`;
   const { cert, key } = authority.issue('h1', { hosts: ['h1'] });
-  const tls = ['--listen-peer-urls=https://h1:2380', `--peer-cert-file=${cert}`, `--peer-key-file=${key}`];
-  const open = /^--listen-peer-urls https?:\/\/h1:2380: anybody who reaches this port can act as a member, .*; (.*)$/;
+  const tls = [
+    '--listen-peer-urls=https://h1:2380',
+    `--peer-cert-file=${cert}`,
+    `--peer-key-file=${key}`,
+  ];
+  const open =
+    /^--listen-peer-urls https?:\/\/h1:2380: anybody who reaches this port can act as a member, .*; (.*)$/;
   const remedyFor = async (...args: string[]) => open.exec((await warningsOf(...args)).join())?.[1];
   const plain = '--listen-peer-urls=http://h1:2380';
   const set = 'set --peer-secret-file, or use TLS with --peer-client-cert-auth';
@@ -66,14 +77,20 @@ test('warns when other users can read the secret', async () => {
   chmodSync(path, 0o640);
   assert.deepEqual(await warningsOf(`--peer-secret-file=${path}`), [], 'the group may read it');
   chmodSync(path, 0o644);
-  assert.match((await warningsOf(`--peer-secret-file=${path}`)).join(), /is accessible to other users; run chmod 600/);
+  assert.match(
+    (await warningsOf(`--peer-secret-file=${path}`)).join(),
+    /is accessible to other users; run chmod 600/,
+  );
 });
 
 test('warns when the other members will reject the certificate of this member', async () => {
   const warnings = (...[pair, ...more]: [{ cert: string; key: string }, ...string[]]) =>
     warningsOf(
-      ...['--listen-peer-urls=https://h1:2380', `--peer-cert-file=${pair.cert}`, `--peer-key-file=${pair.key}`],
-      ...[`--peer-trusted-ca-file=${authority.ca}`, ...more],
+      '--listen-peer-urls=https://h1:2380',
+      `--peer-cert-file=${pair.cert}`,
+      `--peer-key-file=${pair.key}`,
+      `--peer-trusted-ca-file=${authority.ca}`,
+      ...more,
     );
   const other = authority.issue('h2', { commonName: 'member', hosts: ['h2'] });
   assert.match(
@@ -82,5 +99,8 @@ test('warns when the other members will reject the certificate of this member', 
   );
   assert.deepEqual(await warnings(other, '--peer-cert-allowed-cn=member'), []);
   const client = authority.issue('client', { hosts: ['h1'], usages: ['client'] });
-  assert.match((await warnings(client)).join(), /only valid for clients, expected the extended key usage serverAuth/);
+  assert.match(
+    (await warnings(client)).join(),
+    /only valid for clients, expected the extended key usage serverAuth/,
+  );
 });

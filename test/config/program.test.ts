@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { type GivenByProgram, loadConfig, programConfig } from '../../src/config/config.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
-import { loadConfig, programConfig, type GivenByProgram } from '../../src/config/config.js';
 
 const nameOf = (key: string): string => key;
 
@@ -40,18 +40,32 @@ test('the same options give the same configuration to an embedded node and to th
 
 test('an embedded node needs no ports', () => {
   const { config } = programConfig(
-    { name: 'a', listenPeerUrls: [], listenClientUrls: [], initialAdvertisePeerUrls: ['http://h:1'] },
+    {
+      name: 'a',
+      listenPeerUrls: [],
+      listenClientUrls: [],
+      initialAdvertisePeerUrls: ['http://h:1'],
+    },
     nameOf,
   );
-  assert.deepEqual([config.listenPeerUrls, config.listenClientUrls, config.advertiseClientUrls], [[], [], []]);
+  assert.deepEqual(
+    [config.listenPeerUrls, config.listenClientUrls, config.advertiseClientUrls],
+    [[], [], []],
+  );
 });
 
 const mistakes: readonly (readonly [GivenByProgram, RegExp])[] = [
   [{ name: 'a b' }, /^name: expected a name without spaces/],
-  [{ listenPeerUrls: ['h:1'] }, /^listenPeerUrls: expected http:\/\/host:port, found "h:1"; add http:/],
+  [
+    { listenPeerUrls: ['h:1'] },
+    /^listenPeerUrls: expected http:\/\/host:port, found "h:1"; add http:/,
+  ],
   [{ initialCluster: { other: 'http://h:1' } }, /^name default is not in initialCluster \(other\)/],
   [{ initialCluster: { default: 'h' } }, /^initialCluster: expected http:\/\/host:port/],
-  [{ initialCluster: { default: 'http://h:1', b: 'http://h:1' } }, /^initialCluster: default and b have the same URL/],
+  [
+    { initialCluster: { default: 'http://h:1', b: 'http://h:1' } },
+    /^initialCluster: default and b have the same URL/,
+  ],
   [
     {
       listenPeerUrls: [],
@@ -60,10 +74,19 @@ const mistakes: readonly (readonly [GivenByProgram, RegExp])[] = [
     },
     /^listenPeerUrls is empty, but the cluster has other members/,
   ],
-  [{ electionTimeoutMs: 300 }, /^electionTimeoutMs 300 ms is too short for heartbeatIntervalMs 100 ms/],
-  [{ heartbeatIntervalMs: NaN }, /^heartbeatIntervalMs: expected a duration such as .*, found "NaN"/],
+  [
+    { electionTimeoutMs: 300 },
+    /^electionTimeoutMs 300 ms is too short for heartbeatIntervalMs 100 ms/,
+  ],
+  [
+    { heartbeatIntervalMs: NaN },
+    /^heartbeatIntervalMs: expected a duration such as .*, found "NaN"/,
+  ],
   [{ maxRequestBytes: 1.5 }, /^maxRequestBytes: expected a whole number/],
-  [{ snapshotCount: null }, /^snapshotCount: expected a string, number, boolean, array or object, found null/],
+  [
+    { snapshotCount: null },
+    /^snapshotCount: expected a string, number, boolean, array or object, found null/,
+  ],
 ];
 
 test('error messages use the option names of the embedded node', () => {

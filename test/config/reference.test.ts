@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
 import { loadConfig } from '../../src/config/config.js';
-import { options, optionKeys } from '../../src/config/options.js';
+import { optionKeys, options } from '../../src/config/options.js';
 import { exampleFile, optionReference, serverHelp } from '../../src/config/reference.js';
+import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
 import { unsupportedReference } from '../../src/config/unsupported.js';
 
 const folder = fileURLToPath(new URL('../../config', import.meta.url));
@@ -79,5 +79,7 @@ test('the three files of config/ describe the same cluster of three', async () =
 
 test('the help names every flag', () => {
   const help = serverHelp();
-  for (const key of optionKeys) assert.ok(help.includes(`--${options[key].flag} `), options[key].flag);
+  for (const key of optionKeys) {
+    assert.ok(help.includes(`--${options[key].flag} `), options[key].flag);
+  }
 });

@@ -1,4 +1,5 @@
-const aliases = (level: number) => `a${level + 1}: &a${level + 1} [*a${level}, *a${level}, *a${level}]\n`;
+const aliases = (level: number) =>
+  `a${level + 1}: &a${level + 1} [*a${level}, *a${level}, *a${level}]\n`;
 
 /** Values on which a parser throws, or needs very much time or memory. */
 export const AWKWARD_VALUES: Readonly<Record<string, string>> = {

@@ -3,10 +3,15 @@ import { spawn, spawnSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { after, before, beforeEach, test, afterEach } from 'node:test';
+import { after, afterEach, before, beforeEach, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { connect, type Coordinator } from '../../src/client/index.js';
-import { Cluster, electionTimeoutMs, type MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
+import {
+  Cluster,
+  electionTimeoutMs,
+  type MemberProcess,
+  TEST_TIMEOUT_MS,
+} from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { until } from '../until.js';
 import { AWKWARD_VALUES } from './awkward-values.js';
@@ -44,7 +49,8 @@ beforeEach(async () => {
 
 afterEach(() => page?.close());
 
-const urlOf = (member: MemberProcess, path: string) => `http://127.0.0.1:${member.clientPort}/console/${path}`;
+const urlOf = (member: MemberProcess, path: string) =>
+  `http://127.0.0.1:${member.clientPort}/console/${path}`;
 const open = (path: string) => page.goto(urlOf(cluster.members[0] as MemberProcess, path));
 
 test('all pages are accessible, in the light and in the dark theme', options, async () => {
@@ -90,16 +96,24 @@ test('no value breaks the pages of keys, history and changes', options, async ()
   assert.deepEqual(failures, []);
 });
 
-const withNginx = { ...options, skip: skip || (spawnSync('nginx', ['-v']).status !== 0 && 'nginx is not installed') };
+const withNginx = {
+  ...options,
+  skip: skip || (spawnSync('nginx', ['-v']).status !== 0 && 'nginx is not installed'),
+};
 
 test('works below a path of nginx, configured as in docs/console.md', withNginx, async (t) => {
   const port = await freePort();
-  const [, documented = ''] = /```nginx(.*?)```/s.exec(await readFile('docs/console.md', 'utf8')) ?? [];
+  const [, documented = ''] =
+    /```nginx(.*?)```/s.exec(await readFile('docs/console.md', 'utf8')) ?? [];
   const server = `listen 127.0.0.1:${port}; ${documented.replace('h1:2379', cluster.endpoints[0]!)}`;
-  const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path .;`).join(' ');
+  const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+    .map((kind) => `${kind}_temp_path .;`)
+    .join(' ');
   const config = `daemon off; master_process off; pid pid; events {} http { access_log off; ${folders} server { ${server} } }`;
   await writeFile(`${cluster.directory}/nginx.conf`, config);
-  const nginx = spawn('nginx', ['-p', cluster.directory, '-c', 'nginx.conf', '-e', 'stderr'], { stdio: 'ignore' });
+  const nginx = spawn('nginx', ['-p', cluster.directory, '-c', 'nginx.conf', '-e', 'stderr'], {
+    stdio: 'ignore',
+  });
   t.after(() => nginx.kill('SIGKILL'));
   const base = `http://127.0.0.1:${port}/raftkv`;
   await until('nginx answers', () => fetch(`${base}/version`).then(Boolean, () => false));
@@ -139,21 +153,25 @@ test('finds and changes a key with the keyboard alone', options, async () => {
   await page.locator('button:focus', { hasText: 'Rename' }).waitFor();
 });
 
-test('shows both versions when somebody else has changed the key, and overwrites nothing', options, async () => {
-  await client.put('/config/limit', 'one');
-  await open('keys?key=/config/limit');
-  const value = page.getByRole('textbox', { name: 'Value' });
-  await value.fill('mine');
-  await client.put('/config/limit', 'theirs');
-  const conflict = page.getByRole('alert').filter({ hasText: 'Somebody changed this key' });
-  await conflict.getByText('theirs').first().waitFor();
-  assert.ok(await page.getByRole('button', { name: 'Save' }).isDisabled());
-  assert.equal((await client.get('/config/limit'))?.value, 'theirs');
-  await conflict.getByRole('button', { name: 'Continue with mine' }).click();
-  await page.getByRole('button', { name: 'Save' }).click();
-  await page.getByRole('button', { name: 'Save' }).waitFor({ state: 'hidden' });
-  assert.equal((await client.get('/config/limit'))?.value, 'mine');
-});
+test(
+  'shows both versions when somebody else has changed the key, and overwrites nothing',
+  options,
+  async () => {
+    await client.put('/config/limit', 'one');
+    await open('keys?key=/config/limit');
+    const value = page.getByRole('textbox', { name: 'Value' });
+    await value.fill('mine');
+    await client.put('/config/limit', 'theirs');
+    const conflict = page.getByRole('alert').filter({ hasText: 'Somebody changed this key' });
+    await conflict.getByText('theirs').first().waitFor();
+    assert.ok(await page.getByRole('button', { name: 'Save' }).isDisabled());
+    assert.equal((await client.get('/config/limit'))?.value, 'theirs');
+    await conflict.getByRole('button', { name: 'Continue with mine' }).click();
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByRole('button', { name: 'Save' }).waitFor({ state: 'hidden' });
+    assert.equal((await client.get('/config/limit'))?.value, 'mine');
+  },
+);
 
 test('restores an earlier version of a key', options, async () => {
   for (const text of ['first', 'second', 'third']) await client.put('/config/history', text);
@@ -165,26 +183,30 @@ test('restores an earlier version of a key', options, async () => {
   assert.equal((await client.get('/config/history'))?.value, 'first');
 });
 
-test('draws only the visible rows of a large folder, and shows changes of others', options, async () => {
-  for (let first = 0; first < 1_000; first += 100) {
-    const operations = Array.from({ length: 100 }, (_, i) => ({
-      put: `many/${String(first + i).padStart(6, '0')}`,
-      value: '',
-    }));
-    await client
-      .txn()
-      .then(...operations)
-      .commit();
-  }
-  await open('keys');
-  await page.getByRole('treeitem', { name: 'many/' }).click();
-  await page.getByRole('treeitem', { name: '000005' }).waitFor();
-  await client.put('many/000005a', '');
-  await page.getByRole('treeitem', { name: '000005a' }).waitFor();
-  await client.delete('many/000005a');
-  await page.getByRole('treeitem', { name: '000005a' }).waitFor({ state: 'detached' });
-  assert.ok((await page.getByRole('treeitem').count()) < 100);
-});
+test(
+  'draws only the visible rows of a large folder, and shows changes of others',
+  options,
+  async () => {
+    for (let first = 0; first < 1_000; first += 100) {
+      const operations = Array.from({ length: 100 }, (_, i) => ({
+        put: `many/${String(first + i).padStart(6, '0')}`,
+        value: '',
+      }));
+      await client
+        .txn()
+        .then(...operations)
+        .commit();
+    }
+    await open('keys');
+    await page.getByRole('treeitem', { name: 'many/' }).click();
+    await page.getByRole('treeitem', { name: '000005' }).waitFor();
+    await client.put('many/000005a', '');
+    await page.getByRole('treeitem', { name: '000005a' }).waitFor();
+    await client.delete('many/000005a');
+    await page.getByRole('treeitem', { name: '000005a' }).waitFor({ state: 'detached' });
+    assert.ok((await page.getByRole('treeitem').count()) < 100);
+  },
+);
 
 test('finds a key by a part of its name when no key begins with it', options, async () => {
   await open('keys');
@@ -197,7 +219,9 @@ test('shows a lease, and reads only those that are visible', options, async () =
   const leases = await Promise.all(Array.from({ length: 200 }, () => client.lease(60_000)));
   const read = new Set<unknown>();
   page.on('request', (request) => {
-    if (request.url().endsWith('/lease/timetolive')) read.add((request.postDataJSON() as { readonly ID: string }).ID);
+    if (request.url().endsWith('/lease/timetolive')) {
+      read.add((request.postDataJSON() as { readonly ID: string }).ID);
+    }
   });
   await open('leases');
   await page.getByRole('listitem').getByText('of 1 min').first().waitFor();
@@ -224,27 +248,31 @@ test('shows who holds a lock and who waits', options, async () => {
   await card.waitFor({ state: 'detached' });
 });
 
-test('protects against pages of other sites, which are not served with the console', options, async () => {
-  const member = cluster.members[0] as MemberProcess;
-  const other = createServer((_request, response) =>
-    response.setHeader('content-type', 'text/html').end('<p>Other</p>'),
-  );
-  await new Promise<void>((done) => other.listen(0, '127.0.0.1', done));
-  const put = async (): Promise<string> =>
-    page.evaluate(async (url) => {
-      const body = JSON.stringify({ key: btoa('other-site'), value: btoa('x') });
-      return fetch(url, { method: 'POST', body }).then(
-        ({ status }) => String(status),
-        () => 'rejected',
-      );
-    }, `http://127.0.0.1:${member.clientPort}/v3/kv/put`);
-  await page.goto(`http://127.0.0.1:${(other.address() as AddressInfo).port}/`);
-  assert.equal(await put(), 'rejected');
-  assert.equal(await client.get('other-site'), undefined);
-  await open('');
-  assert.equal(await put(), '200');
-  other.close();
-});
+test(
+  'protects against pages of other sites, which are not served with the console',
+  options,
+  async () => {
+    const member = cluster.members[0] as MemberProcess;
+    const other = createServer((_request, response) =>
+      response.setHeader('content-type', 'text/html').end('<p>Other</p>'),
+    );
+    await new Promise<void>((done) => other.listen(0, '127.0.0.1', done));
+    const put = async (): Promise<string> =>
+      page.evaluate(async (url) => {
+        const body = JSON.stringify({ key: btoa('other-site'), value: btoa('x') });
+        return fetch(url, { method: 'POST', body }).then(
+          ({ status }) => String(status),
+          () => 'rejected',
+        );
+      }, `http://127.0.0.1:${member.clientPort}/v3/kv/put`);
+    await page.goto(`http://127.0.0.1:${(other.address() as AddressInfo).port}/`);
+    assert.equal(await put(), 'rejected');
+    assert.equal(await client.get('other-site'), undefined);
+    await open('');
+    assert.equal(await put(), '200');
+    other.close();
+  },
+);
 
 test('shows a member that was killed, and reports when its own member was', options, async () => {
   const [serving, other] = cluster.members as readonly [MemberProcess, MemberProcess];
@@ -261,49 +289,53 @@ test('shows a member that was killed, and reports when its own member was', opti
   await page.getByText('The cluster survives the failure of one more member.').waitFor();
 });
 
-test('asks for a login when authentication is enabled, and respects permissions', options, async () => {
-  const member = cluster.members[0] as MemberProcess;
-  const post = async (path: string, body: object): Promise<void> => {
-    const url = `http://127.0.0.1:${member.clientPort}/v3/auth/${path}`;
-    const response = await fetch(url, { method: 'POST', body: JSON.stringify(body) });
-    assert.equal(response.status, 200, await response.text());
-  };
-  const change = async (button: string, fields: Record<string, string | true>): Promise<void> => {
-    await page.getByRole('button', { name: button }).click();
-    const dialog = page.getByRole('dialog');
-    for (const [name, value] of Object.entries(fields)) {
-      const input = dialog.locator(`[name=${name}]`);
-      await (value === true ? input.check() : input.fill(value));
-    }
-    await dialog.locator('[type=submit]').click();
-    await dialog.waitFor({ state: 'detached' });
-  };
-  await open('users');
-  await change('Add role', { name: 'reader' });
-  await change('Add permission', { key: '/config/' });
-  await change('Add user', { name: 'ann', password: 'secret' });
-  await change('Roles', { reader: true });
-  await post('user/add', { name: 'root', password: 'secret' });
-  await post('user/grant', { user: 'root', role: 'root' });
-  await post('enable', {});
+test(
+  'asks for a login when authentication is enabled, and respects permissions',
+  options,
+  async () => {
+    const member = cluster.members[0] as MemberProcess;
+    const post = async (path: string, body: object): Promise<void> => {
+      const url = `http://127.0.0.1:${member.clientPort}/v3/auth/${path}`;
+      const response = await fetch(url, { method: 'POST', body: JSON.stringify(body) });
+      assert.equal(response.status, 200, await response.text());
+    };
+    const change = async (button: string, fields: Record<string, string | true>): Promise<void> => {
+      await page.getByRole('button', { name: button }).click();
+      const dialog = page.getByRole('dialog');
+      for (const [name, value] of Object.entries(fields)) {
+        const input = dialog.locator(`[name=${name}]`);
+        await (value === true ? input.check() : input.fill(value));
+      }
+      await dialog.locator('[type=submit]').click();
+      await dialog.waitFor({ state: 'detached' });
+    };
+    await open('users');
+    await change('Add role', { name: 'reader' });
+    await change('Add permission', { key: '/config/' });
+    await change('Add user', { name: 'ann', password: 'secret' });
+    await change('Roles', { reader: true });
+    await post('user/add', { name: 'root', password: 'secret' });
+    await post('user/grant', { user: 'root', role: 'root' });
+    await post('enable', {});
 
-  const logIn = async (name: string, password: string): Promise<void> => {
-    await page.getByRole('textbox', { name: 'User' }).fill(name);
-    await page.getByRole('textbox', { name: 'Password' }).fill(password);
-    await page.getByRole('button', { name: 'Log in' }).click();
-  };
-  await open('keys?key=/config/motd');
-  await logIn('ann', 'wrong');
-  await page.getByRole('alert').getByText('authentication failed').waitFor();
-  await logIn('ann', 'secret');
-  const value = page.getByRole('textbox', { name: 'Value' });
-  await value.fill('forbidden');
-  await page.getByRole('button', { name: 'Save' }).click();
-  await page.getByRole('alert').getByText('Permission denied').waitFor();
+    const logIn = async (name: string, password: string): Promise<void> => {
+      await page.getByRole('textbox', { name: 'User' }).fill(name);
+      await page.getByRole('textbox', { name: 'Password' }).fill(password);
+      await page.getByRole('button', { name: 'Log in' }).click();
+    };
+    await open('keys?key=/config/motd');
+    await logIn('ann', 'wrong');
+    await page.getByRole('alert').getByText('authentication failed').waitFor();
+    await logIn('ann', 'secret');
+    const value = page.getByRole('textbox', { name: 'Value' });
+    await value.fill('forbidden');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByRole('alert').getByText('Permission denied').waitFor();
 
-  // The token is gone with the page.
-  await open('users');
-  await logIn('root', 'secret');
-  await page.getByRole('textbox', { name: 'use the key' }).fill('/config/motd');
-  await page.getByText('read: yes write: no').waitFor();
-});
+    // The token is gone with the page.
+    await open('users');
+    await logIn('root', 'secret');
+    await page.getByRole('textbox', { name: 'use the key' }).fill('/config/motd');
+    await page.getByText('read: yes write: no').waitFor();
+  },
+);

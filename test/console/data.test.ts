@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
-import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/data/bytes.js';
 import { call, session } from '../../src/console/data/api.js';
+import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/data/bytes.js';
 import { followKey, type KeyEvent, readHistory } from '../../src/console/data/keys.js';
 import { type Folder, KeyTree, type Row } from '../../src/console/data/tree.js';
 import { formatOf, FORMATS, layOut, present, summary } from '../../src/console/data/values.js';
@@ -54,12 +54,21 @@ test('a value that is shown in any format and saved without changes stays the sa
   fc.assert(fc.property(fc.json(), (json) => unchanged(encodeText(json))));
   unchanged('{"id":12345678901234567890,"x":1.0}');
   unchanged('{ "a": 1 }');
-  for (const value of ['a\r\nb\r\n', 'a\r\nb\n', 'a\rb', '{\r\n"a": 1}', '\xff\x01']) unchanged(value);
+  for (const value of ['a\r\nb\r\n', 'a\r\nb\n', 'a\rb', '{\r\n"a": 1}', '\xff\x01']) {
+    unchanged(value);
+  }
 });
 
 test('lays out JSON without changing its tokens', () => {
-  assert.equal(layOut('{"b":[1,{}],"1":"a, b"}', '  '), '{\n  "b": [\n    1,\n    {}\n  ],\n  "1": "a, b"\n}');
-  fc.assert(fc.property(fc.json(), (json) => assert.deepEqual(JSON.parse(layOut(json, '  ')), JSON.parse(json))));
+  assert.equal(
+    layOut('{"b":[1,{}],"1":"a, b"}', '  '),
+    '{\n  "b": [\n    1,\n    {}\n  ],\n  "1": "a, b"\n}',
+  );
+  fc.assert(
+    fc.property(fc.json(), (json) =>
+      assert.deepEqual(JSON.parse(layOut(json, '  ')), JSON.parse(json)),
+    ),
+  );
 });
 
 const realFetch = globalThis.fetch;
@@ -70,7 +79,10 @@ type Body = Readonly<Record<string, unknown>>;
 /** Answers the requests of the console instead of a member. */
 function answerWith(answer: (path: string, body: Body) => object | Promise<object>): void {
   globalThis.fetch = async (url, options) => {
-    const found = await answer((url as URL).href.replace(/.*\/v3\//, ''), JSON.parse(options?.body as string) as Body);
+    const found = await answer(
+      (url as URL).href.replace(/.*\/v3\//, ''),
+      JSON.parse(options?.body as string) as Body,
+    );
     return new Response(`${JSON.stringify(found)}\n`);
   };
 }
@@ -81,12 +93,16 @@ test('follows a key that was last written before the latest compaction', async (
   answerWith((path, body) => {
     if (path === 'kv/range') return { header: { revision: '100' }, kvs: [old] };
     const from = Number((body['create_request'] as Body)['start_revision']);
-    if (from <= compactRevision) return { result: { canceled: true, compact_revision: String(compactRevision) } };
+    if (from <= compactRevision) {
+      return { result: { canceled: true, compact_revision: String(compactRevision) } };
+    }
     return { result: { events: [{ kv: { ...old, value: btoa('2'), mod_revision: '101' } }] } };
   });
   const { signal } = new AbortController();
   const seen: unknown[] = [];
-  for await (const { entry, revision } of followKey('a', signal)) seen.push([entry?.value, revision]);
+  for await (const { entry, revision } of followKey('a', signal)) {
+    seen.push([entry?.value, revision]);
+  }
   assert.deepEqual(seen, [
     ['1', 100],
     ['2', 101],
@@ -149,7 +165,9 @@ class SlowStore {
 
   /** Delivers the changes that the tree does not contain yet. */
   deliver(tree: KeyTree): void {
-    if (tree.revision > 0 && tree.revision < this.#revision) tree.apply(this.events.slice(tree.revision - 1));
+    if (tree.revision > 0 && tree.revision < this.#revision) {
+      tree.apply(this.events.slice(tree.revision - 1));
+    }
   }
 }
 
@@ -194,49 +212,62 @@ test('a row keeps its place when others add keys above it, or delete it', () => 
 
 test('the tree shows all keys and no others, however changes and responses interleave', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom('', '/'), fc.array(treeKey), fc.array(step), async (separator, first, steps) => {
-      const store = new SlowStore();
-      for (const key of first) store.change(key, false);
-      answerWith((_path, body) => store.range(body));
-      const tree = new KeyTree('', separator);
-      const openAll = (): void => {
-        for (const row of rowsOf(tree)) if (row.kind === 'child' && row.child.folder) tree.open(row.child.folder);
-      };
-      const loadAll = (): void => {
-        for (const row of rowsOf(tree)) if (row.kind === 'more') void tree.loadMore(row.parent);
-      };
-      for (const { kind, key } of steps) {
-        if (kind === 'put' || kind === 'delete') store.change(key, kind === 'delete');
-        else if (kind === 'reveal') tree.reveal(key);
-        else if (kind === 'open') openAll();
-        else if (kind === 'load') loadAll();
-        else if (kind === 'respond') await store.respond();
-        else store.deliver(tree);
-        const rows = rowsOf(tree);
-        assert.deepEqual(rows, visible(tree.root));
-        for (const [index, row] of rows.entries()) assert.equal(tree.indexOf(tree.placeOf(row)), index);
-      }
-      do {
-        store.deliver(tree);
-        openAll();
-        loadAll();
-      } while (await store.respond());
-      const shown = (folder: Folder): string[] =>
-        folder.children.flatMap(({ path, folder: inner }) => (inner ? [`[${path}]`, ...shown(inner)] : [path]));
-      const keys = [...store.keys].sort();
-      const expected = (prefix: string): string[] => {
-        const paths = keys
-          .filter((key) => key.startsWith(prefix))
-          .map((key) => {
-            const at = separator === '' ? -1 : key.indexOf(separator, prefix.length);
-            return at < 0 ? key : key.slice(0, at + 1);
-          });
-        return [...new Set(paths)].flatMap((path) =>
-          separator !== '' && path.endsWith(separator) && path !== prefix ? [`[${path}]`, ...expected(path)] : [path],
-        );
-      };
-      assert.deepEqual(shown(tree.root), expected(''));
-    }),
+    fc.asyncProperty(
+      fc.constantFrom('', '/'),
+      fc.array(treeKey),
+      fc.array(step),
+      async (separator, first, steps) => {
+        const store = new SlowStore();
+        for (const key of first) store.change(key, false);
+        answerWith((_path, body) => store.range(body));
+        const tree = new KeyTree('', separator);
+        const openAll = (): void => {
+          for (const row of rowsOf(tree)) {
+            if (row.kind === 'child' && row.child.folder) tree.open(row.child.folder);
+          }
+        };
+        const loadAll = (): void => {
+          for (const row of rowsOf(tree)) if (row.kind === 'more') void tree.loadMore(row.parent);
+        };
+        for (const { kind, key } of steps) {
+          if (kind === 'put' || kind === 'delete') store.change(key, kind === 'delete');
+          else if (kind === 'reveal') tree.reveal(key);
+          else if (kind === 'open') openAll();
+          else if (kind === 'load') loadAll();
+          else if (kind === 'respond') await store.respond();
+          else store.deliver(tree);
+          const rows = rowsOf(tree);
+          assert.deepEqual(rows, visible(tree.root));
+          for (const [index, row] of rows.entries()) {
+            assert.equal(tree.indexOf(tree.placeOf(row)), index);
+          }
+        }
+        do {
+          store.deliver(tree);
+          openAll();
+          loadAll();
+        } while (await store.respond());
+        const shown = (folder: Folder): string[] =>
+          folder.children.flatMap(({ path, folder: inner }) =>
+            inner ? [`[${path}]`, ...shown(inner)] : [path],
+          );
+        const keys = [...store.keys].sort();
+        const expected = (prefix: string): string[] => {
+          const paths = keys
+            .filter((key) => key.startsWith(prefix))
+            .map((key) => {
+              const at = separator === '' ? -1 : key.indexOf(separator, prefix.length);
+              return at < 0 ? key : key.slice(0, at + 1);
+            });
+          return [...new Set(paths)].flatMap((path) =>
+            separator !== '' && path.endsWith(separator) && path !== prefix
+              ? [`[${path}]`, ...expected(path)]
+              : [path],
+          );
+        };
+        assert.deepEqual(shown(tree.root), expected(''));
+      },
+    ),
     { numRuns: 300 },
   );
 });
@@ -250,7 +281,9 @@ test('every value has a format, and a text of limited size in each format', () =
   };
   for (const value of Object.values(AWKWARD_VALUES)) check(value);
   const part = fc.constantFrom(
-    ...'a: |- |? |*a|&a |*|!!set |!!omap |!!binary |<<: |[|]|{|}|"|\n|  |---\n|%YAML 1.1\n'.split('|'),
+    ...'a: |- |? |*a|&a |*|!!set |!!omap |!!binary |<<: |[|]|{|}|"|\n|  |---\n|%YAML 1.1\n'.split(
+      '|',
+    ),
   );
   fc.assert(fc.property(fc.array(part), (parts) => check(`a: ${parts.join('')}\n`)));
   assert.equal(formatOf('files: *.txt\n'), 'text');

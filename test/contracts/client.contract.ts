@@ -4,7 +4,7 @@ import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError, type ClientErrorCode } from '../../src/client/errors.js';
 import { compare, keyOf, kvsOf, opDelete, opGet, opPut, opTxn } from '../../src/client/messages.js';
 import { prefixEnd } from '../../src/client/ranges.js';
-import type { WatchEvent, WatchResponse, Watcher } from '../../src/client/types.js';
+import type { Watcher, WatchEvent, WatchResponse } from '../../src/client/types.js';
 import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
 import { ElectionService } from '../../src/rpc/generated/v3electionpb.js';
 import { LockService } from '../../src/rpc/generated/v3lockpb.js';
@@ -22,7 +22,10 @@ let prefixes = 0;
 /** The behaviour of every Client, over any channel. */
 export function clientContract(
   kind: string,
-  { open, skip = false }: { readonly open: () => Promise<ClientFixture>; readonly skip?: string | false },
+  {
+    open,
+    skip = false,
+  }: { readonly open: () => Promise<ClientFixture>; readonly skip?: string | false },
 ): void {
   let fixture: ClientFixture | undefined;
   before(async () => {
@@ -69,7 +72,9 @@ export function clientContract(
 
   behaves('applies limit, order and revision bounds to ranges', async (client, key) => {
     const revisions: number[] = [];
-    for (const name of ['a', 'b', 'c']) revisions.push((await client.put(key + name, name)).header.revision);
+    for (const name of ['a', 'b', 'c']) {
+      revisions.push((await client.put(key + name, name)).header.revision);
+    }
     const range = { rangeEnd: prefixEnd(key) };
     const names = async (options: object): Promise<string> => {
       const { kvs } = await client.get(key, { ...range, ...options });
@@ -95,17 +100,27 @@ export function clientContract(
 
   behaves('a transaction executes one of its two branches', async (client, key) => {
     const isNew = compare(key, 'createRevision', '=', 0);
-    const txn = { compare: [isNew], success: [opPut(key, 'x'), opGet(key)], failure: [opGet(key), opDelete(key)] };
+    const txn = {
+      compare: [isNew],
+      success: [opPut(key, 'x'), opGet(key)],
+      failure: [opGet(key), opDelete(key)],
+    };
     const done = await client.txn(txn);
     assert.equal(done.succeeded, true);
     assert.equal(kvsOf(done.responses[1])[0]?.value.toString(), 'x');
     // An empty value differs from an absent one.
-    assert.equal((await client.txn({ compare: [compare(key, 'value', '=', '')] })).succeeded, false);
+    assert.equal(
+      (await client.txn({ compare: [compare(key, 'value', '=', '')] })).succeeded,
+      false,
+    );
     const [read, removed] = (await client.txn(txn)).responses;
     assert.equal(kvsOf(read)[0]?.value.toString(), 'x');
-    assert.ok(removed?.response?.case === 'responseDeleteRange' && removed.response.value.deleted === 1);
-    const [inner] = (await client.txn({ success: [opTxn({ compare: [isNew], success: [opPut(key, 'y')] })] }))
-      .responses;
+    assert.ok(
+      removed?.response?.case === 'responseDeleteRange' && removed.response.value.deleted === 1,
+    );
+    const [inner] = (
+      await client.txn({ success: [opTxn({ compare: [isNew], success: [opPut(key, 'y')] })] })
+    ).responses;
     assert.ok(inner?.response?.case === 'responseTxn' && inner.response.value.succeeded);
   });
 
@@ -116,38 +131,47 @@ export function clientContract(
     await failure(client.get('k', { revision: Number.MAX_SAFE_INTEGER }), 'CLIENT_REJECTED');
   });
 
-  behaves('a watch returns every change after its creation once and in order', async (client, key) => {
-    const watch = client.watch(key, { rangeEnd: prefixEnd(key) });
-    const created = await watch.created;
-    for (let count = 1; count <= 50; count++) await client.put(key + (count % 7), String(count));
-    const { header } = await client.del(key, { rangeEnd: prefixEnd(key) });
-    const events = await eventsThrough(watch, header.revision);
-    assert.deepEqual(
-      events.slice(0, 50).map(({ kv }) => kv.value.toString()),
-      Array.from({ length: 50 }, (_, position) => String(position + 1)),
-    );
-    assert.deepEqual(
-      events.slice(50).map(({ type, kv }) => [type, kv.modRevision, kv.createRevision]),
-      Array.from({ length: 7 }, () => ['delete', header.revision, 0]),
-    );
-    assert.ok((events[0]?.kv.modRevision ?? 0) > created);
-  });
-
-  behaves('a watch returns history from its start revision, in complete revisions', async (client, key) => {
-    const first = await client.put(`${key}0`, '0');
-    const puts = ['a', 'b', 'c'].map((name) => opPut(key + name, name));
-    const { header } = await client.txn({ success: puts });
-    await client.put(`${key}1`, '1');
-    const watch = client.watch(key, { rangeEnd: prefixEnd(key), startRevision: first.header.revision + 1 });
-    for await (const { events } of watch) {
-      const together = events.filter(({ kv }) => kv.modRevision === header.revision);
+  behaves(
+    'a watch returns every change after its creation once and in order',
+    async (client, key) => {
+      const watch = client.watch(key, { rangeEnd: prefixEnd(key) });
+      const created = await watch.created;
+      for (let count = 1; count <= 50; count++) await client.put(key + (count % 7), String(count));
+      const { header } = await client.del(key, { rangeEnd: prefixEnd(key) });
+      const events = await eventsThrough(watch, header.revision);
       assert.deepEqual(
-        together.map(({ kv }) => kv.value.toString()),
-        ['a', 'b', 'c'],
+        events.slice(0, 50).map(({ kv }) => kv.value.toString()),
+        Array.from({ length: 50 }, (_, position) => String(position + 1)),
       );
-      break;
-    }
-  });
+      assert.deepEqual(
+        events.slice(50).map(({ type, kv }) => [type, kv.modRevision, kv.createRevision]),
+        Array.from({ length: 7 }, () => ['delete', header.revision, 0]),
+      );
+      assert.ok((events[0]?.kv.modRevision ?? 0) > created);
+    },
+  );
+
+  behaves(
+    'a watch returns history from its start revision, in complete revisions',
+    async (client, key) => {
+      const first = await client.put(`${key}0`, '0');
+      const puts = ['a', 'b', 'c'].map((name) => opPut(key + name, name));
+      const { header } = await client.txn({ success: puts });
+      await client.put(`${key}1`, '1');
+      const watch = client.watch(key, {
+        rangeEnd: prefixEnd(key),
+        startRevision: first.header.revision + 1,
+      });
+      for await (const { events } of watch) {
+        const together = events.filter(({ kv }) => kv.modRevision === header.revision);
+        assert.deepEqual(
+          together.map(({ kv }) => kv.value.toString()),
+          ['a', 'b', 'c'],
+        );
+        break;
+      }
+    },
+  );
 
   behaves('applies filters and returns previous values', async (client, key) => {
     const plain = client.watch(key);
@@ -161,42 +185,52 @@ export function clientContract(
     const last = await client.put(key, 'three');
     const told = (events: readonly WatchEvent[]): unknown[] =>
       events.map(({ type, kv, prevKv }) => [type, kv.value.toString(), prevKv?.value.toString()]);
-    assert.deepEqual(told(await eventsThrough(plain, first.header.revision)), [['put', 'one', undefined]]);
+    assert.deepEqual(told(await eventsThrough(plain, first.header.revision)), [
+      ['put', 'one', undefined],
+    ]);
     assert.deepEqual(told(await eventsThrough(withPrevious, last.header.revision)), [
       ['put', 'one', undefined],
       ['put', 'two', 'one'],
       ['delete', '', 'two'],
       ['put', 'three', undefined],
     ]);
-    assert.deepEqual(told(await eventsThrough(deletes, removed.header.revision)), [['delete', '', undefined]]);
+    assert.deepEqual(told(await eventsThrough(deletes, removed.header.revision)), [
+      ['delete', '', undefined],
+    ]);
     assert.equal((await eventsThrough(puts, last.header.revision)).length, 3);
   });
 
-  behaves('returns a progress notification on request, after all earlier events', async (client, key) => {
-    const watch = client.watch(key);
-    await watch.created;
-    const { header } = await client.put(key, 'v');
-    const elsewhere = await client.put(`${key}elsewhere`, 'v');
-    await eventsThrough(watch, header.revision);
-    watch.requestProgress();
-    for await (const { events, header: mark } of watch) {
-      assert.deepEqual(events, []);
-      assert.ok(mark.revision >= elsewhere.header.revision);
-      break;
-    }
-  });
+  behaves(
+    'returns a progress notification on request, after all earlier events',
+    async (client, key) => {
+      const watch = client.watch(key);
+      await watch.created;
+      const { header } = await client.put(key, 'v');
+      const elsewhere = await client.put(`${key}elsewhere`, 'v');
+      await eventsThrough(watch, header.revision);
+      watch.requestProgress();
+      for await (const { events, header: mark } of watch) {
+        assert.deepEqual(events, []);
+        assert.ok(mark.revision >= elsewhere.header.revision);
+        break;
+      }
+    },
+  );
 
-  behaves('a watch from a compacted revision reports the first available one', async (client, key) => {
-    const first = await client.put(key, 'one');
-    const second = await client.put(key, 'two');
-    await client.call(KVService.Compact, { revision: second.header.revision });
-    const late = client.watch(key, { startRevision: first.header.revision });
-    const error = await failure(readAll(late), 'CLIENT_COMPACTED');
-    assert.equal(error.compactRevision, second.header.revision);
-    const inTime = client.watch(key, { startRevision: second.header.revision });
-    assert.equal((await eventsThrough(inTime, second.header.revision)).length, 1);
-    await failure(client.get(key, { revision: first.header.revision }), 'CLIENT_REJECTED');
-  });
+  behaves(
+    'a watch from a compacted revision reports the first available one',
+    async (client, key) => {
+      const first = await client.put(key, 'one');
+      const second = await client.put(key, 'two');
+      await client.call(KVService.Compact, { revision: second.header.revision });
+      const late = client.watch(key, { startRevision: first.header.revision });
+      const error = await failure(readAll(late), 'CLIENT_COMPACTED');
+      assert.equal(error.compactRevision, second.header.revision);
+      const inTime = client.watch(key, { startRevision: second.header.revision });
+      assert.equal((await eventsThrough(inTime, second.header.revision)).length, 1);
+      await failure(client.get(key, { revision: first.header.revision }), 'CLIENT_REJECTED');
+    },
+  );
 
   behaves('a rejected watch does not affect other watches', async (client, key) => {
     const good = client.watch(key);
@@ -210,7 +244,9 @@ export function clientContract(
   behaves('many watches receive their events concurrently', async (client, key) => {
     const watches = Array.from({ length: 200 }, (_, position) => client.watch(`${key}${position}`));
     await Promise.all(watches.map(({ created }) => created));
-    const puts = await Promise.all(watches.map((_, position) => client.put(`${key}${position}`, String(position))));
+    const puts = await Promise.all(
+      watches.map((_, position) => client.put(`${key}${position}`, String(position))),
+    );
     const told = await Promise.all(
       watches.map((watch, position) => eventsThrough(watch, puts[position]?.header.revision ?? 0)),
     );
@@ -236,29 +272,32 @@ export function clientContract(
     );
   });
 
-  behaves('close(), its signal, leaving the loop or closing the client ends a watch', async (client, key) => {
-    const closed = client.watch(key);
-    const stop = new AbortController();
-    const aborted = client.watch(key, { signal: stop.signal });
-    const early = client.watch(key, { signal: AbortSignal.abort() });
-    const left = client.watch(key);
-    const last = client.watch(key);
-    assert.deepEqual(await readAll(early), []);
-    await failure(early.created, 'CLIENT_ABORTED');
-    const ends = Promise.all([readAll(closed), readAll(aborted), readAll(last)]);
-    await Promise.all([closed.created, aborted.created, left.created]);
-    await client.put(key, 'v');
-    for await (const { events } of left) {
-      assert.equal(events.length, 1);
-      break;
-    }
-    assert.deepEqual(await left[Symbol.asyncIterator]().next(), { done: true, value: undefined });
-    closed.close();
-    closed.close();
-    stop.abort();
-    client.close();
-    await ends;
-  });
+  behaves(
+    'close(), its signal, leaving the loop or closing the client ends a watch',
+    async (client, key) => {
+      const closed = client.watch(key);
+      const stop = new AbortController();
+      const aborted = client.watch(key, { signal: stop.signal });
+      const early = client.watch(key, { signal: AbortSignal.abort() });
+      const left = client.watch(key);
+      const last = client.watch(key);
+      assert.deepEqual(await readAll(early), []);
+      await failure(early.created, 'CLIENT_ABORTED');
+      const ends = Promise.all([readAll(closed), readAll(aborted), readAll(last)]);
+      await Promise.all([closed.created, aborted.created, left.created]);
+      await client.put(key, 'v');
+      for await (const { events } of left) {
+        assert.equal(events.length, 1);
+        break;
+      }
+      assert.deepEqual(await left[Symbol.asyncIterator]().next(), { done: true, value: undefined });
+      closed.close();
+      closed.close();
+      stop.abort();
+      client.close();
+      await ends;
+    },
+  );
 
   behaves('grants, renews, queries and revokes leases with their keys', async (client, key) => {
     const { ID, TTL } = await client.leaseGrant(60);
@@ -268,11 +307,17 @@ export function clientContract(
     assert.equal((await client.get(`${key}a`)).kvs[0]?.lease, ID);
     const renewed = await client.leaseKeepAlive(ID);
     assert.deepEqual([renewed.ID, renewed.TTL], [ID, 60]);
-    const { keys, grantedTTL, TTL: left } = await client.call(LeaseService.LeaseTimeToLive, { ID, keys: true });
+    const {
+      keys,
+      grantedTTL,
+      TTL: left,
+    } = await client.call(LeaseService.LeaseTimeToLive, { ID, keys: true });
     assert.deepEqual(keys.map(String).sort(), [`${key}a`, `${key}b`]);
     assert.equal(grantedTTL, 60);
     assert.ok(left > 0 && left <= 60);
-    assert.ok((await client.call(LeaseService.LeaseLeases, {})).leases.some((lease) => lease.ID === ID));
+    assert.ok(
+      (await client.call(LeaseService.LeaseLeases, {})).leases.some((lease) => lease.ID === ID),
+    );
     const watch = client.watch(key, { rangeEnd: prefixEnd(key) });
     await watch.created;
     const { header } = await client.leaseRevoke(ID);
@@ -287,7 +332,10 @@ export function clientContract(
   });
 
   behaves('accepts any 64-bit lease ID, but only once', async (client, key) => {
-    for (const id of [-9_223_372_036_854_775_808n + BigInt(process.pid), BigInt(process.pid) << 32n]) {
+    for (const id of [
+      -9_223_372_036_854_775_808n + BigInt(process.pid),
+      BigInt(process.pid) << 32n,
+    ]) {
       assert.equal((await client.leaseGrant(60, id)).ID, id);
       const error = await failure(client.leaseGrant(60, id), 'CLIENT_REJECTED');
       assert.equal(error.message, 'etcdserver: lease already exists');
@@ -308,7 +356,10 @@ export function clientContract(
     const [one, two] = await Promise.all([client.leaseGrant(60), client.leaseGrant(60)]);
     const held = await client.call(LockService.Lock, { name, lease: one.ID });
     assert.equal(held.key.toString(), `${key}/${one.ID.toString(16)}`);
-    await failure(client.call(LockService.Lock, { name, lease: two.ID }, { timeoutMs: 200 }), 'CLIENT_TIMEOUT');
+    await failure(
+      client.call(LockService.Lock, { name, lease: two.ID }, { timeoutMs: 200 }),
+      'CLIENT_TIMEOUT',
+    );
     const next = client.call(LockService.Lock, { name, lease: two.ID }, { timeoutMs: Infinity });
     await client.call(LockService.Unlock, { key: keyOf(held.key) });
     assert.notDeepEqual((await next).key, held.key);
@@ -322,17 +373,29 @@ export function clientContract(
     assert.equal(nobody.message, 'election: no leader');
     const stop = new AbortController();
     const seen: (string | undefined)[] = [];
-    const observing = client.receive(ElectionService.Observe, { name }, ({ kv }) => seen.push(kv?.value.toString()), {
-      signal: stop.signal,
+    const observing = client.receive(
+      ElectionService.Observe,
+      { name },
+      ({ kv }) => seen.push(kv?.value.toString()),
+      {
+        signal: stop.signal,
+      },
+    );
+    const { leader } = await client.call(ElectionService.Campaign, {
+      name,
+      lease,
+      value: Buffer.from('one'),
     });
-    const { leader } = await client.call(ElectionService.Campaign, { name, lease, value: Buffer.from('one') });
     await until('the observer sees the leader', () => seen.includes('one'));
     await client.call(ElectionService.Proclaim, { leader, value: Buffer.from('more') });
     await until('the observer sees the new value', () => seen.includes('more'));
     stop.abort();
     await failure(observing, 'CLIENT_ABORTED');
     await client.call(ElectionService.Resign, { leader });
-    const late = await failure(client.call(ElectionService.Proclaim, { leader }), 'CLIENT_REJECTED');
+    const late = await failure(
+      client.call(ElectionService.Proclaim, { leader }),
+      'CLIENT_REJECTED',
+    );
     assert.equal(late.message, 'election: not leader');
   });
 

@@ -1,6 +1,6 @@
 import { test } from 'node:test';
-import type { CoordinatorOptions } from '../../src/coordination/coordinator.js';
 import type { Client } from '../../src/client/client.js';
+import type { CoordinatorOptions } from '../../src/coordination/coordinator.js';
 import type { Coordinator } from '../../src/coordination/types.js';
 import { closingContract } from './coordinator/closing.js';
 import { electionContract } from './coordinator/elections.js';
@@ -11,7 +11,10 @@ import { recipeContract } from './coordinator/recipes.js';
 import { watchContract } from './coordinator/watches.js';
 
 /** Options of the coordinators in tests. */
-export type Wishes = Pick<CoordinatorOptions, 'clock' | 'namespace' | 'encoding' | 'defaultTimeoutMs'>;
+export type Wishes = Pick<
+  CoordinatorOptions,
+  'clock' | 'namespace' | 'encoding' | 'defaultTimeoutMs'
+>;
 
 /** A cluster under test. It can contain other keys, so each test uses its own names. */
 export interface CoordinatorFixture {
@@ -29,7 +32,10 @@ export interface Scene {
   readonly raw: Client;
   /** A unique name. */
   readonly name: string;
-  /** The server can send progress notifications too early: etcd before 3.4.25 and 3.5.8 (etcd #15220). */
+  /**
+   * The server can send progress notifications too early: etcd before 3.4.25 and 3.5.8 (etcd
+   * #15220).
+   */
   readonly hasHastyMarks: boolean;
 }
 

@@ -9,7 +9,10 @@ test('a write whose response is lost reports maybeApplied and is not repeated', 
   const { cluster, join } = world();
   const { coordinator, channel } = join();
   channel.fate = () => 'lost';
-  await assert.rejects(coordinator.put('k', 'v'), { code: 'CLIENT_UNAVAILABLE', maybeApplied: true });
+  await assert.rejects(coordinator.put('k', 'v'), {
+    code: 'CLIENT_UNAVAILABLE',
+    maybeApplied: true,
+  });
   channel.fate = (method) => (method === 'Txn' ? 'lost' : 'done');
   const changed = coordinator.update('k', (old) => `${old}!`);
   await assert.rejects(changed, { maybeApplied: true });
@@ -36,7 +39,10 @@ test('calls without an answer end at their timeouts, with maybeApplied only for 
   }
   assert.equal(read.isPending, true);
   await clock.run(200);
-  assert.deepEqual([codeOf(read.error), (read.error as { retryable: boolean }).retryable], ['CLIENT_TIMEOUT', true]);
+  assert.deepEqual(
+    [codeOf(read.error), (read.error as { retryable: boolean }).retryable],
+    ['CLIENT_TIMEOUT', true],
+  );
 });
 
 test('a write that is pending when the coordinator closes reports maybeApplied', async () => {
@@ -73,7 +79,9 @@ test('a signal does not lose an item that is being taken, and an unreadable item
   const { cluster, join } = world();
   const { coordinator, client } = join();
   await coordinator.queue('q').add('not json');
-  await assert.rejects(coordinator.queue('q', { encoding: 'json' }).take(), { code: 'COORDINATION_BAD_VALUE' });
+  await assert.rejects(coordinator.queue('q', { encoding: 'json' }).take(), {
+    code: 'COORDINATION_BAD_VALUE',
+  });
   let answer = (): void => undefined;
   const txn = client.txn.bind(client);
   client.txn = async (request, call) => {
@@ -142,7 +150,9 @@ test('awaiting a transaction without commit() rejects with an explanation', asyn
 test('rejects arguments that contradict each other, and leases that are lost', async () => {
   const { coordinator } = world().join();
   const lease = await coordinator.lease(5_000);
-  await assert.rejects(coordinator.put('k', 'v', { lease, ttlMs: 5_000 }), { code: 'COORDINATION_BAD_ARGUMENT' });
+  await assert.rejects(coordinator.put('k', 'v', { lease, ttlMs: 5_000 }), {
+    code: 'COORDINATION_BAD_ARGUMENT',
+  });
   assert.throws(() => coordinator.semaphore('s', 0), { code: 'COORDINATION_BAD_ARGUMENT' });
   await lease.close();
   const lost = { code: 'COORDINATION_LEASE_LOST' };
@@ -188,7 +198,11 @@ test('the stack trace of an error contains the calling function of the applicati
     const order = watched(placeAnOrder(call));
     await clock.run(10_000);
     assert.ok(order.error instanceof Error, name);
-    assert.equal(order.error.stack?.match(/placeAnOrder/g)?.length, 1, `${name}: ${order.error.stack}`);
+    assert.equal(
+      order.error.stack?.match(/placeAnOrder/g)?.length,
+      1,
+      `${name}: ${order.error.stack}`,
+    );
   }
 });
 

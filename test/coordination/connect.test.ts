@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type AddressInfo, type Socket } from 'node:net';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { connect } from '../../src/client/index.js';
 
@@ -24,5 +24,8 @@ test('connect fails at its timeout if no endpoint can be connected, and names th
 test('connect rejects invalid endpoints, and with the reason of its signal', async () => {
   await assert.rejects(connect({ endpoints: ['nonsense'] }), { code: 'CLIENT_BAD_ENDPOINT' });
   const reason = new Error('given up');
-  await assert.rejects(connect({ endpoints: ['127.0.0.1:1'], signal: AbortSignal.abort(reason) }), reason);
+  await assert.rejects(
+    connect({ endpoints: ['127.0.0.1:1'], signal: AbortSignal.abort(reason) }),
+    reason,
+  );
 });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { after, before, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
@@ -11,7 +11,11 @@ import { until } from '../until.js';
 /* etcdctl and coordinators in one line, for one lock and in one election. */
 
 const isThere = spawnSync('etcdctl', ['version']).status === 0;
-const skip = !isThere ? 'etcdctl is not installed' : isInstalled('raftkv') ? false : 'raftkv is not built';
+const skip = !isThere
+  ? 'etcdctl is not installed'
+  : isInstalled('raftkv')
+    ? false
+    : 'raftkv is not built';
 
 test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
   let cluster: Cluster;
@@ -50,7 +54,9 @@ test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
     await until('etcdctl has the lock', () => first.output() !== '');
     const [key = ''] = await inLine('jobs');
     assert.equal(first.output().trim(), key);
-    await assert.rejects(coordinator.lock('jobs', { waitMs: 0 }), { code: 'COORDINATION_LOCK_TIMEOUT' });
+    await assert.rejects(coordinator.lock('jobs', { waitMs: 0 }), {
+      code: 'COORDINATION_LOCK_TIMEOUT',
+    });
     const ours = coordinator.lock('jobs');
     await until('we stand in line', async () => (await inLine('jobs')).length === 2);
     const third = etcdctl('lock', 'jobs');
@@ -71,7 +77,9 @@ test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
     const seen: (string | undefined)[] = [];
     const stop = new AbortController();
     const observing = (async () => {
-      for await (const leader of coordinator.leader('office', { signal: stop.signal })) seen.push(leader?.value);
+      for await (const leader of coordinator.leader('office', { signal: stop.signal })) {
+        seen.push(leader?.value);
+      }
     })().catch((thrown: unknown) => assert.equal(thrown, stop.signal.reason));
     await until('we see their leader', () => seen.includes('theirs'));
     const listening = etcdctl('elect', 'office', '--listen');

@@ -28,7 +28,10 @@ import { EtcdError, Status } from '../../src/rpc/status.js';
 const MIN_TTL_SECONDS = 2;
 const EMPTY = Buffer.alloc(0);
 
-/** The key space of a cluster, as far as recipes use it. Keys are strings with one character per byte. */
+/**
+ * The key space of a cluster, as far as recipes use it. Keys are strings with one character per
+ * byte.
+ */
 export class FakeCluster {
   revision = 1;
   compactRevision = 0;
@@ -54,7 +57,9 @@ export class FakeCluster {
   put(key: string, value: string, lease = 0n): void {
     this.txn({
       compare: [],
-      success: [{ request: { case: 'requestPut', value: { key, value: Buffer.from(value), lease } } }],
+      success: [
+        { request: { case: 'requestPut', value: { key, value: Buffer.from(value), lease } } },
+      ],
     });
   }
 
@@ -62,12 +67,24 @@ export class FakeCluster {
     this.txn({ success: [{ request: { case: 'requestDeleteRange', value: { key } } }] });
   }
 
-  range({ key, rangeEnd, sortTarget, sortOrder, limit, maxCreateRevision }: RangeRequest): RangeResponse {
+  range({
+    key,
+    rangeEnd,
+    sortTarget,
+    sortOrder,
+    limit,
+    maxCreateRevision,
+  }: RangeRequest): RangeResponse {
     this.reads++;
     const isIn = inRange(key, rangeEnd);
     const found = [...this.#kvs]
-      .filter(([name, kv]) => isIn(name) && (maxCreateRevision === 0 || kv.createRevision <= maxCreateRevision))
-      .sort(([a, one], [b, other]) => (sortTarget === 0 ? (a < b ? -1 : 1) : one.createRevision - other.createRevision))
+      .filter(
+        ([name, kv]) =>
+          isIn(name) && (maxCreateRevision === 0 || kv.createRevision <= maxCreateRevision),
+      )
+      .sort(([a, one], [b, other]) =>
+        sortTarget === 0 ? (a < b ? -1 : 1) : one.createRevision - other.createRevision,
+      )
       .map(([, kv]) => kv);
     if (sortOrder === 2) found.reverse();
     const kvs = limit === 0 ? found : found.slice(0, limit);
@@ -75,9 +92,13 @@ export class FakeCluster {
   }
 
   txn(input: Input<TxnRequest>): TxnResponse {
-    const { compare, success, failure } = KVService.Txn.request.decode(KVService.Txn.request.encode(input));
+    const { compare, success, failure } = KVService.Txn.request.decode(
+      KVService.Txn.request.encode(input),
+    );
     const succeeded = compare.every((one) => this.#holds(one));
-    const responses = (succeeded ? success : failure).map((one) => ({ response: this.#execute(one) }));
+    const responses = (succeeded ? success : failure).map((one) => ({
+      response: this.#execute(one),
+    }));
     this.#commit();
     return { header: this.header, succeeded, responses };
   }
@@ -113,7 +134,9 @@ export class FakeCluster {
       const wanted = events.filter(
         ({ type, kv }) => isIn(kv?.key.toString('latin1') ?? '') && !request.filters.includes(type),
       );
-      if (wanted.length > 0) tell(wanted.map((event) => (request.prevKv ? event : { ...event, prevKv: undefined })));
+      if (wanted.length > 0) {
+        tell(wanted.map((event) => (request.prevKv ? event : { ...event, prevKv: undefined })));
+      }
     };
     this.#watches.add(listener);
     if (request.startRevision > 0) {
@@ -132,7 +155,10 @@ export class FakeCluster {
     if (targetUnion.case === 'value') return kv !== undefined && kv.value.equals(targetUnion.value);
     const stored = Number(kv?.[targetUnion.case] ?? 0);
     const expected = Number(targetUnion.value);
-    return [stored === expected, stored > expected, stored < expected, stored !== expected][result] ?? false;
+    return (
+      [stored === expected, stored > expected, stored < expected, stored !== expected][result] ??
+      false
+    );
   }
 
   #execute({ request }: RequestOp): TxnResponse['responses'][number]['response'] {
@@ -143,11 +169,16 @@ export class FakeCluster {
         const { key, rangeEnd } = request.value;
         const gone = this.keys().filter(inRange(key, rangeEnd));
         for (const one of gone) this.#remove(one);
-        return { case: 'responseDeleteRange', value: { header: undefined, deleted: gone.length, prevKvs: [] } };
+        return {
+          case: 'responseDeleteRange',
+          value: { header: undefined, deleted: gone.length, prevKvs: [] },
+        };
       }
       case 'requestPut': {
         const { key, value, lease, ignoreLease } = request.value;
-        if (lease !== 0n && !this.leases.has(lease)) throw new ChannelError(Status.NOT_FOUND, EtcdError.leaseNotFound);
+        if (lease !== 0n && !this.leases.has(lease)) {
+          throw new ChannelError(Status.NOT_FOUND, EtcdError.leaseNotFound);
+        }
         const old = this.#kvs.get(key);
         const modRevision = this.revision + 1;
         const createRevision = old?.createRevision ?? modRevision;
@@ -170,7 +201,13 @@ export class FakeCluster {
   #remove(key: string): void {
     const prevKv = this.#kvs.get(key);
     this.#kvs.delete(key);
-    const kv = { key: Buffer.from(key, 'latin1'), value: EMPTY, createRevision: 0, version: 0, lease: 0n };
+    const kv = {
+      key: Buffer.from(key, 'latin1'),
+      value: EMPTY,
+      createRevision: 0,
+      version: 0,
+      lease: 0n,
+    };
     this.#pending.push({ type: 1, kv: { ...kv, modRevision: this.revision + 1 }, prevKv });
   }
 
@@ -189,8 +226,8 @@ function inRange(key: string, rangeEnd: string): (candidate: string) => boolean 
 }
 
 /**
- * What happens to a request. `noLeader`: rejected. `lost`: the connection breaks before the response; the request was executed.
- * `stuck`: no response until the timeout.
+ * What happens to a request. `noLeader`: rejected. `lost`: the connection breaks before the
+ * response; the request was executed. `stuck`: no response until the timeout.
  */
 export type Fate = 'done' | 'noLeader' | 'lost' | 'stuck';
 
@@ -220,7 +257,9 @@ export class FakeChannel implements Channel {
   }
 
   async ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    if (this.#closed.signal.aborted || signal?.aborted === true) throw aborted(this.endpoint, signal);
+    if (this.#closed.signal.aborted || signal?.aborted === true) {
+      throw aborted(this.endpoint, signal);
+    }
   }
 
   async unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
@@ -231,8 +270,12 @@ export class FakeChannel implements Channel {
     if (fate === 'noLeader') throw new ChannelError(Status.UNAVAILABLE, EtcdError.noLeader);
     if (fate === 'stuck') {
       await new Promise((resolve) => {
-        for (const signal of [call.signal, this.#closed.signal]) if (signal) onAbort(signal, () => resolve(null));
-        if (call.timeoutMs !== Infinity) void this.clock.sleep(call.timeoutMs, call.signal).then(resolve);
+        for (const signal of [call.signal, this.#closed.signal]) {
+          if (signal) onAbort(signal, () => resolve(null));
+        }
+        if (call.timeoutMs !== Infinity) {
+          void this.clock.sleep(call.timeoutMs, call.signal).then(resolve);
+        }
       });
       const isLate = call.signal?.aborted !== true && !this.#closed.signal.aborted;
       throw new ChannelError(isLate ? Status.DEADLINE_EXCEEDED : Status.CANCELLED, 'no answer');
@@ -261,8 +304,9 @@ export class FakeChannel implements Channel {
       end: () => undefined,
       cancel: stop,
       send: (message) => {
-        if (call.path === WatchService.Watch.path) setImmediate(() => (stopWatch = this.#watch(message, reply)));
-        else {
+        if (call.path === WatchService.Watch.path) {
+          setImmediate(() => (stopWatch = this.#watch(message, reply)));
+        } else {
           // The client sends one renewal per stream.
           const end = (response: Buffer): void => (reply(response), finish(null));
           this.unary(call, message).then(end, (error: ChannelError) => finish(error));
@@ -274,7 +318,9 @@ export class FakeChannel implements Channel {
 
   /** Breaks the connections of all streams. */
   breakStreams(): void {
-    for (const finish of [...this.#streams]) finish(new ChannelError(Status.UNAVAILABLE, 'the connection broke'));
+    for (const finish of [...this.#streams]) {
+      finish(new ChannelError(Status.UNAVAILABLE, 'the connection broke'));
+    }
   }
 
   close(): void {
@@ -292,7 +338,9 @@ export class FakeChannel implements Channel {
     const { startRevision } = requestUnion.value;
     send({ created: true });
     const { compactRevision } = this.cluster;
-    if (startRevision > 0 && startRevision < compactRevision) send({ canceled: true, compactRevision });
+    if (startRevision > 0 && startRevision < compactRevision) {
+      send({ canceled: true, compactRevision });
+    }
     return this.cluster.watch(requestUnion.value, (events) => send({ events }));
   }
 
@@ -301,12 +349,16 @@ export class FakeChannel implements Channel {
     const { header } = cluster;
     switch (method) {
       case 'Range':
-        return KVService.Range.response.encode(cluster.range(KVService.Range.request.decode(bytes)));
+        return KVService.Range.response.encode(
+          cluster.range(KVService.Range.request.decode(bytes)),
+        );
       case 'Txn':
         return KVService.Txn.response.encode(cluster.txn(KVService.Txn.request.decode(bytes)));
       case 'Put': {
         const value = KVService.Put.request.decode(bytes);
-        return KVService.Put.response.encode(cluster.txn({ success: [{ request: { case: 'requestPut', value } }] }));
+        return KVService.Put.response.encode(
+          cluster.txn({ success: [{ request: { case: 'requestPut', value } }] }),
+        );
       }
       case 'DeleteRange': {
         const value = KVService.DeleteRange.request.decode(bytes);

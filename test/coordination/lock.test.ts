@@ -39,7 +39,9 @@ test('a release wakes only the next waiting client', async () => {
   cluster.reads = 0;
   await first.release();
   await settle();
-  const busy = channels.filter(({ requests }, position) => requests.length > (before[position] ?? 0));
+  const busy = channels.filter(
+    ({ requests }, position) => requests.length > (before[position] ?? 0),
+  );
   assert.equal(busy.length, 1);
   assert.equal(cluster.reads, 1);
 });
@@ -48,7 +50,10 @@ test('waitMs 0 makes one attempt and leaves no key behind', async () => {
   const { cluster, join } = world();
   const lock = await join().coordinator.lock('jobs');
   const other = join().coordinator;
-  await assert.rejects(other.lock('jobs', { waitMs: 0 }), { code: 'COORDINATION_LOCK_TIMEOUT', retryable: true });
+  await assert.rejects(other.lock('jobs', { waitMs: 0 }), {
+    code: 'COORDINATION_LOCK_TIMEOUT',
+    retryable: true,
+  });
   assert.deepEqual(cluster.keys(), [lock.key]);
   await lock.release();
   assert.ok(await other.lock('jobs', { waitMs: 0 }));
@@ -212,12 +217,16 @@ test('a lock timeout names the blocking key, and says if it has no lease', async
   const { clock, cluster, join } = world();
   cluster.put('jobs/data', 'x');
   const told: string[] = [];
-  const waiting = watched(join().coordinator.lock('jobs', { waitMs: 1_000, onPlainKey: (key) => told.push(key) }));
+  const waiting = watched(
+    join().coordinator.lock('jobs', { waitMs: 1_000, onPlainKey: (key) => told.push(key) }),
+  );
   await clock.run(1_001);
   const named = 'key jobs/data is in front, and has no lease: it stays until a client deletes it';
   assert.equal((waiting.error as Error).message, `jobs was not free within 1000 ms: ${named}`);
   assert.deepEqual(told, ['jobs/data']);
-  await assert.rejects(join().coordinator.lock('jobs', { waitMs: 0 }), { message: new RegExp(named) });
+  await assert.rejects(join().coordinator.lock('jobs', { waitMs: 0 }), {
+    message: new RegExp(named),
+  });
   const lock = await join().coordinator.lock('others');
   await assert.rejects(join().coordinator.lock('others', { waitMs: 0 }), {
     message: `others was not free within 0 ms: key ${lock.key} is in front`,

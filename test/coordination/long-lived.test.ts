@@ -39,7 +39,9 @@ test('a cancelled leader resigns only after its work has ended', async () => {
   const stop = new AbortController();
   let end: () => void = () => undefined;
   const leading = watched(
-    join().coordinator.lead('e', () => new Promise<void>((resolve) => (end = resolve)), { signal: stop.signal }),
+    join().coordinator.lead('e', () => new Promise<void>((resolve) => (end = resolve)), {
+      signal: stop.signal,
+    }),
   );
   await settle();
   const next = watched(join().coordinator.lead('e', () => Promise.resolve()));
@@ -69,7 +71,9 @@ test('a paused leader detects the lost leadership at the first check', async () 
   clock.jump(10_000);
   assert.throws(() => term?.throwIfLost(), { code: 'COORDINATION_LEASE_LOST' });
   assert.equal(term?.signal.aborted, true);
-  await assert.rejects(term?.proclaim('still here?') ?? Promise.resolve(), { code: 'COORDINATION_LEASE_LOST' });
+  await assert.rejects(term?.proclaim('still here?') ?? Promise.resolve(), {
+    code: 'COORDINATION_LEASE_LOST',
+  });
 });
 
 test('a campaign continues while the cluster is unavailable', async () => {

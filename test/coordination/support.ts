@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { type Coordinator, createCoordinator } from '../../src/coordination/coordinator.js';
-import { FakeChannel, FakeCluster } from './fake-cluster.js';
 import { ManualClock } from '../manual-clock.js';
+import { FakeChannel, FakeCluster } from './fake-cluster.js';
 
-/** Several coordinators with their own clients, one cluster in memory, and a clock that the test advances. */
+/**
+ * Several coordinators with their own clients, one cluster in memory, and a clock that the test
+ * advances.
+ */
 export interface World {
   readonly clock: ManualClock;
   readonly cluster: FakeCluster;
@@ -27,7 +30,11 @@ export function world(): World {
     join() {
       const channel = new FakeChannel(cluster, clock);
       const client = new ClusterClient([channel], { clock, random });
-      return { channel, client, coordinator: createCoordinator({ client, clock, random, ownsClient: true }) };
+      return {
+        channel,
+        client,
+        coordinator: createCoordinator({ client, clock, random, ownsClient: true }),
+      };
     },
   };
 }

@@ -57,7 +57,10 @@ test('without a majority, errors say which members answer', async () => {
   const words = `none known for \\d+\\.\\d s, in term \\d+; ${other} answers; ${far} do not answer`;
   const coordinator = node.coordinator({ defaultTimeoutMs: 50 });
   const failing: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
-    [new RegExp(`^not ready within 50 ms: no leader, ${words}$`), () => node.ready({ timeoutMs: 50 })],
+    [
+      new RegExp(`^not ready within 50 ms: no leader, ${words}$`),
+      () => node.ready({ timeoutMs: 50 }),
+    ],
     [new RegExp(`^etcdserver: no leader: ${words}$`), () => coordinator.put('a', 'b')],
     [new RegExp(`^etcdserver: no leader: ${words}$`), () => coordinator.get('a')],
   ];
@@ -79,7 +82,9 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
     changes.set(node.name, []);
     node.on('leader', (change) => changes.get(node.name)?.push(change));
   }
-  for (const [position, node] of nodes.entries()) await node.coordinator().put(`from/${position}`, node.name);
+  for (const [position, node] of nodes.entries()) {
+    await node.coordinator().put(`from/${position}`, node.name);
+  }
   for (const node of nodes) {
     const found = [];
     for await (const { value } of node.coordinator().list('from/')) found.push(value);
@@ -90,11 +95,18 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
   const target = nodes.find((node) => node !== leader);
   assert.ok(leader && target);
   await assert.rejects(target.transferLeadership(), { code: 'MEMBER_NOT_LEADER' });
-  const unknown = { code: 'MEMBER_BAD_TRANSFEREE', message: /^there is no member nobody; there are / };
+  const unknown = {
+    code: 'MEMBER_BAD_TRANSFEREE',
+    message: /^there is no member nobody; there are /,
+  };
   await assert.rejects(leader.transferLeadership('nobody'), unknown);
   await leader.transferLeadership(target.name);
-  await until('all nodes know the new leader', () => nodes.every((node) => node.status().leader === target.id));
-  await until('all nodes emit the event', () => [...changes.values()].every((each) => each.at(-1)?.id === target.id));
+  await until('all nodes know the new leader', () =>
+    nodes.every((node) => node.status().leader === target.id),
+  );
+  await until('all nodes emit the event', () =>
+    [...changes.values()].every((each) => each.at(-1)?.id === target.id),
+  );
   assert.equal(changes.get(target.name)?.at(-1)?.isSelf, true);
 
   await target.close();

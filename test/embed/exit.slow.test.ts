@@ -7,7 +7,10 @@ import { cleanUp, folder } from './support.js';
 
 after(cleanUp);
 
-/** Longer than a start and a close take on a slow machine, shorter than anything that would hold the process by mistake. */
+/**
+ * Longer than a start and a close take on a slow machine, shorter than anything that would hold the
+ * process by mistake.
+ */
 const PATIENCE_MS = 60_000;
 
 test('a process exits after close(); an error that a listener throws is uncaught and does not stop the member', async () => {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { Client, credentials, type StatusObject } from '@grpc/grpc-js';
-import type { ServiceTable } from '../../src/http2/handlers.js';
-import { startServer } from '../../src/server/server.js';
 import { EmbeddedNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
+import type { ServiceTable } from '../../src/http2/handlers.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { startServer } from '../../src/server/server.js';
 import { atEnd, cleanUp, folder, freeUrl } from './support.js';
 
 afterEach(cleanUp);
@@ -13,12 +13,23 @@ afterEach(cleanUp);
 const KEEP_ALIVE = '/etcdserverpb.Lease/LeaseKeepAlive';
 
 /** A node, ready, whose member a test can make fail. */
-async function startedNode(options: Partial<NodeOptions> = {}, tables: readonly ServiceTable[] = []) {
+async function startedNode(
+  options: Partial<NodeOptions> = {},
+  tables: readonly ServiceTable[] = [],
+) {
   const { config } = nodeConfig({ name: 'n1', dataDir: folder(), ...options });
-  const started = await startServer(config, silentLogger, { onFailure: (error) => node.fail(error) });
+  const started = await startServer(config, silentLogger, {
+    onFailure: (error) => node.fail(error),
+  });
   const server = { ...started, tables: [...started.tables, ...tables] };
   const { name, maxRequestBytes, shutdownGraceMs } = config;
-  const node: EmbeddedNode = new EmbeddedNode({ name, server, maxRequestBytes, shutdownGraceMs, logger: silentLogger });
+  const node: EmbeddedNode = new EmbeddedNode({
+    name,
+    server,
+    maxRequestBytes,
+    shutdownGraceMs,
+    logger: silentLogger,
+  });
   atEnd(() => node.close());
   await node.ready();
   return { node, fail: (error: Error) => server.member.node.raft.fail(error) };
@@ -55,7 +66,11 @@ test('ends idle streams and closes the client port when the member fails', async
   let onOpened: (what: string) => void = () => undefined;
   const opened = new Promise((resolve) => (onOpened = resolve));
   const cancelled = new Promise<void>((resolve) => {
-    const listener = { onMessage: () => onOpened('opened'), onEnd: () => undefined, onCancel: resolve };
+    const listener = {
+      onMessage: () => onOpened('opened'),
+      onEnd: () => undefined,
+      onCancel: resolve,
+    };
     silent.streams.set(KEEP_ALIVE, () => listener);
   });
   const { node, fail } = await startedNode({ listenClientUrls }, [silent]);
@@ -63,7 +78,10 @@ test('ends idle streams and closes the client port when the member fails', async
   renewal.catch(() => undefined);
   assert.equal(await opened, 'opened');
 
-  const client = new Client(String(listenClientUrls[0]).replace('http://', ''), credentials.createInsecure());
+  const client = new Client(
+    String(listenClientUrls[0]).replace('http://', ''),
+    credentials.createInsecure(),
+  );
   atEnd(() => client.close());
   const remote = client.makeBidiStreamRequest(KEEP_ALIVE, asIs, asIs);
   remote.on('error', () => undefined);

@@ -22,8 +22,13 @@ test('a single node opens no port, and keeps its data', async () => {
   const { kvs } = await second.client().get('greeting');
   assert.equal(kvs[0]?.value.toString(), 'hello');
   const { role, leader, members, name, id, clusterId } = second.status();
-  assert.deepEqual([role, leader, name, clusterId], ['leader', second.id, 'alone', second.clusterId]);
-  assert.deepEqual(members, [{ id, name: 'alone', peerUrls: ['http://localhost:2380'], clientUrls: [] }]);
+  assert.deepEqual(
+    [role, leader, name, clusterId],
+    ['leader', second.id, 'alone', second.clusterId],
+  );
+  assert.deepEqual(members, [
+    { id, name: 'alone', peerUrls: ['http://localhost:2380'], clientUrls: [] },
+  ]);
 });
 
 test('clients of the encrypted client port and the application see the same keys', async () => {
@@ -39,27 +44,41 @@ test('clients of the encrypted client port and the application see the same keys
 
 test('rejects options that are unknown or do not fit together', () => {
   const mistakes: readonly (readonly [Partial<NodeOptions> & Record<string, unknown>, RegExp])[] = [
-    [{ listenPeerUrl: [] }, /listenPeerUrl is not an option of startNode; did you mean listenPeerUrls\?/],
+    [
+      { listenPeerUrl: [] },
+      /listenPeerUrl is not an option of startNode; did you mean listenPeerUrls\?/,
+    ],
     [{ certFile: 'a' }, /^certFile needs keyFile$/],
     [{ listenClientUrls: ['localhost'] }, /listenClientUrls: expected http:\/\/host:port/],
     [{ electionTimeoutMs: 100, heartbeatIntervalMs: 50 }, /electionTimeoutMs 100 ms is too short/],
   ];
   for (const [options, message] of mistakes) {
-    assert.throws(() => nodeConfig({ name: 'n1', dataDir: 'd', ...options }), { code: 'CONFIG_INVALID', message });
+    assert.throws(() => nodeConfig({ name: 'n1', dataDir: 'd', ...options }), {
+      code: 'CONFIG_INVALID',
+      message,
+    });
   }
 });
 
 test('rejects ports and data directories in use, and releases what it has opened', async () => {
   const path = join(folder(), 'file');
   writeFileSync(path, '');
-  await assert.rejects(start({ dataDir: path }), { code: 'CONFIG_INVALID', message: /^dataDir .* is a file/ });
-  await assert.rejects(start({ initialCluster: { other: 'http://127.0.0.1:1' } }), /n1 is not in initialCluster/);
+  await assert.rejects(start({ dataDir: path }), {
+    code: 'CONFIG_INVALID',
+    message: /^dataDir .* is a file/,
+  });
+  await assert.rejects(
+    start({ initialCluster: { other: 'http://127.0.0.1:1' } }),
+    /n1 is not in initialCluster/,
+  );
   const url = await freeUrl();
   const [used, dataDir] = [folder(), folder()];
   const node = await start({ dataDir: used, listenClientUrls: [url] });
   await assert.rejects(start({ dataDir: used }), { code: 'STORAGE_LOCKED' });
   await assert.rejects(start({ dataDir, listenClientUrls: [url] }), { code: 'LISTEN_FAILED' });
-  await assert.rejects(start({ dataDir, listenPeerUrls: [url], advertisePeerUrls: [url] }), { code: 'LISTEN_FAILED' });
+  await assert.rejects(start({ dataDir, listenPeerUrls: [url], advertisePeerUrls: [url] }), {
+    code: 'LISTEN_FAILED',
+  });
   await (await start({ dataDir })).ready();
   await node.ready();
 });
@@ -105,13 +124,17 @@ test('close() ends all waiting calls, also before the node is ready, and can be 
     assert.rejects(node.ready(), { code: 'NODE_CLOSED' }),
     assert.rejects(coordinator.put('a', 'b'), { code: 'COORDINATION_CLOSED' }),
     assert.rejects(coordinator.lock('a'), { code: 'COORDINATION_CLOSED' }),
-    assert.rejects(node.client().put('a', 'b', {}, { timeoutMs: 60_000 }), { code: 'CLIENT_ABORTED' }),
+    assert.rejects(node.client().put('a', 'b', {}, { timeoutMs: 60_000 }), {
+      code: 'CLIENT_ABORTED',
+    }),
   ];
   const watcher = node.client().watch('a');
   const closing = node.close();
   assert.equal(node.close(), closing);
   await Promise.all([closing, ...waiting]);
-  for await (const response of watcher) assert.fail(`${response.header.revision} arrived after the end`);
+  for await (const response of watcher) {
+    assert.fail(`${response.header.revision} arrived after the end`);
+  }
   assert.throws(() => node.coordinator(), { code: 'NODE_CLOSED' });
   await assert.rejects(coordinator.get('a'), { code: 'COORDINATION_CLOSED' });
 });

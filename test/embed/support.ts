@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startNode, type EmbeddedNode } from '../../src/embed/embedded-node.js';
+import { type EmbeddedNode, startNode } from '../../src/embed/embedded-node.js';
 import type { NodeOptions } from '../../src/embed/node-options.js';
 import { freePort } from '../cluster/ports.js';
 
@@ -11,7 +11,9 @@ export function atEnd(cleanup: () => unknown): void {
   cleanups.push(cleanup);
 }
 
-/** Each file passes this to `after` or `afterEach`: quick tests of several files run in one process. */
+/**
+ * Each file passes this to `after` or `afterEach`: quick tests of several files run in one process.
+ */
 export async function cleanUp(): Promise<void> {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 }
@@ -27,7 +29,10 @@ export async function freeUrl(): Promise<string> {
   return `http://127.0.0.1:${await freePort()}`;
 }
 
-/** Starts a node that is closed with the tests at the latest. Quick elections, and a data directory of its own. */
+/**
+ * Starts a node that is closed with the tests at the latest. Quick elections, and a data directory
+ * of its own.
+ */
 export async function start(options: Partial<NodeOptions> = {}): Promise<EmbeddedNode> {
   const quick = { heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
   const node = await startNode({ name: 'n1', dataDir: folder(), ...quick, ...options });
@@ -43,7 +48,10 @@ export async function plan(members: number): Promise<Record<string, string>> {
 }
 
 /** A whole cluster in this process, ready. */
-export async function startCluster(members: number, options: Partial<NodeOptions> = {}): Promise<EmbeddedNode[]> {
+export async function startCluster(
+  members: number,
+  options: Partial<NodeOptions> = {},
+): Promise<EmbeddedNode[]> {
   const initialCluster = await plan(members);
   const names = Object.keys(initialCluster);
   const nodes = await Promise.all(names.map((name) => start({ name, initialCluster, ...options })));

@@ -31,7 +31,10 @@ export function daemons() {
   });
   after(() => rmSync(folder, { recursive: true, force: true }));
 
-  const start = (args: readonly string[], environment: Readonly<Record<string, string>> = {}): Running => {
+  const start = (
+    args: readonly string[],
+    environment: Readonly<Record<string, string>> = {},
+  ): Running => {
     const started = new Running(args, environment);
     running.push(started);
     return started;
@@ -44,7 +47,9 @@ export function daemons() {
       const [client, peer] = [await freePort(), await freePort()];
       const dataDir = join(folder, name);
       const args = [
-        ...['server', `--name=${name}`, `--data-dir=${dataDir}`],
+        'server',
+        `--name=${name}`,
+        `--data-dir=${dataDir}`,
         `--listen-client-urls=http://127.0.0.1:${client}`,
         `--listen-peer-urls=http://127.0.0.1:${peer}`,
       ];

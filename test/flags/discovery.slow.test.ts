@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
-import { test } from 'node:test';
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
+import { join } from 'node:path';
+import { test } from 'node:test';
 import { freePort } from '../cluster/ports.js';
 import { daemons, options, raftkv } from './daemon.js';
 
@@ -19,26 +19,33 @@ test(
     dns.records.set('_etcd-server-blue._tcp.example.test', ports);
     dns.records.set('_etcd-client-blue._tcp.example.test', clients);
     const argsOf = (place: 0 | 1) => [
-      ...['server', `--name=n${place}`, `--data-dir=${join(folder, `n${place}`)}`],
-      ...['--discovery-srv=example.test', '--discovery-srv-name=blue'],
+      'server',
+      `--name=n${place}`,
+      `--data-dir=${join(folder, `n${place}`)}`,
+      '--discovery-srv=example.test',
+      '--discovery-srv-name=blue',
       // DNS uses another name for the same address.
-      ...[
-        `--listen-peer-urls=http://127.0.0.1:${ports[place]}`,
-        `--initial-advertise-peer-urls=http://localhost:${ports[place]}`,
-      ],
-      ...[`--listen-client-urls=http://127.0.0.1:${clients[place]}`],
+      `--listen-peer-urls=http://127.0.0.1:${ports[place]}`,
+      `--initial-advertise-peer-urls=http://localhost:${ports[place]}`,
+      `--listen-client-urls=http://127.0.0.1:${clients[place]}`,
     ];
     const members = ([0, 1] as const).map((place) => start(argsOf(place), dns.environment));
     for (const member of members) await member.said(/ready to serve client requests/);
     const discovery = ['--discovery-srv=example.test', '--discovery-srv-name=blue'];
-    const client = (args: readonly string[]) => raftkv([...discovery, ...args], { environment: dns.environment });
+    const client = (args: readonly string[]) =>
+      raftkv([...discovery, ...args], { environment: dns.environment });
     assert.equal((await client(['put', 'k', 'v'])).stdout, 'OK\n');
     const { stdout } = await client(['member', 'list']);
     assert.match(
       stdout,
       /, started, n0, http:\/\/localhost:\d+, .*\n.*, started, n1, |, started, n1, .*\n.*, started, n0, /,
     );
-    const ignored = await client(['--insecure-discovery=false', '--endpoints=127.0.0.1:1', 'get', 'k']);
+    const ignored = await client([
+      '--insecure-discovery=false',
+      '--endpoints=127.0.0.1:1',
+      'get',
+      'k',
+    ]);
     assert.match(ignored.stderr, /ignoring discovered insecure endpoint "http:\/\/localhost:\d+"/);
     assert.match(ignored.stderr, /127\.0\.0\.1:1/);
 
@@ -49,13 +56,17 @@ test(
     const again = start(argsOf(0), dns.environment);
     await again.said(/ready to serve client requests/);
     assert.equal(
-      (await raftkv([`--endpoints=127.0.0.1:${clients[0]}`, 'get', 'k', '--print-value-only'])).stdout,
+      (await raftkv([`--endpoints=127.0.0.1:${clients[0]}`, 'get', 'k', '--print-value-only']))
+        .stdout,
       'v\n',
     );
 
     const none = start([...argsOf(1), `--data-dir=${join(folder, 'none')}`], dns.environment);
     assert.equal(await none.ended, 1);
-    assert.match(none.stderr, /^raftkv: error querying DNS SRV records: .* \(CONFIG_DISCOVERY_FAILED\)$/m);
+    assert.match(
+      none.stderr,
+      /^raftkv: error querying DNS SRV records: .* \(CONFIG_DISCOVERY_FAILED\)$/m,
+    );
     assert.match((await client(['get', 'k'])).stderr, /^Error: dns lookup errors: /);
   },
 );
@@ -71,7 +82,9 @@ class DnsServer {
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on('message', (query, { port, address }) => socket.send(this.#answer(query), port, address));
+    socket.on('message', (query, { port, address }) =>
+      socket.send(this.#answer(query), port, address),
+    );
   }
 
   static async start(): Promise<DnsServer> {
@@ -100,7 +113,11 @@ class DnsServer {
     header.writeUInt16BE(0x8180 | (ports === undefined ? NO_SUCH_NAME : 0), 2);
     header.writeUInt16BE(ports?.length ?? 0, 6);
     header.fill(0, 8);
-    return Buffer.concat([header, query.subarray(HEADER_BYTES, end + 4), ...(ports ?? []).map(record)]);
+    return Buffer.concat([
+      header,
+      query.subarray(HEADER_BYTES, end + 4),
+      ...(ports ?? []).map(record),
+    ]);
   }
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
+import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 import { daemons, options, raftkv } from './daemon.js';
@@ -13,7 +13,10 @@ const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
 const EMPTY_SETTINGS = Buffer.from('000000040000000000', 'hex');
 const PING = 6;
 
-/** Types of the frames that a member sends to a client that does not answer, until it closes the connection. */
+/**
+ * Types of the frames that a member sends to a client that does not answer, until it closes the
+ * connection.
+ */
 async function framesToSilent(port: number): Promise<number[]> {
   const socket = connect(port, '127.0.0.1');
   socket.write(Buffer.concat([PREFACE, EMPTY_SETTINGS]));
@@ -22,7 +25,9 @@ async function framesToSilent(port: number): Promise<number[]> {
   socket.on('error', () => undefined);
   await once(socket, 'close');
   const types: number[] = [];
-  for (let at = 0; at + 9 <= bytes.length; at += 9 + bytes.readUIntBE(at, 3)) types.push(bytes[at + 3] ?? -1);
+  for (let at = 0; at + 9 <= bytes.length; at += 9 + bytes.readUIntBE(at, 3)) {
+    types.push(bytes[at + 3] ?? -1);
+  }
   return types;
 }
 
@@ -37,8 +42,11 @@ function streamed(endpoint: string, body: object) {
       text += Buffer.from(chunk).toString();
       const parts = text.split('\n');
       text = parts.pop() ?? '';
-      for (const part of parts)
-        yield JSON.parse(part) as { result: { header: { revision: string }; created?: boolean; events?: unknown[] } };
+      for (const part of parts) {
+        yield JSON.parse(part) as {
+          result: { header: { revision: string }; created?: boolean; events?: unknown[] };
+        };
+      }
     }
   })();
   return { giveUp: () => giveUp.abort(), next: async () => (await lines.next()).value?.result };
@@ -50,15 +58,21 @@ test(
   async (t) => {
     const lone = await place('bounded');
     await serving(lone, [
-      ...['--max-concurrent-streams=1', '--max-txn-ops=2', '--max-request-bytes=2048'],
-      ...['--experimental-watch-progress-notify-interval=100ms', '--metrics=extensive', '--bcrypt-cost=4'],
+      '--max-concurrent-streams=1',
+      '--max-txn-ops=2',
+      '--max-request-bytes=2048',
+      '--experimental-watch-progress-notify-interval=100ms',
+      '--metrics=extensive',
+      '--bcrypt-cost=4',
     ]);
     const cli = (args: readonly string[], input?: string) =>
       raftkv([`--endpoints=${lone.endpoint}`, ...args], input === undefined ? {} : { input });
 
     const session: ClientHttp2Session = connectHttp2(lone.endpoint);
     t.after(() => session.destroy());
-    const [settings] = (await once(session, 'remoteSettings')) as [{ maxConcurrentStreams?: number }];
+    const [settings] = (await once(session, 'remoteSettings')) as [
+      { maxConcurrentStreams?: number },
+    ];
     assert.equal(settings.maxConcurrentStreams, 1);
 
     assert.match(
@@ -72,7 +86,11 @@ test(
     const first = streamed(lone.endpoint, watch);
     assert.equal((await first.next())?.created, true);
     const progress = await first.next();
-    assert.deepEqual([progress?.header.revision, progress?.events], ['2', undefined], 'progress, and nothing happened');
+    assert.deepEqual(
+      [progress?.header.revision, progress?.events],
+      ['2', undefined],
+      'progress, and nothing happened',
+    );
     first.giveUp();
 
     assert.equal((await cli(['user', 'add', 'alice', '--new-user-password=pw'])).code, 0);
@@ -81,18 +99,24 @@ test(
   },
 );
 
-test('--grpc-keepalive-min-time: a client that pings too often is disconnected', options, async (t) => {
-  const lone = await place('calm');
-  await serving(lone, ['--grpc-keepalive-min-time=5m']);
-  const session = connectHttp2(lone.endpoint);
-  t.after(() => session.destroy());
-  session.on('error', () => undefined);
-  await once(session, 'connect');
-  const goAway = once(session, 'goaway') as Promise<[number, number, Buffer | undefined]>;
-  for (let count = 0; count < 4 && !session.closed && !session.destroyed; count++) session.ping(() => undefined);
-  const [code, , data] = await goAway;
-  assert.deepEqual([code, data?.toString()], [ENHANCE_YOUR_CALM, 'too_many_pings']);
-});
+test(
+  '--grpc-keepalive-min-time: a client that pings too often is disconnected',
+  options,
+  async (t) => {
+    const lone = await place('calm');
+    await serving(lone, ['--grpc-keepalive-min-time=5m']);
+    const session = connectHttp2(lone.endpoint);
+    t.after(() => session.destroy());
+    session.on('error', () => undefined);
+    await once(session, 'connect');
+    const goAway = once(session, 'goaway') as Promise<[number, number, Buffer | undefined]>;
+    for (let count = 0; count < 4 && !session.closed && !session.destroyed; count++) {
+      session.ping(() => undefined);
+    }
+    const [code, , data] = await goAway;
+    assert.deepEqual([code, data?.toString()], [ENHANCE_YOUR_CALM, 'too_many_pings']);
+  },
+);
 
 test(
   '--grpc-keepalive-interval and -timeout: a client that does not answer pings is disconnected',

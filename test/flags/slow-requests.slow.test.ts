@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { AuthService } from '../../src/rpc/generated/etcdserverpb.js';
-import { daemons, options, logLines } from './daemon.js';
+import { daemons, logLines, options } from './daemon.js';
 
 const { place, serving } = daemons();
 
@@ -12,7 +12,11 @@ test(
   async (t) => {
     const lone = await place('slow');
     // Every request is slower than that. The second flag has its name from etcd 3.5.
-    const flags = ['--warning-unary-request-duration=0s', '--experimental-warning-apply-duration', '0s'];
+    const flags = [
+      '--warning-unary-request-duration=0s',
+      '--experimental-warning-apply-duration',
+      '0s',
+    ];
     const member = await serving(lone, flags);
     const client = new RemoteClient({ endpoints: [lone.endpoint] });
     t.after(() => client.close());
@@ -33,7 +37,9 @@ test(
     );
     const range = requests.find(({ method }) => method === '/etcdserverpb.KV/Range');
     assert.ok(Number(range?.['responseBytes']) > 21);
-    const puts = logLines(member.stderr, 'apply request took too long').filter(({ command }) => command === 'put');
+    const puts = logLines(member.stderr, 'apply request took too long').filter(
+      ({ command }) => command === 'put',
+    );
     assert.equal(puts.length, 1, 'one of a kind in ten seconds');
     assert.equal(puts[0]?.['requestBytes'], 21);
     assert.doesNotMatch(member.stderr, /a-value|a-password/);
@@ -44,7 +50,10 @@ test(
 
 test('fast requests are not logged', options, async (t) => {
   const lone = await place('quick');
-  const member = await serving(lone, ['--warning-unary-request-duration=1h', '--warning-apply-duration=1h']);
+  const member = await serving(lone, [
+    '--warning-unary-request-duration=1h',
+    '--warning-apply-duration=1h',
+  ]);
   const client = new RemoteClient({ endpoints: [lone.endpoint] });
   t.after(() => client.close());
   await client.put('a-key', 'a-value');

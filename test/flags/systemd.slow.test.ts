@@ -6,10 +6,14 @@ import { test } from 'node:test';
 import { Cluster, type MemberProcess } from '../cluster/harness.js';
 import { until } from '../until.js';
 
-const hasTools = spawnSync('python3', ['-c', 'import ctypes; ctypes.CDLL("libsystemd.so.0")']).status === 0;
+const hasTools =
+  spawnSync('python3', ['-c', 'import ctypes; ctypes.CDLL("libsystemd.so.0")']).status === 0;
 const options = { skip: !hasTools && 'needs Python and libsystemd' };
 
-/** Prints a datagram and the process that sent it: by default systemd accepts only the main process of a unit. */
+/**
+ * Prints a datagram and the process that sent it: by default systemd accepts only the main process
+ * of a unit.
+ */
 const RECEIVER = `
 import socket, struct, sys
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -18,26 +22,30 @@ s.bind(sys.argv[1])
 text, [(_, _, sender)], _, _ = s.recvmsg(100, 100)
 print(text.decode(), struct.unpack('3i', sender)[0])`;
 
-test('a member sends READY=1 to $NOTIFY_SOCKET when its cluster serves, and runs without it', options, async (t) => {
-  const cluster = await Cluster.prepare({ program: 'raftkv', members: 2 });
-  t.after(() => cluster.destroy());
-  const [member, other] = cluster.members as [MemberProcess, MemberProcess];
-  const path = join(cluster.directory, 'notify');
-  let received = '';
-  const receiver = spawn('python3', ['-c', RECEIVER, path]);
-  t.after(() => receiver.kill());
-  receiver.stdout.on('data', (data) => (received += String(data)));
-  await until('the socket exists', () => existsSync(path));
+test(
+  'a member sends READY=1 to $NOTIFY_SOCKET when its cluster serves, and runs without it',
+  options,
+  async (t) => {
+    const cluster = await Cluster.prepare({ program: 'raftkv', members: 2 });
+    t.after(() => cluster.destroy());
+    const [member, other] = cluster.members as [MemberProcess, MemberProcess];
+    const path = join(cluster.directory, 'notify');
+    let received = '';
+    const receiver = spawn('python3', ['-c', RECEIVER, path]);
+    t.after(() => receiver.kill());
+    receiver.stdout.on('data', (data) => (received += String(data)));
+    await until('the socket exists', () => existsSync(path));
 
-  member.start([], ['env', `NOTIFY_SOCKET=${path}`]);
-  await member.logs(/campaigning/);
-  assert.equal(received, '');
-  other.start([], ['env', `NOTIFY_SOCKET=${path}-missing`]);
-  await member.until('notifies systemd', () => received.length > 0);
-  await other.logs(/failed to notify systemd/);
-  await cluster.memberReady(other);
-  assert.equal(received, `READY=1 ${member.pid}\n`);
-});
+    member.start([], ['env', `NOTIFY_SOCKET=${path}`]);
+    await member.logs(/campaigning/);
+    assert.equal(received, '');
+    other.start([], ['env', `NOTIFY_SOCKET=${path}-missing`]);
+    await member.until('notifies systemd', () => received.length > 0);
+    await other.logs(/failed to notify systemd/);
+    await cluster.memberReady(other);
+    assert.equal(received, `READY=1 ${member.pid}\n`);
+  },
+);
 
 const WITHOUT_KOFFI = `
 const { dlopen } = process;

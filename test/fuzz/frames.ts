@@ -4,11 +4,9 @@ import { gzipSync } from 'node:zlib';
 import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { type ServiceTable, Status, type UnaryHandler } from '../../src/http2/handlers.js';
-import { Account } from '../../src/net/account.js';
 import { GrpcServer } from '../../src/http2/server.js';
+import { Account } from '../../src/net/account.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { randomBytes } from '../rpc/random-message.js';
 import {
   ACK,
   callOf,
@@ -38,8 +36,19 @@ import {
   uint32,
   WINDOW_UPDATE,
 } from '../http2/raw-client.js';
+import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
+import { randomBytes } from '../rpc/random-message.js';
 
-const PATHS = ['/t/Now', '/t/Later', '/t/Large', '/t/Never', '/t/Fails', '/t/Throws', '/t/Stream', '/no/Such'];
+const PATHS = [
+  '/t/Now',
+  '/t/Later',
+  '/t/Large',
+  '/t/Never',
+  '/t/Fails',
+  '/t/Throws',
+  '/t/Stream',
+  '/no/Such',
+];
 
 /** Calls that are neither answered nor cancelled. */
 let open = 0;
@@ -55,7 +64,10 @@ const table: ServiceTable = {
     ['/t/Later', (request, _context, reply) => void setImmediate(() => reply(null, request))],
     ['/t/Large', (_request, _context, reply) => reply(null, Buffer.alloc(200_000))],
     ['/t/Never', never],
-    ['/t/Fails', (_request, _context, reply) => reply({ code: Status.UNKNOWN, message: 'too bad: 5 €' })],
+    [
+      '/t/Fails',
+      (_request, _context, reply) => reply({ code: Status.UNKNOWN, message: 'too bad: 5 €' }),
+    ],
     [
       '/t/Throws',
       () => {
@@ -137,7 +149,9 @@ export class FrameGenerator {
   }
 
   #oldStream(): number {
-    return this.#streams.length > 0 && this.dice.below(10) > 0 ? this.dice.pick(this.#streams) : this.#nextStream;
+    return this.#streams.length > 0 && this.dice.below(10) > 0
+      ? this.dice.pick(this.#streams)
+      : this.#nextStream;
   }
 
   #call(): Buffer[] {
@@ -154,7 +168,12 @@ export class FrameGenerator {
       frames.push(frame(HEADERS, END_HEADERS | flags, stream, block));
     } else {
       const cut = dice.below(block.length);
-      const priority = Buffer.concat([Buffer.from([3]), randomBytes(dice, 5), block.subarray(0, cut), Buffer.alloc(3)]);
+      const priority = Buffer.concat([
+        Buffer.from([3]),
+        randomBytes(dice, 5),
+        block.subarray(0, cut),
+        Buffer.alloc(3),
+      ]);
       frames.push(frame(HEADERS, PADDED | PRIORITIZED | flags, stream, priority));
       frames.push(frame(CONTINUATION, END_HEADERS, stream, block.subarray(cut)));
     }
@@ -166,8 +185,12 @@ export class FrameGenerator {
       }),
     );
     const step = dice.pick([1_000, 16_000, 7]);
-    if (body.length / step > 50) return [...frames, frame(DATA, END_STREAM, stream, body.subarray(0, 16_384))];
-    for (let at = 0; at < body.length; at += step) frames.push(frame(DATA, 0, stream, body.subarray(at, at + step)));
+    if (body.length / step > 50) {
+      return [...frames, frame(DATA, END_STREAM, stream, body.subarray(0, 16_384))];
+    }
+    for (let at = 0; at < body.length; at += step) {
+      frames.push(frame(DATA, 0, stream, body.subarray(at, at + step)));
+    }
     if (dice.below(10) > 0) frames.push(frame(DATA, END_STREAM, stream));
     return frames;
   }
@@ -177,13 +200,20 @@ export class FrameGenerator {
     const path = dice.pick(this.paths);
     const more: Buffer[] = [];
     if (isZipped) more.push(field('grpc-encoding', dice.pick(['gzip', 'deflate'])));
-    if (dice.below(4) === 0) more.push(field('grpc-timeout', dice.pick(['1n', '20m', '9S', '1H', 'x'])));
-    if (dice.below(3) === 0) more.push(Buffer.concat([Buffer.from([0x40]), text('k'), text(`v${dice.below(5)}`)]));
+    if (dice.below(4) === 0) {
+      more.push(field('grpc-timeout', dice.pick(['1n', '20m', '9S', '1H', 'x'])));
+    }
+    if (dice.below(3) === 0) {
+      more.push(Buffer.concat([Buffer.from([0x40]), text('k'), text(`v${dice.below(5)}`)]));
+    }
     if (dice.below(3) === 0) more.push(Buffer.from([0xbe]));
     // A field whose name and value may have invalid characters, or invalid Huffman codes.
     if (dice.below(12) === 0) {
       const huffman = dice.pick([0, 0x80]);
-      const [name, value] = [randomBytes(dice, 1 + dice.below(9)), randomBytes(dice, dice.below(30))];
+      const [name, value] = [
+        randomBytes(dice, 1 + dice.below(9)),
+        randomBytes(dice, dice.below(30)),
+      ];
       more.push(Buffer.from([dice.pick([0, 0x10, 0x40]), huffman | name.length]), name);
       more.push(Buffer.from([huffman | value.length]), value);
     }
@@ -206,15 +236,23 @@ export function mutate(frames: Buffer[], dice: SeededRandom): Buffer {
         list.splice(other, 0, one);
         break;
       case 2:
-        list.splice(at, 0, frame(dice.below(12), dice.below(256), dice.below(20), randomBytes(dice, dice.below(40))));
+        list.splice(
+          at,
+          0,
+          frame(dice.below(12), dice.below(256), dice.below(20), randomBytes(dice, dice.below(40))),
+        );
         break;
       case 3:
-        list[at] = Buffer.concat([one.subarray(0, dice.below(one.length + 1)), randomBytes(dice, dice.below(3))]);
+        list[at] = Buffer.concat([
+          one.subarray(0, dice.below(one.length + 1)),
+          randomBytes(dice, dice.below(3)),
+        ]);
         break;
       default: {
         const changed = Buffer.from(one);
-        for (let i = 0; changed.length > 0 && i <= dice.below(3); i++)
+        for (let i = 0; changed.length > 0 && i <= dice.below(3); i++) {
           changed[dice.below(changed.length)] = dice.below(256);
+        }
         list[at] = changed;
       }
     }
@@ -224,8 +262,8 @@ export function mutate(frames: Buffer[], dice: SeededRandom): Buffer {
 }
 
 /**
- * Sends random valid and invalid frames to the gRPC server, one connection per seed. Another client calls the server after each connection.
- * Then the server may have nothing left of the connection.
+ * Sends random valid and invalid frames to the gRPC server, one connection per seed. Another client
+ * calls the server after each connection. Then the server may have nothing left of the connection.
  */
 export class FramesTarget {
   readonly #lines: LogLine[] = [];
@@ -283,7 +321,9 @@ export class FramesTarget {
     } else {
       near.destroy();
     }
-    for (const { type, payload } of client.frames) if (type === GOAWAY) this.errorCodes.add(payload.readUInt32BE(4));
+    for (const { type, payload } of client.frames) {
+      if (type === GOAWAY) this.errorCodes.add(payload.readUInt32BE(4));
+    }
     await this.#check();
   }
 
@@ -292,12 +332,22 @@ export class FramesTarget {
     this.#nextCall += 2;
     this.#honest.send(callOf(id, '/t/Now', `call ${id}`));
     const { status, body } = await this.#honest.outcome(id);
-    assert.deepEqual([status, body.subarray(5).toString()], [0, `call ${id}`], 'another client got a wrong response');
+    assert.deepEqual(
+      [status, body.subarray(5).toString()],
+      [0, `call ${id}`],
+      'another client got a wrong response',
+    );
     this.#honest.frames.length = 0;
 
     const left = () => ({ handlers: open, bytes: this.#account.bytes });
     const nothing = { handlers: 0, bytes: 0 };
-    for (let turns = 0; turns < 200_000 && JSON.stringify(left()) !== JSON.stringify(nothing); turns++) await turn();
+    for (
+      let turns = 0;
+      turns < 200_000 && JSON.stringify(left()) !== JSON.stringify(nothing);
+      turns++
+    ) {
+      await turn();
+    }
     assert.deepEqual(left(), nothing, 'the server has not released everything');
 
     const unexpected = this.#lines.filter(

@@ -24,5 +24,9 @@ test('a member survives random requests for all methods, serves other clients, a
 test('a member survives random messages and frames of a peer, and serves other members', async () => {
   const target = new PeersTarget();
   await runSeeds('peers', target, 1, (count) => count === 30);
-  assert.equal(target.replies.size, 8, `only these requests got replies: ${[...target.replies.keys()].join()}`);
+  assert.equal(
+    target.replies.size,
+    8,
+    `only these requests got replies: ${[...target.replies.keys()].join()}`,
+  );
 });

@@ -36,14 +36,22 @@ async function main(): Promise<void> {
     throw new RangeError(`unknown target "${wanted}", there are: ${TARGET_NAMES.join(', ')}`);
   }
   const first = Number(seed ?? from ?? randomInt(2 ** 32));
-  const limit = seed !== undefined ? 1 : Number(seeds ?? (minutes === undefined ? 2_000 : Infinity));
+  const limit =
+    seed !== undefined ? 1 : Number(seeds ?? (minutes === undefined ? 2_000 : Infinity));
   for (const name of wanted === undefined ? TARGET_NAMES : [wanted as TargetName]) {
     const startedMs = performance.now();
     const endMs = startedMs + Number(minutes ?? Infinity) * 60_000;
     const target = await TARGETS[name]();
     console.log(`${name}: seeds from ${first}`);
-    const count = await runSeeds(name, target, first, (done) => done >= limit || performance.now() >= endMs);
+    const count = await runSeeds(
+      name,
+      target,
+      first,
+      (done) => done >= limit || performance.now() >= endMs,
+    );
     await target.close();
-    console.log(`${name}: ${count} seeds in ${((performance.now() - startedMs) / 1000).toFixed(1)} s, no failure`);
+    console.log(
+      `${name}: ${count} seeds in ${((performance.now() - startedMs) / 1000).toFixed(1)} s, no failure`,
+    );
   }
 }

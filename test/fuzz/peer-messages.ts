@@ -1,11 +1,25 @@
-import { AuthOperation, CommandKind, encodeAuthCommand, encodeCommand } from '../../src/kv/commands.js';
-import { encodeMemberChange, type MemberChange, memberChangeMessage } from '../../src/kv/members.js';
+import {
+  AuthOperation,
+  CommandKind,
+  encodeAuthCommand,
+  encodeCommand,
+} from '../../src/kv/commands.js';
+import {
+  encodeMemberChange,
+  type MemberChange,
+  memberChangeMessage,
+} from '../../src/kv/members.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Configuration, Entry } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
 import * as etcd from '../../src/rpc/generated/etcdserverpb.js';
 import * as commands from '../../src/rpc/generated/raftkv.commands.js';
-import { LeaseTimesRequest, PeerMessage, PeerRequest, RequestVoteArgs } from '../../src/rpc/generated/raftkv.raft.js';
+import {
+  LeaseTimesRequest,
+  PeerMessage,
+  PeerRequest,
+  RequestVoteArgs,
+} from '../../src/rpc/generated/raftkv.raft.js';
 import { Member, SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import type { Field, MessageType } from '../../src/rpc/message.js';
 import { seal } from '../../src/storage/checksums.js';
@@ -25,7 +39,11 @@ function pick<T>(random: SeededRandom, values: readonly T[]): T {
   return values[random.below(values.length)] as T;
 }
 
-function likelyValue(random: SeededRandom, { kind, message, isKey, isBig }: Field, depth: number): unknown {
+function likelyValue(
+  random: SeededRandom,
+  { kind, message, isKey, isBig }: Field,
+  depth: number,
+): unknown {
   if (message) return likelyMessage(random, message, depth + 1);
   if (kind === 'bool') return random.below(3) === 0;
   if (kind === 'string' || kind === 'bytes') {
@@ -33,7 +51,10 @@ function likelyValue(random: SeededRandom, { kind, message, isKey, isBig }: Fiel
     return kind === 'string' || isKey ? text : Buffer.from(text);
   }
   const isShort = kind === 'enum' || kind.endsWith('32');
-  const extremes = [isShort ? 2 ** 31 - 1 : 2 ** 53 - 1, kind.startsWith('int') || kind === 'enum' ? -1 : 9];
+  const extremes = [
+    isShort ? 2 ** 31 - 1 : 2 ** 53 - 1,
+    kind.startsWith('int') || kind === 'enum' ? -1 : 9,
+  ];
   const value = random.chance(0.9) ? pick(random, [0, 0, 1, 2, 3]) : pick(random, extremes);
   return isBig ? BigInt(value) : value;
 }
@@ -45,9 +66,13 @@ function likelyMessage<T>(random: SeededRandom, type: MessageType<T>, depth = 0)
     if (random.below(3) === 0 || (field.message && depth >= MAX_DEPTH)) continue;
     const value = () => likelyValue(random, field, depth);
     if (field.oneof) {
-      if (!message[field.oneof] || random.chance(0.3)) message[field.oneof] = { case: field.property, value: value() };
+      if (!message[field.oneof] || random.chance(0.3)) {
+        message[field.oneof] = { case: field.property, value: value() };
+      }
     } else {
-      message[field.property] = field.isRepeated ? Array.from({ length: random.below(4) }, value) : value();
+      message[field.property] = field.isRepeated
+        ? Array.from({ length: random.below(4) }, value)
+        : value();
     }
   }
   return message as T;
@@ -74,14 +99,24 @@ const REQUESTS: readonly (readonly [CommandKind, MessageType<unknown>, AuthOpera
 /** A command that can be decoded, but that no service has checked. Never a membership change. */
 export function likelyCommand(random: SeededRandom): Buffer {
   if (random.below(20) === 0) {
-    const published = Member.encode({ ...likelyMessage(random, Member), id: HOSTILE, start: undefined });
+    const published = Member.encode({
+      ...likelyMessage(random, Member),
+      id: HOSTILE,
+      start: undefined,
+    });
     return encodeCommand(CommandKind.publishMember, 1, 1, published);
   }
   const txn = [CommandKind.txn, etcd.TxnRequest] as (typeof REQUESTS)[number];
   const [kind, type, operation] = random.chance(0.4) ? txn : pick(random, REQUESTS);
   const request = type.encode(likelyMessage(random, type));
   const caller = random.chance(0.2) ? { user: 'root', revision: random.below(3) } : null;
-  return encodeCommand(kind, 1, 1, operation ? encodeAuthCommand(operation, request) : request, caller);
+  return encodeCommand(
+    kind,
+    1,
+    1,
+    operation ? encodeAuthCommand(operation, request) : request,
+    caller,
+  );
 }
 
 function likelyPayload(random: SeededRandom): Buffer {
@@ -98,7 +133,12 @@ function likelyChange(random: SeededRandom): MemberChange {
   return { kind, id, peerURLs, isLearner: random.chance(0.7) };
 }
 
-function likelyEntry(random: SeededRandom, index: number, term: number, { voters, learners }: Configuration): Entry {
+function likelyEntry(
+  random: SeededRandom,
+  index: number,
+  term: number,
+  { voters, learners }: Configuration,
+): Entry {
   if (random.chance(0.85)) return makeEntry(index, term, likelyPayload(random));
   const change = likelyChange(random);
   const changed = (ids: readonly bigint[]): bigint[] => {
@@ -114,15 +154,34 @@ function likelyEntry(random: SeededRandom, index: number, term: number, { voters
 type Request = { [N in RpcName]: [N, Rpcs[N]['args']] }[RpcName];
 
 /** A request of HOSTILE whose term and indexes are near to those of its receiver. */
-export function likelyRequest(random: SeededRandom, { currentTerm, role, log, commitIndex }: Raft): Request {
+export function likelyRequest(
+  random: SeededRandom,
+  { currentTerm, role, log, commitIndex }: Raft,
+): Request {
   const near = (value: number): number =>
-    random.chance(0.9) ? value : pick(random, [0, Math.max(0, value - 1), value + 1, 2 ** 48, 2 ** 53 - 9]);
+    random.chance(0.9)
+      ? value
+      : pick(random, [0, Math.max(0, value - 1), value + 1, 2 ** 48, 2 ** 53 - 9]);
   // A higher term ends the leadership, so it is rare.
-  const term = role === 'leader' && random.chance(0.9) ? currentTerm : near(Math.max(1, currentTerm));
+  const term =
+    role === 'leader' && random.chance(0.9) ? currentTerm : near(Math.max(1, currentTerm));
   const isRequestOfLeader = random.chance(role === 'leader' ? 0.1 : 0.8);
   const names = isRequestOfLeader
-    ? (['appendEntries', 'appendEntries', 'appendEntries', 'installSnapshot', 'timeoutNow'] as const)
-    : (['forwardProposals', 'forwardProposals', 'forwardRequest', 'readIndex', 'requestVote', 'callPeer'] as const);
+    ? ([
+        'appendEntries',
+        'appendEntries',
+        'appendEntries',
+        'installSnapshot',
+        'timeoutNow',
+      ] as const)
+    : ([
+        'forwardProposals',
+        'forwardProposals',
+        'forwardRequest',
+        'readIndex',
+        'requestVote',
+        'callPeer',
+      ] as const);
   const name = pick(random, names);
   switch (name) {
     case 'appendEntries': {
@@ -132,11 +191,29 @@ export function likelyRequest(random: SeededRandom, { currentTerm, role, log, co
         likelyEntry(random, prevLogIndex + 1 + position, near(term), log.configuration);
       const entries = Array.from({ length: random.below(4) }, entryAt);
       const leaderCommit = near(prevLogIndex + random.below(4));
-      return [name, { term, leaderId: HOSTILE, prevLogIndex, prevLogTerm, entries, leaderCommit, round: near(0) }];
+      return [
+        name,
+        {
+          term,
+          leaderId: HOSTILE,
+          prevLogIndex,
+          prevLogTerm,
+          entries,
+          leaderCommit,
+          round: near(0),
+        },
+      ];
     }
     case 'installSnapshot': {
-      const snapshot = { index: near(commitIndex + 1), term: near(term), configuration: log.configuration };
-      const chunk = { ...likelyMessage(random, SnapshotChunk), table: pick(random, ['meta', 'lease', 'member', '']) };
+      const snapshot = {
+        index: near(commitIndex + 1),
+        term: near(term),
+        configuration: log.configuration,
+      };
+      const chunk = {
+        ...likelyMessage(random, SnapshotChunk),
+        table: pick(random, ['meta', 'lease', 'member', '']),
+      };
       const data = random.chance(0.8) ? seal(SnapshotChunk.encode(chunk)) : randomBytes(random, 9);
       const position = { transferId: near(1), offset: near(0), done: random.chance(0.5) };
       return [name, { term, leaderId: HOSTILE, snapshot, data, ...position }];
@@ -151,8 +228,16 @@ export function likelyRequest(random: SeededRandom, { currentTerm, role, log, co
     }
     case 'forwardRequest': {
       const change = memberChangeMessage(likelyChange(random));
-      const value = { bootId: near(1), sequence: near(random.below(99)), isRepeated: random.chance(0.3), change };
-      const leaseTimes = { case: 'leaseTimes', value: likelyMessage(random, LeaseTimesRequest) } as const;
+      const value = {
+        bootId: near(1),
+        sequence: near(random.below(99)),
+        isRepeated: random.chance(0.3),
+        change,
+      };
+      const leaseTimes = {
+        case: 'leaseTimes',
+        value: likelyMessage(random, LeaseTimesRequest),
+      } as const;
       const request = random.chance(0.5) ? leaseTimes : ({ case: 'memberChange', value } as const);
       return [name, { term, originId: HOSTILE, request }];
     }
@@ -165,8 +250,13 @@ export function likelyRequest(random: SeededRandom, { currentTerm, role, log, co
 
 /** A response of the right kind with random content, mostly in the term of the request. */
 export function likelyResponse(random: SeededRandom, { number, request }: PeerMessage): Buffer {
-  const field = PeerMessage.fields().find(({ property }) => property === `${request?.case}Reply`) as Field;
+  const field = PeerMessage.fields().find(
+    ({ property }) => property === `${request?.case}Reply`,
+  ) as Field;
   const value = likelyValue(random, field, 0) as { term?: number };
   if (request && 'term' in request.value && random.chance(0.95)) value.term = request.value.term;
-  return PeerMessage.encode({ number, response: { case: field.property, value } as PeerMessage['response'] });
+  return PeerMessage.encode({
+    number,
+    response: { case: field.property, value } as PeerMessage['response'],
+  });
 }

@@ -4,7 +4,13 @@ import type { Member } from '../../src/member/member.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import { decodeArgs, encodeArgs, encodeReply, receivedReply, type RpcName } from '../../src/transport/messages.js';
+import {
+  decodeArgs,
+  encodeArgs,
+  encodeReply,
+  receivedReply,
+  type RpcName,
+} from '../../src/transport/messages.js';
 import { PREFACE, RawClient } from '../http2/raw-client.js';
 import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../member/peer-port.js';
 import { put } from '../member/support.js';
@@ -16,8 +22,15 @@ import { likelyRequest, likelyResponse } from './peer-messages.js';
 type Started = Awaited<ReturnType<typeof startBehindPeerPort>>;
 
 const PATHS = Object.values(RaftService).map(({ path }) => path);
-/** A stream with a malformed message ends with one of these. Others mean that the server has not recognized it. */
-const ENDS: readonly number[] = [Status.INVALID_ARGUMENT, Status.FAILED_PRECONDITION, Status.PERMISSION_DENIED];
+/**
+ * A stream with a malformed message ends with one of these. Others mean that the server has not
+ * recognized it.
+ */
+const ENDS: readonly number[] = [
+  Status.INVALID_ARGUMENT,
+  Status.FAILED_PRECONDITION,
+  Status.PERMISSION_DENIED,
+];
 /** What a member logs as an error when a peer lies in a well-formed message. */
 const LIES = /^(ignored a command|the disk of a peer has lost)/;
 /** The one lie that stops a member: its own leader replaces a committed entry. */
@@ -37,7 +50,10 @@ export class PeersTarget {
     const cleanups: (() => unknown)[] = [];
     try {
       const role = random.chance(0.5) ? 'leader' : 'follower';
-      await this.#attack(await startBehindPeerPort({ after: (run) => cleanups.push(run) }, role), random);
+      await this.#attack(
+        await startBehindPeerPort({ after: (run) => cleanups.push(run) }, role),
+        random,
+      );
     } finally {
       for (const run of cleanups) await run();
     }
@@ -49,7 +65,10 @@ export class PeersTarget {
     if (random.below(4) === 0) await sendFrames(url, random);
     for (let round = 0; round < 10; round++) await this.#stream(started, random);
 
-    const status = await honest.ask('callPeer', { originId: HONEST, request: { case: 'status', value: {} } });
+    const status = await honest.ask('callPeer', {
+      originId: HONEST,
+      request: { case: 'status', value: {} },
+    });
     assert.equal(status?.case, 'callPeerReply', 'another member got no reply');
     await until(
       'all is applied',
@@ -81,7 +100,9 @@ export class PeersTarget {
       }
       const [name, args] = likelyRequest(random, member.node.raft);
       const response = peer.ask(name, args).then((received) => {
-        if (received && received.case !== 'failure') this.replies.set(name, (this.replies.get(name) ?? 0) + 1);
+        if (received && received.case !== 'failure') {
+          this.replies.set(name, (this.replies.get(name) ?? 0) + 1);
+        }
       });
       // A membership change may wait for long.
       if (name !== 'forwardRequest' && random.chance(0.7)) await response;
@@ -96,7 +117,9 @@ export class PeersTarget {
   }
 }
 
-/** Requests of clients, which a follower forwards to its leader. Their outcome depends on the lies. */
+/**
+ * Requests of clients, which a follower forwards to its leader. Their outcome depends on the lies.
+ */
 function askLeader(member: Member): void {
   if (member.isLeader) return;
   void Promise.allSettled([
@@ -115,7 +138,10 @@ async function sendFrames(url: string, random: SeededRandom): Promise<void> {
   await new Promise((resolve) => client.socket.end().once('close', resolve));
 }
 
-/** Whatever a codec accepts, it must encode again without a difference. It may reject the rest, but only with its own error. */
+/**
+ * Whatever a codec accepts, it must encode again without a difference. It may reject the rest, but
+ * only with its own error.
+ */
 function checkCodecs(bytes: Buffer): void {
   const message = decoded(() => PeerMessage.decode(bytes));
   const name = message?.request?.case;

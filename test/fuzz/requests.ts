@@ -42,8 +42,9 @@ const METADATA: readonly (readonly [string, string])[] = [
 ];
 
 /**
- * Sends random and damaged requests for all methods of the API to a real member, one connection per seed. Another client writes and reads
- * after each connection. Then the member may have no open calls and watches.
+ * Sends random and damaged requests for all methods of the API to a real member, one connection per
+ * seed. Another client writes and reads after each connection. Then the member may have no open
+ * calls and watches.
  */
 export class RequestsTarget {
   readonly #lines: LogLine[] = [];
@@ -87,7 +88,8 @@ export class RequestsTarget {
     }
     if (random.below(4) === 0) {
       client.send(mutate(frames, random));
-      // The server has received the frames when it answers this request, or has closed the connection.
+      // The server has received the frames when it answers this request, or has closed the
+      // connection.
       await fetch(`${this.#url}/version`);
     } else {
       client.send(...frames);
@@ -98,14 +100,24 @@ export class RequestsTarget {
   }
 
   async #check(value: string): Promise<void> {
-    await this.#call('/etcdserverpb.KV/Put', PutRequest.encode({ key: 'honest', value: Buffer.from(value) }));
+    await this.#call(
+      '/etcdserverpb.KV/Put',
+      PutRequest.encode({ key: 'honest', value: Buffer.from(value) }),
+    );
     const read = await this.#call('/etcdserverpb.KV/Range', RangeRequest.encode({ key: 'honest' }));
-    assert.equal(RangeResponse.decode(read).kvs[0]?.value.toString(), value, 'another client read a wrong value');
+    assert.equal(
+      RangeResponse.decode(read).kvs[0]?.value.toString(),
+      value,
+      'another client read a wrong value',
+    );
     const startedAt = performance.now();
     for (;;) {
       const left = await this.#openCalls();
       if (left.length === 0) break;
-      assert.ok(performance.now() - startedAt < RELEASE_MS, `the member has not ended: ${left.join(', ')}`);
+      assert.ok(
+        performance.now() - startedAt < RELEASE_MS,
+        `the member has not ended: ${left.join(', ')}`,
+      );
       await sleep(5);
     }
     const errors = this.#lines.filter(({ level }) => level === 'error' || level === 'fatal');
@@ -144,7 +156,12 @@ export class RequestsTarget {
   }
 }
 
-function callFrames(random: SeededRandom, stream: number, method: Method, isEnded: boolean): Buffer[] {
+function callFrames(
+  random: SeededRandom,
+  stream: number,
+  method: Method,
+  isEnded: boolean,
+): Buffer[] {
   const metadata = random.below(3) === 0 ? [random.pick(METADATA)] : [];
   const count = method.clientStreams ? random.below(4) : 1;
   const body = Buffer.concat(

@@ -40,11 +40,14 @@ export function replayCommand(name: TargetName, first: number, seed: number): st
   const alone = `npm run fuzz -- --target ${name} --seed ${seed}`;
   const seeds = seed - first + 1;
   // The server keeps its state, so the seeds before may matter.
-  return seeds === 1 ? alone : `${alone}\n  npm run fuzz -- --target ${name} --from ${first} --seeds ${seeds}`;
+  return seeds === 1
+    ? alone
+    : `${alone}\n  npm run fuzz -- --target ${name} --from ${first} --seeds ${seeds}`;
 }
 
 /**
- * Runs the seeds from `first` on, until `isDone`. Rejects with the first violation and the command that repeats it.
+ * Runs the seeds from `first` on, until `isDone`. Rejects with the first violation and the command
+ * that repeats it.
  * @returns the number of seeds
  */
 export async function runSeeds(
@@ -58,7 +61,10 @@ export async function runSeeds(
   for (; !isDone(count); count++) {
     const seed = first + count;
     const onCrash = (error: Error): never => {
-      console.error(`the server threw an exception that nobody caught\n  ${replayCommand(name, first, seed)}\n`, error);
+      console.error(
+        `the server threw an exception that nobody caught\n  ${replayCommand(name, first, seed)}\n`,
+        error,
+      );
       process.exit(1);
     };
     process.once('uncaughtException', onCrash);
@@ -66,7 +72,9 @@ export async function runSeeds(
     try {
       await Promise.race([target.run(new SeededRandom(BigInt(seed))), timeout(ended.signal)]);
     } catch (cause) {
-      throw new Error(`${(cause as Error).message}\n  ${replayCommand(name, first, seed)}`, { cause });
+      throw new Error(`${(cause as Error).message}\n  ${replayCommand(name, first, seed)}`, {
+        cause,
+      });
     } finally {
       ended.abort();
       process.off('uncaughtException', onCrash);
@@ -76,7 +84,10 @@ export async function runSeeds(
   // The store of a real member grows with its keys.
   if (count > WARM_UP && name !== 'requests') {
     const growth = heapBytes() - warmBytes;
-    assert.ok(growth < MAX_GROWTH_BYTES, `the heap has grown by ${growth} bytes in ${count - WARM_UP} seeds`);
+    assert.ok(
+      growth < MAX_GROWTH_BYTES,
+      `the heap has grown by ${growth} bytes in ${count - WARM_UP} seeds`,
+    );
   }
   return count;
 }

@@ -23,7 +23,11 @@ test('counts calls by status, and their messages and bytes', async () => {
   member.kvOutcome = new MemberError('MEMBER_TIMEOUT', 'for people');
   await assert.rejects(callRaw(client, '/etcdserverpb.KV/Put', request));
   await until('all calls are counted', () => put.handling?.count === 3);
-  assert.deepEqual(endings(put), { [Status.OK]: 1, [Status.INVALID_ARGUMENT]: 1, [Status.UNAVAILABLE]: 1 });
+  assert.deepEqual(endings(put), {
+    [Status.OK]: 1,
+    [Status.INVALID_ARGUMENT]: 1,
+    [Status.UNAVAILABLE]: 1,
+  });
   const { started, received, receivedBytes, sent, sentBytes, service, method, kind } = put;
   assert.deepEqual([started, received, receivedBytes, sent, sentBytes], [3, 3, 6, 1, reply.length]);
   assert.deepEqual([service, method, kind], ['etcdserverpb.KV', 'Put', 'unary']);
@@ -37,7 +41,10 @@ test('counts the messages of a stream in both directions, and its status when it
   client.send(opening, openCall(1, STREAM), callOf(3, STREAM, 'abc'));
   await until('the message has arrived', () => seen.requests.length === 1);
   seen.streams[0]?.send(Buffer.from('d'));
-  assert.deepEqual([meter.started, meter.received, meter.receivedBytes, meter.sent, endings(meter)], [2, 1, 3, 1, {}]);
+  assert.deepEqual(
+    [meter.started, meter.received, meter.receivedBytes, meter.sent, endings(meter)],
+    [2, 1, 3, 1, {}],
+  );
   seen.streams[0]?.end(null);
   client.socket.destroy();
   await until('the other stream is cancelled', () => seen.events.includes('cancel'));

@@ -3,8 +3,9 @@ import { test } from 'node:test';
 import { deflateSync, gzipSync } from 'node:zlib';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { Status } from '../../src/http2/handlers.js';
-import { until } from '../until.js';
 import { MAX_REQUEST_BYTES } from '../api/server.js';
+import { stopTime } from '../manual-clock.js';
+import { until } from '../until.js';
 import {
   ACK,
   callOf,
@@ -31,7 +32,6 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, serveTest, STREAM, WAIT } from './served.js';
-import { stopTime } from '../manual-clock.js';
 
 const { dial, seen } = await serveTest();
 const limit = MAX_REQUEST_BYTES + 512 * 1024;
@@ -56,7 +56,9 @@ const bodyOf = (body: Buffer): string => body.subarray(5).toString('latin1');
 
 test('the server sends its SETTINGS first and acknowledges those of the client', async () => {
   const client = await connected();
-  await client.until(() => client.frames.some(({ type, flags }) => type === SETTINGS && flags === ACK));
+  await client.until(() =>
+    client.frames.some(({ type, flags }) => type === SETTINGS && flags === ACK),
+  );
   assert.deepEqual([client.frames[0]?.type, client.frames[0]?.flags], [SETTINGS, 0]);
 });
 
@@ -107,15 +109,26 @@ test('a client may set the size of its header table to zero and change it later'
   const client = await dial();
   const tableOf = (bytes: number) => frame(SETTINGS, 0, 0, setting(1, bytes));
   client.send(opening, tableOf(0), callOf(1, ECHO), callOf(3, ECHO));
-  client.send(tableOf(4096), callOf(5, ECHO), callOf(7, ECHO), tableOf(100), callOf(9, ECHO), tableOf(200));
+  client.send(
+    tableOf(4096),
+    callOf(5, ECHO),
+    callOf(7, ECHO),
+    tableOf(100),
+    callOf(9, ECHO),
+    tableOf(200),
+  );
   client.send(callOf(11, ECHO), callOf(13, ECHO));
   for (const stream of [1, 3, 5, 7, 9, 11, 13]) {
     const { http, status } = await client.outcome(stream);
     assert.deepEqual([http, status], ['200', 0], `stream ${stream}`);
   }
-  // The first block after a change begins with two table size updates. The first one empties the table.
+  // The first block after a change begins with two table size updates. The first one empties the
+  // table.
   assert.deepEqual([...(client.of(1, HEADERS)[0]?.payload.subarray(0, 2) ?? [])], [0x20, 0x20]);
-  assert.deepEqual([...(client.of(5, HEADERS)[0]?.payload.subarray(0, 4) ?? [])], [0x20, 0x3f, 0xe1, 0x1f]);
+  assert.deepEqual(
+    [...(client.of(5, HEADERS)[0]?.payload.subarray(0, 4) ?? [])],
+    [0x20, 0x3f, 0xe1, 0x1f],
+  );
 });
 
 test('accepts padding, priorities and CONTINUATION frames', async () => {
@@ -150,7 +163,11 @@ test('joins messages, however they are split into frames, and accepts END_STREAM
     assert.ok((await client.outcome(stream)).body.equals(content), `${size} bytes at a time`);
     stream += 2;
   }
-  client.send(openCall(stream, ECHO), frame(DATA, 0, stream, content), frame(DATA, END_STREAM, stream));
+  client.send(
+    openCall(stream, ECHO),
+    frame(DATA, 0, stream, content),
+    frame(DATA, END_STREAM, stream),
+  );
   assert.ok((await client.outcome(stream)).body.equals(content));
   stream += 2;
   client.send(openCall(stream, ECHO), frame(DATA, 0, stream, content));
@@ -177,11 +194,26 @@ const compressed = (bytes: Buffer | string, encoding: string) =>
 const { INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED } = Status;
 
 const failures: [string, Buffer, number, string | RegExp][] = [
-  ['an unknown method', callOf(1, '/test.T/Fly'), UNIMPLEMENTED, 'unknown method Fly for service test.T'],
+  [
+    'an unknown method',
+    callOf(1, '/test.T/Fly'),
+    UNIMPLEMENTED,
+    'unknown method Fly for service test.T',
+  ],
   ['an unknown service', callOf(1, '/no.Such/Fly'), UNIMPLEMENTED, 'unknown service no.Such'],
   ['a malformed path', callOf(1, '/x'), UNIMPLEMENTED, 'malformed method name: "/x"'],
-  ['no message', frame(HEADERS, END_HEADERS | END_STREAM, 1, headersOf(ECHO)), UNIMPLEMENTED, /needs one request/],
-  ['two messages', withData(Buffer.concat([message('a'), message('b')])), UNIMPLEMENTED, /has one request/],
+  [
+    'no message',
+    frame(HEADERS, END_HEADERS | END_STREAM, 1, headersOf(ECHO)),
+    UNIMPLEMENTED,
+    /needs one request/,
+  ],
+  [
+    'two messages',
+    withData(Buffer.concat([message('a'), message('b')])),
+    UNIMPLEMENTED,
+    /has one request/,
+  ],
   ['an incomplete message', withData(message('abc').subarray(0, 6)), INTERNAL, /within a message/],
   ['an incomplete message prefix', withData(Buffer.alloc(3)), INTERNAL, /within a message/],
   [
@@ -196,12 +228,42 @@ const failures: [string, Buffer, number, string | RegExp][] = [
     RESOURCE_EXHAUSTED,
     `grpc: received message after decompression larger than max (${limit})`,
   ],
-  ['a compressed message without an encoding', withData(message('a', 1)), INTERNAL, /compressed flag set/],
-  ['an unknown encoding', compressed('a', 'snappy'), UNIMPLEMENTED, /not installed for grpc-encoding "snappy"/],
-  ['a message that cannot be decompressed', compressed('a', 'gzip'), INTERNAL, /failed to decompress/],
-  ['an invalid compressed flag', withData(message('a', 2)), INTERNAL, /unexpected payload format 2/],
-  ['a malformed timeout', callOf(1, ECHO, '', ['grpc-timeout', '5 minutes']), INTERNAL, /grpc-timeout/],
-  ['a timeout of nine digits', callOf(1, ECHO, '', ['grpc-timeout', '123456789m']), INTERNAL, /grpc-timeout/],
+  [
+    'a compressed message without an encoding',
+    withData(message('a', 1)),
+    INTERNAL,
+    /compressed flag set/,
+  ],
+  [
+    'an unknown encoding',
+    compressed('a', 'snappy'),
+    UNIMPLEMENTED,
+    /not installed for grpc-encoding "snappy"/,
+  ],
+  [
+    'a message that cannot be decompressed',
+    compressed('a', 'gzip'),
+    INTERNAL,
+    /failed to decompress/,
+  ],
+  [
+    'an invalid compressed flag',
+    withData(message('a', 2)),
+    INTERNAL,
+    /unexpected payload format 2/,
+  ],
+  [
+    'a malformed timeout',
+    callOf(1, ECHO, '', ['grpc-timeout', '5 minutes']),
+    INTERNAL,
+    /grpc-timeout/,
+  ],
+  [
+    'a timeout of nine digits',
+    callOf(1, ECHO, '', ['grpc-timeout', '123456789m']),
+    INTERNAL,
+    /grpc-timeout/,
+  ],
 ];
 for (const [name, said, code, expected] of failures) {
   test(`${name} fails with status ${code}, and the connection stays open`, async () => {
@@ -219,8 +281,16 @@ for (const [name, said, code, expected] of failures) {
 
 test('accepts further frames of a call that was rejected early', async () => {
   const client = await connected();
-  client.send(openCall(1, '/no/Such'), frame(DATA, 0, 1, Buffer.alloc(16_000)), frame(DATA, END_STREAM, 1));
-  client.send(openCall(3, '/no/Such'), frame(DATA, 0, 3), frame(HEADERS, END_HEADERS | END_STREAM, 3, field('a', 'b')));
+  client.send(
+    openCall(1, '/no/Such'),
+    frame(DATA, 0, 1, Buffer.alloc(16_000)),
+    frame(DATA, END_STREAM, 1),
+  );
+  client.send(
+    openCall(3, '/no/Such'),
+    frame(DATA, 0, 3),
+    frame(HEADERS, END_HEADERS | END_STREAM, 3, field('a', 'b')),
+  );
   client.send(frame(RST_STREAM, 0, 1, uint32(8)), frame(8, 0, 3, uint32(8)), callOf(5, ECHO, 'x'));
   assert.equal(bodyOf((await client.outcome(5)).body), 'x');
   const resets = client.of(1, RST_STREAM).map(({ payload }) => payload.readUInt32BE(0));
@@ -236,14 +306,21 @@ test('answers requests that are not gRPC with an HTTP status', async () => {
     [5, POST, 'application/grpc-web', '415'],
   ] as const) {
     const block = Buffer.from([method, 0x86, 0x04, ...text(ECHO), ...field('content-type', type)]);
-    client.send(frame(HEADERS, END_HEADERS, stream, block), frame(DATA, END_STREAM, stream, message('')));
+    client.send(
+      frame(HEADERS, END_HEADERS, stream, block),
+      frame(DATA, END_STREAM, stream, message('')),
+    );
     assert.equal((await client.outcome(stream)).http, status);
   }
 });
 
 test('accepts any :authority: etcdctl sends a URL, other clients the path of a socket', async () => {
   const client = await connected();
-  for (const [place, authority] of ['http://a:2379', '#initially=[http://a;http://b]', '/run/etcd.sock'].entries()) {
+  for (const [place, authority] of [
+    'http://a:2379',
+    '#initially=[http://a;http://b]',
+    '/run/etcd.sock',
+  ].entries()) {
     const named = Buffer.concat([Buffer.from([0x41]), text(authority), headersOf(ECHO)]);
     client.send(frame(HEADERS, END_HEADERS, 2 * place + 1, named));
     client.send(frame(DATA, END_STREAM, 2 * place + 1, message('')));
@@ -265,11 +342,23 @@ test('decompresses messages and keeps their order among uncompressed ones', asyn
   assert.equal(bodyOf((await client.outcome(5)).body), 'plain');
   const { dial: dialOwn, seen: own } = await serveTest();
   const other = await dialOwn();
-  const parts = [message('1'), message(gzipSync('2'), 1), message('3'), message(gzipSync('4'), 1), message('5')];
+  const parts = [
+    message('1'),
+    message(gzipSync('2'), 1),
+    message('3'),
+    message(gzipSync('4'), 1),
+    message('5'),
+  ];
   other.send(opening, openCall(1, STREAM, gzip), frame(DATA, END_STREAM, 1, Buffer.concat(parts)));
   other.send(callOf(3, ECHO));
   await other.outcome(3);
-  assert.deepEqual(own.requests.filter((request) => request.length > 0).map(String), ['1', '2', '3', '4', '5']);
+  assert.deepEqual(own.requests.filter((request) => request.length > 0).map(String), [
+    '1',
+    '2',
+    '3',
+    '4',
+    '5',
+  ]);
   assert.deepEqual(own.events, ['message', 'message', 'message', 'message', 'message', 'end']);
 });
 
@@ -334,7 +423,10 @@ test('a call whose deadline passes ends with DEADLINE_EXCEEDED, and its handler 
   const clock = stopTime(t);
   // The first call has no request message.
   client.send(opening, openCall(1, WAIT, ['grpc-timeout', '1n']));
-  client.send(callOf(3, WAIT, '', ['grpc-timeout', '50m']), openCall(5, STREAM, ['grpc-timeout', '60m']));
+  client.send(
+    callOf(3, WAIT, '', ['grpc-timeout', '50m']),
+    openCall(5, STREAM, ['grpc-timeout', '60m']),
+  );
   await until('the calls have arrived', () => own.streams.length === 1);
   assert.deepEqual(own.events, ['call']);
   clock.jump(61);
@@ -353,7 +445,11 @@ test('notifies the handler once when a call is reset or its connection is lost',
   const { dial: dialOwn, seen: own } = await serveTest();
   const client = await dialOwn();
   client.send(opening, callOf(1, WAIT), openCall(3, STREAM), callOf(5, WAIT), openCall(7, STREAM));
-  client.send(frame(RST_STREAM, 0, 1, uint32(8)), frame(RST_STREAM, 0, 3, uint32(8)), callOf(9, ECHO));
+  client.send(
+    frame(RST_STREAM, 0, 1, uint32(8)),
+    frame(RST_STREAM, 0, 3, uint32(8)),
+    callOf(9, ECHO),
+  );
   await client.outcome(9);
   assert.deepEqual(own.events, ['call', 'call', 'cancel', 'cancel']);
   own.replies[0]?.(null, Buffer.alloc(0));
@@ -377,8 +473,16 @@ test('an exception in a handler ends only its own call', async () => {
   };
   const { dial: dialOwn } = await serveTest({ tables: [table] });
   const client = await dialOwn();
-  client.send(opening, callOf(1, '/t/U'), openCall(3, '/t/Open'), openCall(5, '/t/Later'), openCall(7, '/t/Later'));
+  client.send(
+    opening,
+    callOf(1, '/t/U'),
+    openCall(3, '/t/Open'),
+    openCall(5, '/t/Later'),
+    openCall(7, '/t/Later'),
+  );
   client.send(frame(DATA, 0, 5, message('x')), frame(DATA, END_STREAM, 7), openCall(9, '/t/Later'));
   client.send(frame(RST_STREAM, 0, 9, uint32(8)));
-  for (const stream of [1, 3, 5, 7]) assert.equal((await client.outcome(stream)).status, Status.UNKNOWN);
+  for (const stream of [1, 3, 5, 7]) {
+    assert.equal((await client.outcome(stream)).status, Status.UNKNOWN);
+  }
 });

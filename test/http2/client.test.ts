@@ -7,6 +7,7 @@ import { ClientConnection } from '../../src/http2/client-connection.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { Status } from '../../src/http2/handlers.js';
 import { OutputPool } from '../../src/http2/output.js';
+import { stopTime } from '../manual-clock.js';
 import {
   DATA,
   duplexPair,
@@ -28,7 +29,6 @@ import {
   WINDOW_UPDATE,
 } from './raw-client.js';
 import { ECHO, grpcServer, STREAM, testTable, WAIT } from './served.js';
-import { stopTime } from '../manual-clock.js';
 
 const CALLER = { authority: 'peer:2380', isSecure: false } as const;
 /** No test waits for it. */
@@ -39,7 +39,10 @@ afterEach(() => {
   for (const cleanup of cleanups.splice(0).reverse()) cleanup();
 });
 
-function clientOf(dial: GrpcClientOptions['dial'], change: Partial<GrpcClientOptions> = {}): GrpcClient {
+function clientOf(
+  dial: GrpcClientOptions['dial'],
+  change: Partial<GrpcClientOptions> = {},
+): GrpcClient {
   const client = new GrpcClient({ dial, maxMessageBytes: 32 << 20, ...change });
   cleanups.push(() => client.close());
   return client;
@@ -57,7 +60,10 @@ function served() {
   return { client, seen };
 }
 
-/** A client whose server sends what a test wants. `accept` resolves to the server's end of the next connection. */
+/**
+ * A client whose server sends what a test wants. `accept` resolves to the server's end of the next
+ * connection.
+ */
 function unserved(change: Partial<GrpcClientOptions> = {}) {
   const ends: Duplex[] = [];
   const dialed = new EventEmitter();
@@ -89,11 +95,14 @@ const OK_HEADERS = frame(
   1,
   block(Buffer.from([0x88]), field('content-type', 'application/grpc')),
 );
-const trailers = (...fields: Buffer[]): Buffer => frame(HEADERS, END_HEADERS | END_STREAM, 1, block(...fields));
+const trailers = (...fields: Buffer[]): Buffer =>
+  frame(HEADERS, END_HEADERS | END_STREAM, 1, block(...fields));
 
 test('calls that begin before the connection is open get their replies', async () => {
   const { client, seen } = served();
-  const calls = Array.from({ length: 50 }, (_, number) => client.call(ECHO, Buffer.from(`call ${number}`), LONG_MS));
+  const calls = Array.from({ length: 50 }, (_, number) =>
+    client.call(ECHO, Buffer.from(`call ${number}`), LONG_MS),
+  );
   assert.deepEqual(
     (await Promise.all(calls)).map(String),
     calls.map((_, number) => `call ${number}`),
@@ -105,7 +114,10 @@ test('calls that begin before the connection is open get their replies', async (
 test('messages larger than all flow control windows arrive in both directions', async () => {
   const { client } = served();
   const large = Buffer.alloc(20 << 20, 'abc');
-  const [reply, other] = await Promise.all([client.call(ECHO, large, LONG_MS), client.call(ECHO, large, LONG_MS)]);
+  const [reply, other] = await Promise.all([
+    client.call(ECHO, large, LONG_MS),
+    client.call(ECHO, large, LONG_MS),
+  ]);
   assert.ok(reply.equals(large) && other.equals(large));
 });
 
@@ -113,7 +125,10 @@ test('a stream carries messages until the server ends it with a status', async (
   const { client, seen } = served();
   const received: string[] = [];
   const ended = new Promise<unknown>((resolve) => {
-    const call = client.stream(STREAM, { onMessage: (bytes) => received.push(String(bytes)), onEnd: resolve });
+    const call = client.stream(STREAM, {
+      onMessage: (bytes) => received.push(String(bytes)),
+      onEnd: resolve,
+    });
     call.send(Buffer.from('one'));
     call.send(Buffer.from('two'));
   });
@@ -145,7 +160,10 @@ test('sends no more than the server permits', async () => {
   const server = await accept();
   const received = () => server.of(1, DATA).reduce((sum, { payload }) => sum + payload.length, 0);
   await server.until(() => received() === 65_535);
-  server.send(frame(SETTINGS, 0, 0, setting(4, 80_000)), frame(WINDOW_UPDATE, 0, 0, uint32(100_000)));
+  server.send(
+    frame(SETTINGS, 0, 0, setting(4, 80_000)),
+    frame(WINDOW_UPDATE, 0, 0, uint32(100_000)),
+  );
   await server.until(() => received() === 80_000);
   server.send(frame(WINDOW_UPDATE, 0, 1, uint32(100_000)));
   await server.until(() => server.of(1, DATA).some(({ flags }) => (flags & END_STREAM) !== 0));
@@ -156,27 +174,44 @@ test('sends no more than the server permits', async () => {
 
 const replyTo = (stream: number): Buffer =>
   block(
-    frame(HEADERS, END_HEADERS, stream, block(Buffer.from([0x88]), field('content-type', 'application/grpc'))),
+    frame(
+      HEADERS,
+      END_HEADERS,
+      stream,
+      block(Buffer.from([0x88]), field('content-type', 'application/grpc')),
+    ),
     frame(DATA, 0, stream, message('')),
     frame(HEADERS, END_HEADERS | END_STREAM, stream, field('grpc-status', '0')),
   );
 
 const WRONG: readonly (readonly [what: string, reply: Buffer, expected: RegExp])[] = [
-  ['without a status', block(OK_HEADERS, frame(DATA, END_STREAM, 1, message('x'))), /^2 the reply has no grpc-status/],
+  [
+    'without a status',
+    block(OK_HEADERS, frame(DATA, END_STREAM, 1, message('x'))),
+    /^2 the reply has no grpc-status/,
+  ],
   ['with a malformed status', trailers(Buffer.from([0x88]), field('grpc-status', 'fine')), /^2 /],
   [
     'of a web server',
     frame(HEADERS, END_HEADERS, 1, Buffer.from([0x8d])),
     /^2 the server responds with HTTP status 404/,
   ],
-  ['that is reset', frame(RST_STREAM, 0, 1, uint32(2)), /^13 the server has reset the call with code 2/],
+  [
+    'that is reset',
+    frame(RST_STREAM, 0, 1, uint32(2)),
+    /^13 the server has reset the call with code 2/,
+  ],
   ['that is refused', frame(RST_STREAM, 0, 1, uint32(ErrorCode.REFUSED_STREAM)), /^14 /],
   [
     'that is too long',
     block(OK_HEADERS, frame(DATA, 0, 1, Buffer.from([0, 0xff, 0, 0, 0]))),
     /^8 a reply of 4278190080/,
   ],
-  ['that is compressed', block(OK_HEADERS, frame(DATA, 0, 1, message('x', 1))), /^13 the reply is compressed/],
+  [
+    'that is compressed',
+    block(OK_HEADERS, frame(DATA, 0, 1, message('x', 1))),
+    /^13 the reply is compressed/,
+  ],
 ];
 for (const [what, reply, expected] of WRONG) {
   test(`a reply ${what} fails its call, and the connection continues`, async () => {
@@ -194,9 +229,21 @@ for (const [what, reply, expected] of WRONG) {
 }
 
 const ENDING: readonly (readonly [what: string, bytes: Buffer, expected: RegExp])[] = [
-  ['says goodbye', frame(GOAWAY, 0, 0, block(uint32(0), uint32(0), Buffer.from('bye'))), /^14 bye$/],
-  ['pushes a response', frame(PUSH_PROMISE, END_HEADERS, 1, uint32(2)), /^14 pushed responses are not accepted$/],
-  ['sends a frame that is too large', Buffer.from([0xff, 0, 0, 0, 0, 0, 0, 0, 1]), /^14 a frame of 16711680 bytes$/],
+  [
+    'says goodbye',
+    frame(GOAWAY, 0, 0, block(uint32(0), uint32(0), Buffer.from('bye'))),
+    /^14 bye$/,
+  ],
+  [
+    'pushes a response',
+    frame(PUSH_PROMISE, END_HEADERS, 1, uint32(2)),
+    /^14 pushed responses are not accepted$/,
+  ],
+  [
+    'sends a frame that is too large',
+    Buffer.from([0xff, 0, 0, 0, 0, 0, 0, 0, 1]),
+    /^14 a frame of 16711680 bytes$/,
+  ],
 ];
 for (const [what, bytes, expected] of ENDING) {
   test(`connects again after the server ${what}`, async () => {
@@ -216,7 +263,13 @@ for (const [what, bytes, expected] of ENDING) {
 test('a silent server is pinged, and disconnected if it does not answer', async () => {
   const [near, far] = duplexPair();
   let reason = '';
-  const connection = new ClientConnection(near, CALLER, 2_000, new OutputPool(), (why) => (reason = why));
+  const connection = new ClientConnection(
+    near,
+    CALLER,
+    2_000,
+    new OutputPool(),
+    (why) => (reason = why),
+  );
   await once(far, 'readable');
   far.read(PREFACE.length);
   const server = new RawClient(far);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
+import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import {
   ACK,
@@ -21,7 +22,6 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, grpcServer, serveTest, STREAM, testTable, WAIT } from './served.js';
-import { stopTime } from '../manual-clock.js';
 
 const HELD = '/t/Held';
 
@@ -35,7 +35,9 @@ test('a draining connection refuses new calls, completes open ones and closes', 
     ],
   ]);
   const { table } = testTable();
-  const { dial, server } = await serveTest({ tables: [table, { unary: held, streams: new Map() }] });
+  const { dial, server } = await serveTest({
+    tables: [table, { unary: held, streams: new Map() }],
+  });
   const client = await dial();
   client.send(opening, callOf(1, HELD), openCall(3, STREAM), callOf(5, WAIT), openCall(7, HELD));
   await until('the first call has begun', () => replies.length === 1);
@@ -45,14 +47,19 @@ test('a draining connection refuses new calls, completes open ones and closes', 
     assert.deepEqual([status, message], [14, 'etcdserver: server stopped']);
   }
   const goAway = client.frames.find(({ type }) => type === GOAWAY);
-  assert.deepEqual([goAway?.payload.readUInt32BE(0), goAway?.payload.readUInt32BE(4)], [7, ErrorCode.NO_ERROR]);
+  assert.deepEqual(
+    [goAway?.payload.readUInt32BE(0), goAway?.payload.readUInt32BE(4)],
+    [7, ErrorCode.NO_ERROR],
+  );
   client.send(callOf(9, HELD));
   assert.equal((await client.outcome(9)).reset, ErrorCode.REFUSED_STREAM);
   // The request of this call was incomplete when the server began to drain.
   client.send(frame(DATA, END_STREAM, 7, Buffer.alloc(5)));
   await until('the last call has begun', () => replies.length === 2);
   for (const reply of replies) reply();
-  for (const stream of [1, 7]) assert.equal((await client.outcome(stream)).body.subarray(5).toString(), 'done');
+  for (const stream of [1, 7]) {
+    assert.equal((await client.outcome(stream)).body.subarray(5).toString(), 'done');
+  }
   assert.equal(await client.goAway(), ErrorCode.NO_ERROR);
   await closed;
 });
@@ -79,10 +86,18 @@ test('a client may reset calls that have just ended by their deadline', async ()
   const { dial } = await serveTest();
   const client = await dial();
   const streams = Array.from({ length: 1_000 }, (_, place) => 2 * place + 1);
-  client.send(opening, ...streams.map((stream) => openCall(stream, STREAM, ['grpc-timeout', '1m'])));
-  await client.until(() => client.frames.filter(({ type }) => type === HEADERS).length === streams.length);
+  client.send(
+    opening,
+    ...streams.map((stream) => openCall(stream, STREAM, ['grpc-timeout', '1m'])),
+  );
+  await client.until(
+    () => client.frames.filter(({ type }) => type === HEADERS).length === streams.length,
+  );
   // Some clients half-close the stream first, since they have not received the status yet.
-  const reset = (stream: number) => [frame(DATA, END_STREAM, stream), frame(RST_STREAM, 0, stream, uint32(8))];
+  const reset = (stream: number) => [
+    frame(DATA, END_STREAM, stream),
+    frame(RST_STREAM, 0, stream, uint32(8)),
+  ];
   client.send(...streams.flatMap(reset), callOf(2_001, ECHO));
   assert.equal((await client.outcome(2_001)).status, 0);
 });

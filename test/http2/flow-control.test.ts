@@ -46,7 +46,12 @@ test('a reply stops when the stream window is used up and continues when it grow
 
 test('all streams share the connection window', async () => {
   const client = await dialLarge();
-  client.send(opening, frame(SETTINGS, 0, 0, setting(4, 2 ** 30)), callOf(1, LARGE), callOf(3, LARGE));
+  client.send(
+    opening,
+    frame(SETTINGS, 0, 0, setting(4, 2 ** 30)),
+    callOf(1, LARGE),
+    callOf(3, LARGE),
+  );
   await client.until(() => received(client, 1) + received(client, 3) === 65_535);
   assert.equal(received(client, 3), 0);
   client.send(frame(WINDOW_UPDATE, 0, 0, uint32(200_000)));
@@ -56,15 +61,22 @@ test('all streams share the connection window', async () => {
   client.send(callOf(5, '/no/Such'));
   assert.equal((await client.outcome(5)).status, 12);
   client.send(frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)));
-  for (const stream of [1, 3]) assert.ok((await client.outcome(stream)).body.equals(message(large)));
+  for (const stream of [1, 3]) {
+    assert.ok((await client.outcome(stream)).body.equals(message(large)));
+  }
 });
 
 test('SETTINGS_INITIAL_WINDOW_SIZE changes the windows of open streams, even below zero', async () => {
   const client = await dialLarge();
   client.send(opening, frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)), callOf(1, LARGE));
   await client.until(() => received(client, 1) === 65_535);
-  // The window shrinks from 0 to -65,535. An update of 65,535 only brings it back to 0, and one more permits one byte.
-  client.send(frame(SETTINGS, 0, 0, setting(4, 0)), frame(WINDOW_UPDATE, 0, 1, uint32(65_535)), callOf(3, '/no/Such'));
+  // The window shrinks from 0 to -65,535. An update of 65,535 only brings it back to 0, and one
+  // more permits one byte.
+  client.send(
+    frame(SETTINGS, 0, 0, setting(4, 0)),
+    frame(WINDOW_UPDATE, 0, 1, uint32(65_535)),
+    callOf(3, '/no/Such'),
+  );
   await client.outcome(3);
   assert.equal(received(client, 1), 65_535);
   client.send(frame(WINDOW_UPDATE, 0, 1, uint32(1)));
@@ -88,7 +100,12 @@ test('if a SETTINGS frame contains a setting several times, the last value count
 
 test('with an initial window of zero, small replies wait too', async () => {
   const client = await dial();
-  client.send(opening, frame(SETTINGS, 0, 0, setting(4, 0)), callOf(1, ECHO, 'x'), callOf(3, '/no/Such'));
+  client.send(
+    opening,
+    frame(SETTINGS, 0, 0, setting(4, 0)),
+    callOf(1, ECHO, 'x'),
+    callOf(3, '/no/Such'),
+  );
   await client.outcome(3);
   assert.equal(client.of(1).length, 0);
   client.send(frame(WINDOW_UPDATE, 0, 1, uint32(3)));
@@ -101,7 +118,11 @@ test('discards the rest of a reply when the client resets the call', async () =>
   const client = await dialLarge();
   client.send(opening, callOf(1, LARGE));
   await client.until(() => received(client, 1) === 65_535);
-  client.send(frame(RST_STREAM, 0, 1, uint32(8)), frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)), callOf(3, '/no/Such'));
+  client.send(
+    frame(RST_STREAM, 0, 1, uint32(8)),
+    frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)),
+    callOf(3, '/no/Such'),
+  );
   await client.outcome(3);
   assert.equal(received(client, 1), 65_535);
 });
@@ -116,7 +137,10 @@ test('send returns false when the client is slow, and onDrain follows when it ha
   let sent = 0;
   while (stream?.send(Buffer.alloc(64 * 1024))) sent++;
   assert.ok(sent > 10 && sent < 20, String(sent));
-  client.send(frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)), frame(WINDOW_UPDATE, 0, 1, uint32(300_000)));
+  client.send(
+    frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)),
+    frame(WINDOW_UPDATE, 0, 1, uint32(300_000)),
+  );
   await client.until(() => received(client, 1) === 365_535);
   assert.equal(drains, 0);
   client.send(frame(WINDOW_UPDATE, 0, 1, uint32(300_000)));

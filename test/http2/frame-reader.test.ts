@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FrameReader } from '../../src/http2/incoming-frames.js';
 import { ErrorCode } from '../../src/http2/frames.js';
+import { FrameReader } from '../../src/http2/incoming-frames.js';
 import { frame, PREFACE } from './raw-client.js';
 
 interface Seen {
@@ -31,7 +31,12 @@ test('reads the same frames, however the input is split', () => {
   const whole = reading();
   whole.reader.push(said);
   assert.equal(whole.seen.length, 5);
-  assert.deepEqual(whole.seen[2], { type: 0, flags: 1, streamId: 2 ** 31 - 1, payload: 'x'.repeat(300) });
+  assert.deepEqual(whole.seen[2], {
+    type: 0,
+    flags: 1,
+    streamId: 2 ** 31 - 1,
+    payload: 'x'.repeat(300),
+  });
   for (let step = 1; step < said.length; step++) {
     const { reader, seen } = reading();
     for (let at = 0; at < said.length; at += step) reader.push(said.subarray(at, at + step));
@@ -57,7 +62,9 @@ test('accepts a frame of 16 KiB, and rejects a larger one by its header', () => 
   assert.equal(largest.seen.length, 1);
   const { reader } = reading();
   const head = frame(0, 0, 1, Buffer.alloc(16_385)).subarray(0, 9);
-  assert.throws(() => reader.push(Buffer.concat([PREFACE, head])), { errorCode: ErrorCode.FRAME_SIZE_ERROR });
+  assert.throws(() => reader.push(Buffer.concat([PREFACE, head])), {
+    errorCode: ErrorCode.FRAME_SIZE_ERROR,
+  });
 });
 
 test('rejects a connection at the first wrong byte of the preface', () => {

@@ -9,9 +9,9 @@ import { atEnd, serve } from '../api/server.js';
 import { CONTINUATION, END_HEADERS, field, frame, HEADERS, PADDED, PREFACE } from './raw-client.js';
 
 /*
- * Runs h2spec, a conformance test for HTTP/2, against the client port. Its requests are no gRPC calls. The server rejects them with status
- * 415 before they are complete (RFC 9113, 8.1 permits it), so most tests of stream states would test nothing. So a proxy turns them into
- * calls.
+ * Runs h2spec, a conformance test for HTTP/2, against the client port. Its requests are no gRPC
+ * calls. The server rejects them with status 415 before they are complete (RFC 9113, 8.1 permits
+ * it), so most tests of stream states would test nothing. So a proxy turns them into calls.
  */
 
 /** The tests of h2spec that fail, and why that is correct. */
@@ -33,7 +33,11 @@ const table: ServiceTable = {
       PATH,
       (stream) => {
         stream.send(Buffer.from('hello'));
-        return { onMessage: () => undefined, onEnd: () => stream.end(null), onCancel: () => undefined };
+        return {
+          onMessage: () => undefined,
+          onEnd: () => stream.end(null),
+          onCancel: () => undefined,
+        };
       },
     ],
   ]),
@@ -45,7 +49,10 @@ const CONTENT_TYPE = field('content-type', 'application/grpc');
 /** The largest header block that still has space for the content type in its frame. */
 const MAX_BLOCK_BYTES = 16_384 - CONTENT_TYPE.length;
 
-/** Turns requests into gRPC calls: replaces GET by POST, and adds the content type. All other frames stay as they are. */
+/**
+ * Turns requests into gRPC calls: replaces GET by POST, and adds the content type. All other frames
+ * stay as they are.
+ */
 class GrpcCalls extends Transform {
   #pending: Buffer = Buffer.alloc(0);
   #hasPreface = false;
@@ -85,7 +92,9 @@ class GrpcCalls extends Transform {
     if (type === HEADERS && block[0] === GET) block[0] = POST;
     if ((flags & END_HEADERS) === 0) return frame(type, flags, stream, block);
     this.#opened.add(stream);
-    return block.length > MAX_BLOCK_BYTES ? bytes : frame(type, flags, stream, Buffer.concat([block, CONTENT_TYPE]));
+    return block.length > MAX_BLOCK_BYTES
+      ? bytes
+      : frame(type, flags, stream, Buffer.concat([block, CONTENT_TYPE]));
   }
 }
 
@@ -104,7 +113,9 @@ async function servedPort(): Promise<number> {
 }
 
 const isInstalled = spawnSync('h2spec', ['--version'], { stdio: 'ignore' }).status === 0;
-const skip = !isInstalled && 'h2spec is not installed: go install github.com/summerwind/h2spec/cmd/h2spec@latest';
+const skip =
+  !isInstalled &&
+  'h2spec is not installed: go install github.com/summerwind/h2spec/cmd/h2spec@latest';
 
 test('h2spec finds only the differences that are intended', { skip }, async (context) => {
   const args = ['-h', '127.0.0.1', '-p', String(await servedPort()), '-P', PATH, '-o', '5'];

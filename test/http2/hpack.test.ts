@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeHuffman, HpackDecoder } from '../../src/http2/hpack.js';
 import { ConnectionError, ErrorCode } from '../../src/http2/frames.js';
+import { decodeHuffman, HpackDecoder } from '../../src/http2/hpack.js';
 
 const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(' ', ''), 'hex');
 
 function decoded(decoder: HpackDecoder, block: Buffer): [string, string][] {
   const fields = decoder.decode(block, 0, block.length);
-  return Array.from({ length: fields.length / 2 }, (_, i) => [fields[2 * i] as string, fields[2 * i + 1] as string]);
+  return Array.from({ length: fields.length / 2 }, (_, i) => [
+    fields[2 * i] as string,
+    fields[2 * i + 1] as string,
+  ]);
 }
 
 const fresh = () => new HpackDecoder(1_000_000);
@@ -60,7 +63,11 @@ const responses: [string, string][][] = [
 const TABLE_OF_256 = '3fe101';
 
 const examples: [string, [string, string][][], string[]][] = [
-  ['C.2.1', [[['custom-key', 'custom-header']]], ['400a 6375 7374 6f6d 2d6b 6579 0d63 7573 746f 6d2d 6865 6164 6572']],
+  [
+    'C.2.1',
+    [[['custom-key', 'custom-header']]],
+    ['400a 6375 7374 6f6d 2d6b 6579 0d63 7573 746f 6d2d 6865 6164 6572'],
+  ],
   ['C.2.2', [[[':path', '/sample/path']]], ['040c 2f73 616d 706c 652f 7061 7468']],
   ['C.2.3', [[['password', 'secret']]], ['1008 7061 7373 776f 7264 0673 6563 7265 74']],
   ['C.2.4', [[[':method', 'GET']]], ['82']],
@@ -197,7 +204,9 @@ test('decodes the Huffman-coded strings of RFC 7541, appendix C', () => {
       'foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1',
     ],
   ];
-  for (const [coded, text] of vectors) assert.equal(decodeHuffman(hex(coded))?.toString('latin1'), text);
+  for (const [coded, text] of vectors) {
+    assert.equal(decodeHuffman(hex(coded))?.toString('latin1'), text);
+  }
   assert.equal(decodeHuffman(Buffer.alloc(0))?.length, 0);
 });
 

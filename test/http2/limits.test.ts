@@ -10,6 +10,7 @@ import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { Account } from '../../src/net/account.js';
 import { heapBytes } from '../api/heap.js';
+import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import {
   ACK,
@@ -36,7 +37,6 @@ import {
   uint32,
 } from './raw-client.js';
 import { ECHO, grpcServer, serveTest, STREAM, testTable, WAIT } from './served.js';
-import { stopTime } from '../manual-clock.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -54,7 +54,12 @@ const repeat = (count: number, part: (place: number) => Buffer): Buffer =>
 const beginning = (stream: number, bytes: number): Buffer =>
   Buffer.concat([
     openCall(stream, ECHO),
-    frame(DATA, 0, stream, Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(bytes)])),
+    frame(
+      DATA,
+      0,
+      stream,
+      Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(bytes)]),
+    ),
   ]);
 
 test('rejects the newest incomplete request of the largest holder, and its other calls go on', async () => {
@@ -78,7 +83,11 @@ test('calls with large headers and no message do not keep a newcomer out', async
   for (const path of [ECHO, STREAM]) {
     for (let count = 0; count < 30; count++) {
       const holder = await dial();
-      holder.send(opening, ...[1, 3, 5, 7].map((stream) => openCall(stream, path, ...headers)), callOf(9, '/no/Such'));
+      holder.send(
+        opening,
+        ...[1, 3, 5, 7].map((stream) => openCall(stream, path, ...headers)),
+        callOf(9, '/no/Such'),
+      );
       await holder.outcome(9);
     }
     assert.ok(account.evictions > 0 && account.bytes <= MIB);
@@ -169,7 +178,8 @@ test('a client with too many unread replies pays, but not one with a single larg
 /** A read that waits for room, as those of a member do. */
 const read: UnaryHandler = (request, { flowControl }, reply) => {
   const size = Number(request);
-  const run = (): void => (flowControl?.hasRoom(size) ? reply(null, Buffer.alloc(size)) : flowControl?.whenRoom(run));
+  const run = (): void =>
+    flowControl?.hasRoom(size) ? reply(null, Buffer.alloc(size)) : flowControl?.whenRoom(run);
   run();
 };
 const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
@@ -179,17 +189,26 @@ test('reads of a client wait until it has read earlier replies, and so does thei
   const { dial } = await serveTest({ account, tables: reads });
   const client = await dial();
   const streams = Array.from({ length: 40 }, (_, place) => 2 * place + 1);
-  client.send(notReading, ...streams.map((stream) => callOf(stream, '/t/Read', '100000')), callOf(81, '/no/Such'));
+  client.send(
+    notReading,
+    ...streams.map((stream) => callOf(stream, '/t/Read', '100000')),
+    callOf(81, '/no/Such'),
+  );
   await client.outcome(81);
   assert.ok(account.bytes > MIB / 2 && account.bytes < 1.5 * MIB, `${account.bytes} bytes`);
   client.send(frame(RST_STREAM, 0, 79, uint32(8)), readingAgain);
-  for (const stream of streams.slice(0, -1)) assert.equal((await client.outcome(stream)).body.length, 100_005);
+  for (const stream of streams.slice(0, -1)) {
+    assert.equal((await client.outcome(stream)).body.length, 100_005);
+  }
   assert.equal(account.bytes, 0);
 });
 
 test('reads do not wait for streams that the client does not read', async () => {
   const { table, seen } = testTable();
-  const { dial } = await serveTest({ account: new Account({ limitBytes: 16 * MIB }), tables: [table, ...reads] });
+  const { dial } = await serveTest({
+    account: new Account({ limitBytes: 16 * MIB }),
+    tables: [table, ...reads],
+  });
   const client = await dial();
   client.send(opening, largeWindow, ...[1, 3, 5, 7].map((stream) => openCall(stream, STREAM)));
   await until('the streams are open', () => seen.streams.length === 4);
@@ -200,7 +219,10 @@ test('reads do not wait for streams that the client does not read', async () => 
 
 test('drops a client that reads nothing for three seconds while large reads of others wait', async (t) => {
   const clock = stopTime(t);
-  const { dial } = await serveTest({ account: new Account({ limitBytes: 4 * MIB }), tables: reads });
+  const { dial } = await serveTest({
+    account: new Account({ limitBytes: 4 * MIB }),
+    tables: reads,
+  });
   const [stuck, honest] = [await dial(), await dial()];
   stuck.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
   await stuck.outcome(3);
@@ -233,7 +255,10 @@ test('streams send less when their client has not read much', async () => {
 test('a stream waits for room for a large message, and not for a small one', async (t) => {
   stopTime(t);
   const { table, seen } = testTable();
-  const { dial } = await serveTest({ account: new Account({ limitBytes: 4 * MIB }), tables: [table, ...reads] });
+  const { dial } = await serveTest({
+    account: new Account({ limitBytes: 4 * MIB }),
+    tables: [table, ...reads],
+  });
   const [slow, watcher] = [await dial(), await dial()];
   slow.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
   await slow.outcome(3);
@@ -250,14 +275,17 @@ test('a stream waits for room for a large message, and not for a small one', asy
 
 test('a connection holds few decoded headers, whatever its client has sent', () => {
   const count = 10;
-  const block = (first: number, ...rest: number[]) => Buffer.from([0x83, 0x86, 0x84, first, ...rest]);
+  const block = (first: number, ...rest: number[]) =>
+    Buffer.from([0x83, 0x86, 0x84, first, ...rest]);
   const fill = (): unknown => {
     const blocks = new HeaderBlocks((fields) => new RequestHead(fields));
     const field = Buffer.concat([block(0x40), text('name'), text('v'.repeat(100))]);
     blocks.read(field, 0, field.length);
     for (let i = 0; i < 200; i++) {
       // Refers to the field, or to another one, up to 60 times.
-      const references = Array.from({ length: 60 }, (_, bit) => ((i >> bit) & 1 && bit < 10 ? 0x90 : 0xbe));
+      const references = Array.from({ length: 60 }, (_, bit) =>
+        (i >> bit) & 1 && bit < 10 ? 0x90 : 0xbe,
+      );
       const many = block(0xbe, ...references);
       blocks.read(many, 0, many.length);
     }
@@ -282,7 +310,9 @@ test('a small request does not keep the whole input buffer in memory', async () 
   const client = new RawClient(far);
   const inTwo = [openCall(3, ECHO), frame(DATA, 0, 3, message('one')), frame(DATA, END_STREAM, 3)];
   client.send(opening, callOf(1, ECHO, 'one'), ...inTwo, frame(0xee, 0, 0, Buffer.alloc(16_000)));
-  for (const stream of [1, 3]) assert.equal((await client.outcome(stream)).body.subarray(5).toString(), 'one');
+  for (const stream of [1, 3]) {
+    assert.equal((await client.outcome(stream)).body.subarray(5).toString(), 'one');
+  }
   assert.ok(Math.max(...kept) <= Buffer.poolSize, String(kept));
   client.socket.end();
   await server.drain(SERVER_STOPPED);
@@ -296,7 +326,8 @@ test('slow calls of many connections do not make a turn long, and a newcomer doe
     slowCalls++;
     reply(null);
   };
-  const before: UnaryHandler = (_request, _call, reply) => reply(null, Buffer.from(String(slowCalls)));
+  const before: UnaryHandler = (_request, _call, reply) =>
+    reply(null, Buffer.from(String(slowCalls)));
   const unary = new Map([
     [WAIT, slow],
     [ECHO, before],
@@ -373,7 +404,8 @@ test('permits pings at the configured interval with an open call, and every two 
 test('permits pings after data was sent, and else ends the connection with the text that gRPC clients recognize', async () => {
   const { dial, seen } = await serveTest({ keepaliveMinTimeMs: MINUTE_MS });
   const client = await dial();
-  const pongs = () => client.frames.filter(({ type, flags }) => type === PING && flags === ACK).length;
+  const pongs = () =>
+    client.frames.filter(({ type, flags }) => type === PING && flags === ACK).length;
   client.send(opening, openCall(1, STREAM));
   await until('the stream is open', () => seen.streams.length === 1);
   for (let count = 0; count < 10; count++) {

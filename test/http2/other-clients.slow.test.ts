@@ -17,7 +17,9 @@ const { hostAndPort, seen } = await serveTest();
 const url = `http://${hostAndPort}${ECHO}`;
 
 const installed = (program: string) =>
-  spawnSync(program, ['--version'], { stdio: 'ignore' }).status === 0 ? {} : { skip: `${program} is not installed` };
+  spawnSync(program, ['--version'], { stdio: 'ignore' }).status === 0
+    ? {}
+    : { skip: `${program} is not installed` };
 
 const directory = mkdtempSync(join(tmpdir(), 'raftkv-h2-'));
 atEnd(() => rmSync(directory, { recursive: true }));
@@ -29,10 +31,17 @@ test("Node's HTTP/2 client makes 1,010 concurrent calls on one connection, some 
   const session = connect(`http://${hostAndPort}`, { maxSessionMemory: 100 });
   const call = (body: Buffer): Promise<[Buffer, string | undefined]> =>
     new Promise((resolve, reject) => {
-      const stream = session.request({ ':method': 'POST', ':path': ECHO, 'content-type': 'application/grpc' });
+      const stream = session.request({
+        ':method': 'POST',
+        ':path': ECHO,
+        'content-type': 'application/grpc',
+      });
       const parts: Buffer[] = [];
       let status: string | undefined;
-      stream.on('trailers', (trailers: Record<string, string>) => (status = trailers['grpc-status']));
+      stream.on(
+        'trailers',
+        (trailers: Record<string, string>) => (status = trailers['grpc-status']),
+      );
       stream.on('data', (part: Buffer) => parts.push(part));
       stream.on('end', () => resolve([Buffer.concat(parts), status]));
       stream.on('error', reject);
@@ -53,29 +62,62 @@ test("Node's HTTP/2 client makes 1,010 concurrent calls on one connection, some 
 test('h2load gets a response to each request', installed('h2load'), async () => {
   seen.requests.length = 0;
   const grpc = ['-H', 'content-type: application/grpc', '-H', 'te: trailers', '-d', request];
-  const { stdout } = await run('h2load', ['-n', '5000', '-c', '5', '-m', '50', '-t', '1', ...grpc, url]);
+  const { stdout } = await run('h2load', [
+    '-n',
+    '5000',
+    '-c',
+    '5',
+    '-m',
+    '50',
+    '-t',
+    '1',
+    ...grpc,
+    url,
+  ]);
   assert.match(stdout, /5000 succeeded, 0 failed, 0 errored, 0 timeout/);
   assert.equal(seen.requests.length, 5_000);
   assert.ok(seen.requests.every((one) => one.length === content.length));
 });
 
 test('nghttp accepts a response', installed('nghttp'), async () => {
-  const grpc = ['-H', 'content-type: application/grpc', '-H', 'te: trailers', '-H', ':method: POST', '-d', request];
+  const grpc = [
+    '-H',
+    'content-type: application/grpc',
+    '-H',
+    'te: trailers',
+    '-H',
+    ':method: POST',
+    '-d',
+    request,
+  ];
   const { stdout } = await run('nghttp', ['-v', ...grpc, url]);
   assert.match(stdout, /:status: 200/);
   assert.match(stdout, /grpc-status: 0/);
   assert.doesNotMatch(stdout, /PROTOCOL_ERROR|COMPRESSION_ERROR|INTERNAL_ERROR/);
 });
 
-test('curl can call a method, and gets HTTP status 415 without the gRPC content type', installed('curl'), async () => {
-  const curl = async (...args: string[]) =>
-    (await run('curl', ['-sv', '--http2-prior-knowledge', ...args, url], { encoding: 'buffer' })) as unknown as {
-      stdout: Buffer;
-      stderr: Buffer;
-    };
-  const grpc = ['-H', 'content-type: application/grpc', '-H', 'te: trailers', '--data-binary', `@${request}`];
-  const { stdout, stderr } = await curl(...grpc);
-  assert.ok(stdout.equals(message(content)));
-  assert.match(stderr.toString(), /grpc-status: 0/i);
-  assert.match((await curl('-o', '/dev/null')).stderr.toString(), /HTTP\/2 415/);
-});
+test(
+  'curl can call a method, and gets HTTP status 415 without the gRPC content type',
+  installed('curl'),
+  async () => {
+    const curl = async (...args: string[]) =>
+      (await run('curl', ['-sv', '--http2-prior-knowledge', ...args, url], {
+        encoding: 'buffer',
+      })) as unknown as {
+        stdout: Buffer;
+        stderr: Buffer;
+      };
+    const grpc = [
+      '-H',
+      'content-type: application/grpc',
+      '-H',
+      'te: trailers',
+      '--data-binary',
+      `@${request}`,
+    ];
+    const { stdout, stderr } = await curl(...grpc);
+    assert.ok(stdout.equals(message(content)));
+    assert.match(stderr.toString(), /grpc-status: 0/i);
+    assert.match((await curl('-o', '/dev/null')).stderr.toString(), /HTTP\/2 415/);
+  },
+);

@@ -32,11 +32,18 @@ import {
 import { ECHO, serveTest, WAIT } from './served.js';
 
 const { dial, seen } = await serveTest({ maxConcurrentStreams: 100 });
-const { PROTOCOL_ERROR, FRAME_SIZE_ERROR, FLOW_CONTROL_ERROR, STREAM_CLOSED, COMPRESSION_ERROR, ENHANCE_YOUR_CALM } =
-  ErrorCode;
+const {
+  PROTOCOL_ERROR,
+  FRAME_SIZE_ERROR,
+  FLOW_CONTROL_ERROR,
+  STREAM_CLOSED,
+  COMPRESSION_ERROR,
+  ENHANCE_YOUR_CALM,
+} = ErrorCode;
 const MAX_WINDOW = 2 ** 31 - 1;
 const nothing = Buffer.alloc(0);
-const repeat = (count: number, part: Buffer): Buffer => Buffer.concat(Array.from({ length: count }, () => part));
+const repeat = (count: number, part: Buffer): Buffer =>
+  Buffer.concat(Array.from({ length: count }, () => part));
 
 /** Frames after the preface and SETTINGS, and the error that ends the connection. */
 const connectionErrors: [string, Buffer | Buffer[], number][] = [
@@ -49,18 +56,46 @@ const connectionErrors: [string, Buffer | Buffer[], number][] = [
   ['PING on a stream', frame(PING, 0, 1, Buffer.alloc(8)), PROTOCOL_ERROR],
   ['GOAWAY on a stream', frame(GOAWAY, 0, 1, Buffer.alloc(8)), PROTOCOL_ERROR],
   ['DATA on a stream that was not opened', frame(DATA, 0, 1), PROTOCOL_ERROR],
-  ['RST_STREAM of a stream that was not opened', frame(RST_STREAM, 0, 1, uint32(8)), PROTOCOL_ERROR],
-  ['WINDOW_UPDATE of a stream that was not opened', frame(WINDOW_UPDATE, 0, 1, uint32(8)), PROTOCOL_ERROR],
+  [
+    'RST_STREAM of a stream that was not opened',
+    frame(RST_STREAM, 0, 1, uint32(8)),
+    PROTOCOL_ERROR,
+  ],
+  [
+    'WINDOW_UPDATE of a stream that was not opened',
+    frame(WINDOW_UPDATE, 0, 1, uint32(8)),
+    PROTOCOL_ERROR,
+  ],
   ['WINDOW_UPDATE of an even stream', frame(WINDOW_UPDATE, 0, 2, uint32(8)), PROTOCOL_ERROR],
-  ['a stream id that is lower than the one before', [callOf(5, ECHO), callOf(3, ECHO)], STREAM_CLOSED],
+  [
+    'a stream id that is lower than the one before',
+    [callOf(5, ECHO), callOf(3, ECHO)],
+    STREAM_CLOSED,
+  ],
   ['PUSH_PROMISE', frame(PUSH_PROMISE, END_HEADERS, 1, Buffer.alloc(4)), PROTOCOL_ERROR],
   ['CONTINUATION without HEADERS', frame(CONTINUATION, END_HEADERS, 1), PROTOCOL_ERROR],
-  ['a frame within a header block', [frame(HEADERS, 0, 1), frame(PING, 0, 0, Buffer.alloc(8))], PROTOCOL_ERROR],
-  ['a CONTINUATION on another stream', [frame(HEADERS, 0, 1), frame(CONTINUATION, 0, 3)], PROTOCOL_ERROR],
+  [
+    'a frame within a header block',
+    [frame(HEADERS, 0, 1), frame(PING, 0, 0, Buffer.alloc(8))],
+    PROTOCOL_ERROR,
+  ],
+  [
+    'a CONTINUATION on another stream',
+    [frame(HEADERS, 0, 1), frame(CONTINUATION, 0, 3)],
+    PROTOCOL_ERROR,
+  ],
   ['more padding than DATA', frame(DATA, PADDED, 1, Buffer.from([1])), PROTOCOL_ERROR],
   ['padded DATA of no length', frame(DATA, PADDED, 1), PROTOCOL_ERROR],
-  ['more padding than HEADERS', frame(HEADERS, PADDED | END_HEADERS, 1, Buffer.from([9, 0x83])), PROTOCOL_ERROR],
-  ['HEADERS too short for a priority', frame(HEADERS, PRIORITIZED | END_HEADERS, 1, Buffer.alloc(4)), PROTOCOL_ERROR],
+  [
+    'more padding than HEADERS',
+    frame(HEADERS, PADDED | END_HEADERS, 1, Buffer.from([9, 0x83])),
+    PROTOCOL_ERROR,
+  ],
+  [
+    'HEADERS too short for a priority',
+    frame(HEADERS, PRIORITIZED | END_HEADERS, 1, Buffer.alloc(4)),
+    PROTOCOL_ERROR,
+  ],
   ['PING of 7 bytes', frame(PING, 0, 0, Buffer.alloc(7)), FRAME_SIZE_ERROR],
   ['RST_STREAM of 3 bytes', frame(RST_STREAM, 0, 1, Buffer.alloc(3)), FRAME_SIZE_ERROR],
   ['PRIORITY of 4 bytes', frame(PRIORITY, 0, 1, Buffer.alloc(4)), FRAME_SIZE_ERROR],
@@ -70,11 +105,19 @@ const connectionErrors: [string, Buffer | Buffer[], number][] = [
   ['SETTINGS that acknowledge and set', frame(SETTINGS, ACK, 0, setting(3, 1)), FRAME_SIZE_ERROR],
   ['a frame of more than 16 KiB', frame(DATA, 0, 1, Buffer.alloc(16_385)), FRAME_SIZE_ERROR],
   ['ENABLE_PUSH of 2', frame(SETTINGS, 0, 0, setting(2, 2)), PROTOCOL_ERROR],
-  ['INITIAL_WINDOW_SIZE above the largest', frame(SETTINGS, 0, 0, setting(4, MAX_WINDOW + 1)), FLOW_CONTROL_ERROR],
+  [
+    'INITIAL_WINDOW_SIZE above the largest',
+    frame(SETTINGS, 0, 0, setting(4, MAX_WINDOW + 1)),
+    FLOW_CONTROL_ERROR,
+  ],
   ['MAX_FRAME_SIZE below the smallest', frame(SETTINGS, 0, 0, setting(5, 16_383)), PROTOCOL_ERROR],
   ['MAX_FRAME_SIZE above the largest', frame(SETTINGS, 0, 0, setting(5, 2 ** 24)), PROTOCOL_ERROR],
   ['WINDOW_UPDATE by nothing', frame(WINDOW_UPDATE, 0, 0, uint32(0)), PROTOCOL_ERROR],
-  ['a connection window that is too large', frame(WINDOW_UPDATE, 0, 0, uint32(MAX_WINDOW)), FLOW_CONTROL_ERROR],
+  [
+    'a connection window that is too large',
+    frame(WINDOW_UPDATE, 0, 0, uint32(MAX_WINDOW)),
+    FLOW_CONTROL_ERROR,
+  ],
   [
     'a setting that makes the window of a stream too large',
     Buffer.concat([
@@ -84,7 +127,11 @@ const connectionErrors: [string, Buffer | Buffer[], number][] = [
     ]),
     FLOW_CONTROL_ERROR,
   ],
-  ['a malformed header block', frame(HEADERS, END_HEADERS, 1, Buffer.from([0x80])), COMPRESSION_ERROR],
+  [
+    'a malformed header block',
+    frame(HEADERS, END_HEADERS, 1, Buffer.from([0x80])),
+    COMPRESSION_ERROR,
+  ],
   [
     'a header block without an end',
     [frame(HEADERS, 0, 1), repeat(40_000, frame(CONTINUATION, 0, 1))],
@@ -120,7 +167,8 @@ test('GOAWAY contains the id of the last stream that was processed', async () =>
   assert.equal(client.frames.find(({ type }) => type === GOAWAY)?.payload.readUInt32BE(0), 7);
 });
 
-const withHeaders = (...fields: Buffer[]): Buffer => frame(HEADERS, END_HEADERS, 1, Buffer.concat(fields));
+const withHeaders = (...fields: Buffer[]): Buffer =>
+  frame(HEADERS, END_HEADERS, 1, Buffer.concat(fields));
 /** 3 KiB for the header table. The byte 0xbe repeats it. */
 const largeField = Buffer.from([0x40, ...text('k'), 0x7f, 0x81, 0x17, ...Buffer.alloc(3_072, 'v')]);
 const withTrailers = (block: Buffer): Buffer =>
@@ -132,7 +180,11 @@ const withTrailers = (block: Buffer): Buffer =>
 
 /** Frames on stream 1, and the error with which that stream is reset. Stream 3 goes on. */
 const streamErrors: [string, Buffer | Buffer[], number][] = [
-  ['WINDOW_UPDATE by nothing', [openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(0))], PROTOCOL_ERROR],
+  [
+    'WINDOW_UPDATE by nothing',
+    [openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(0))],
+    PROTOCOL_ERROR,
+  ],
   [
     'a window that is too large',
     [openCall(1, WAIT), frame(WINDOW_UPDATE, 0, 1, uint32(MAX_WINDOW))],
@@ -140,10 +192,18 @@ const streamErrors: [string, Buffer | Buffer[], number][] = [
   ],
   ['DATA after the end', [callOf(1, WAIT), frame(DATA, 0, 1)], STREAM_CLOSED],
   ['HEADERS after the end', [callOf(1, WAIT), openCall(1, WAIT)], STREAM_CLOSED],
-  ['HEADERS without END_STREAM on an open stream', [openCall(1, WAIT), openCall(1, WAIT)], PROTOCOL_ERROR],
+  [
+    'HEADERS without END_STREAM on an open stream',
+    [openCall(1, WAIT), openCall(1, WAIT)],
+    PROTOCOL_ERROR,
+  ],
   ['less DATA than announced', callOf(1, WAIT, 'abc', ['content-length', '9']), PROTOCOL_ERROR],
   ['more DATA than announced', callOf(1, WAIT, 'abc', ['content-length', '7']), PROTOCOL_ERROR],
-  ['a content-length that is not a number', callOf(1, WAIT, 'abc', ['content-length', '+8']), PROTOCOL_ERROR],
+  [
+    'a content-length that is not a number',
+    callOf(1, WAIT, 'abc', ['content-length', '+8']),
+    PROTOCOL_ERROR,
+  ],
   ['a header in upper case', callOf(1, WAIT, '', ['Key', 'v']), PROTOCOL_ERROR],
   ['a header with a line feed', callOf(1, WAIT, '', ['key', 'a\nb']), PROTOCOL_ERROR],
   ['a header without a name', callOf(1, WAIT, '', ['', 'v']), PROTOCOL_ERROR],
@@ -151,11 +211,19 @@ const streamErrors: [string, Buffer | Buffer[], number][] = [
   ['a pseudo-header in trailers', withTrailers(field(':path', WAIT)), PROTOCOL_ERROR],
   ['an :authority in trailers', withTrailers(field(':authority', 'a')), PROTOCOL_ERROR],
   ['a trailer in upper case', withTrailers(field('Key', 'v')), PROTOCOL_ERROR],
-  ['a connection-specific trailer', withTrailers(field('transfer-encoding', 'chunked')), PROTOCOL_ERROR],
+  [
+    'a connection-specific trailer',
+    withTrailers(field('transfer-encoding', 'chunked')),
+    PROTOCOL_ERROR,
+  ],
   ['a te other than trailers', callOf(1, WAIT, '', ['te', 'gzip']), PROTOCOL_ERROR],
   ['a pseudo-header after other headers', callOf(1, WAIT, '', [':authority', 'a']), PROTOCOL_ERROR],
   ['an unknown pseudo-header', withHeaders(field(':a', 'b'), headersOf(WAIT)), PROTOCOL_ERROR],
-  ['a repeated :path', withHeaders(Buffer.from([0x04]), text(WAIT), headersOf(WAIT)), PROTOCOL_ERROR],
+  [
+    'a repeated :path',
+    withHeaders(Buffer.from([0x04]), text(WAIT), headersOf(WAIT)),
+    PROTOCOL_ERROR,
+  ],
   ['no path', withHeaders(Buffer.from([0x83, 0x86]), field('a', 'b')), PROTOCOL_ERROR],
   ['no scheme', withHeaders(Buffer.from([0x83, 0x04]), text(WAIT)), PROTOCOL_ERROR],
   ['no method', withHeaders(Buffer.from([0x86, 0x04]), text(WAIT)), PROTOCOL_ERROR],
@@ -182,7 +250,11 @@ test('a call beyond the limit is refused and can be retried', async () => {
   const client = await dialOwn();
   client.send(opening, callOf(1, WAIT), callOf(3, WAIT), callOf(5, WAIT));
   assert.equal((await client.outcome(5)).reset, ErrorCode.REFUSED_STREAM);
-  assert.equal(client.frames[0]?.payload.includes(setting(3, 2)), true, 'the limit is not in the SETTINGS');
+  assert.equal(
+    client.frames[0]?.payload.includes(setting(3, 2)),
+    true,
+    'the limit is not in the SETTINGS',
+  );
   own.replies[0]?.(null, nothing);
   await client.outcome(1);
   client.send(callOf(7, ECHO));
@@ -191,7 +263,9 @@ test('a call beyond the limit is refused and can be retried', async () => {
 
 test('no handler has received a request from these connections', () => {
   assert.deepEqual(
-    seen.requests.filter((request) => request.length > 0 && request.toString() !== 'other').map(String),
+    seen.requests
+      .filter((request) => request.length > 0 && request.toString() !== 'other')
+      .map(String),
     [],
   );
 });

@@ -43,7 +43,12 @@ export interface Outcome {
   readonly reset: number | null;
 }
 
-export function frame(type: number, flags = 0, stream = 0, payload: Uint8Array = Buffer.alloc(0)): Buffer {
+export function frame(
+  type: number,
+  flags = 0,
+  stream = 0,
+  payload: Uint8Array = Buffer.alloc(0),
+): Buffer {
   const header = Buffer.alloc(9);
   header.writeUIntBE(payload.length, 0, 3);
   header[3] = type;
@@ -92,8 +97,11 @@ export const opening = Buffer.concat([PREFACE, frame(SETTINGS)]);
 export const largeWindow = frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 31 - 1 - 65_535));
 
 /** The HEADERS frame of a call, without END_STREAM. */
-export const openCall = (stream: number, path: string, ...more: (readonly [string, string])[]): Buffer =>
-  frame(HEADERS, END_HEADERS, stream, headersOf(path, ...more));
+export const openCall = (
+  stream: number,
+  path: string,
+  ...more: (readonly [string, string])[]
+): Buffer => frame(HEADERS, END_HEADERS, stream, headersOf(path, ...more));
 
 /** All frames of a call with one message. */
 export function callOf(
@@ -102,7 +110,10 @@ export function callOf(
   content: Uint8Array | string = '',
   ...more: [string, string][]
 ): Buffer {
-  return Buffer.concat([openCall(stream, path, ...more), frame(DATA, END_STREAM, stream, message(content))]);
+  return Buffer.concat([
+    openCall(stream, path, ...more),
+    frame(DATA, END_STREAM, stream, message(content)),
+  ]);
 }
 
 /** A client that can send any bytes and records all frames that it receives. */
@@ -135,13 +146,18 @@ export class RawClient {
   until(isTrue: () => boolean): Promise<void> {
     return until('the server has sent what the test expects', () => {
       const isDone = isTrue();
-      assert.ok(isDone || !this.isClosed, `the server has closed the connection after ${this.frames.length} frames`);
+      assert.ok(
+        isDone || !this.isClosed,
+        `the server has closed the connection after ${this.frames.length} frames`,
+      );
       return isDone;
     });
   }
 
   of(stream: number, type?: number): Frame[] {
-    return this.frames.filter((one) => one.stream === stream && (type === undefined || one.type === type));
+    return this.frames.filter(
+      (one) => one.stream === stream && (type === undefined || one.type === type),
+    );
   }
 
   /** Waits for the end of the call on the stream and returns its outcome. */
@@ -184,7 +200,9 @@ export class RawClient {
 
   #headersIn(block: Buffer): ReadonlyMap<string, string> {
     const fields = this.#decoder.decode(block, 0, block.length);
-    return new Map(fields.flatMap((name, at) => (at % 2 === 0 ? [[name, fields[at + 1] ?? '']] : [])));
+    return new Map(
+      fields.flatMap((name, at) => (at % 2 === 0 ? [[name, fields[at + 1] ?? '']] : [])),
+    );
   }
 }
 

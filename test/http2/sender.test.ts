@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Outgoing, Sender, type SendingCall } from '../../src/http2/sender.js';
 import { Output, OutputPool } from '../../src/http2/output.js';
 import { ReplyHeaders } from '../../src/http2/reply-headers.js';
+import { type Outgoing, Sender, type SendingCall } from '../../src/http2/sender.js';
 import { heapBytes } from '../api/heap.js';
 import { duplexPair, message } from './raw-client.js';
 
@@ -61,14 +61,22 @@ test('many small messages that the client does not read take little more memory 
   const large = Buffer.alloc(5_000, 'l');
 
   const other = sender.open();
-  const mixed: SendingCall = { id: 3, isStream: true, outgoing: other, onFlushed() {}, onFinished() {} };
+  const mixed: SendingCall = {
+    id: 3,
+    isStream: true,
+    outgoing: other,
+    onFlushed() {},
+    onFinished() {},
+  };
   for (let i = 0; i < 1_000; i++) sender.send(mixed, Buffer.from(`${i} `));
   sender.send(mixed, large);
   sender.send(mixed, Buffer.from('last'));
   const all = Buffer.concat([expected, message(large), message('last')]);
   assert.equal(other.bytes, all.length);
   const taken = Buffer.alloc(all.length);
-  for (let at = 0; at < all.length; at += 777) other.take(Math.min(777, all.length - at), taken, at);
+  for (let at = 0; at < all.length; at += 777) {
+    other.take(Math.min(777, all.length - at), taken, at);
+  }
   assert.deepEqual(taken, all);
   far.destroy();
 });

@@ -1,3 +1,5 @@
+import { statusOf } from '../../src/api/errors.js';
+import type { ClientListenerOptions } from '../../src/api/http/listen.js';
 import type {
   CallContext,
   ServerStream,
@@ -6,12 +8,10 @@ import type {
   UnaryHandler,
   UnaryReply,
 } from '../../src/http2/handlers.js';
-import type { ClientListenerOptions } from '../../src/api/http/listen.js';
+import { GrpcServer, type GrpcServerOptions } from '../../src/http2/server.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { atEnd, MAX_REQUEST_BYTES, serve, type Served } from '../api/server.js';
 import { RawClient } from './raw-client.js';
-import { GrpcServer, type GrpcServerOptions } from '../../src/http2/server.js';
-import { statusOf } from '../../src/api/errors.js';
-import { silentLogger } from '../../src/lib/logger.js';
 
 export const ECHO = '/test.T/Echo';
 export const WAIT = '/test.T/Wait';

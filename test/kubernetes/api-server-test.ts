@@ -35,7 +35,9 @@ export async function testApiServer(
       leader.start();
       await cluster.ready();
       await writers.progress(CHANGES);
-      report(`leader ${leader.name} killed and restarted: ${writers.acknowledged} changes acknowledged so far`);
+      report(
+        `leader ${leader.name} killed and restarted: ${writers.acknowledged} changes acknowledged so far`,
+      );
     }
     const paused = await cluster.leader();
     paused.pause();
@@ -43,7 +45,9 @@ export async function testApiServer(
     paused.resume();
     await cluster.ready();
     await writers.progress(CHANGES);
-    report(`leader ${paused.name} paused and resumed: ${writers.acknowledged} changes acknowledged so far`);
+    report(
+      `leader ${paused.name} paused and resumed: ${writers.acknowledged} changes acknowledged so far`,
+    );
     await writers.stop();
 
     const { states } = await list(server);
@@ -53,7 +57,9 @@ export async function testApiServer(
       `all ${writers.acknowledged} acknowledged changes are there, ${writers.failed} failed, ${states.size} objects are left. ` +
         `A client saw all of them with ${mirror.lists} list(s) and ${mirror.watches} watch(es)`,
     );
-    report(`a consistent list with a selector takes ${(await selectorListMs(server)).toFixed(1)} ms`);
+    report(
+      `a consistent list with a selector takes ${(await selectorListMs(server)).toFixed(1)} ms`,
+    );
     await mirror.stop();
     await server.stop();
     await assertMembersEqual(cluster);
@@ -69,7 +75,10 @@ function useKubectl(server: ApiServer): void {
     metadata: { name: 'web', namespace: 'shop' },
     spec: {
       selector: { matchLabels: { app: 'web' } },
-      template: { metadata: { labels: { app: 'web' } }, spec: { containers: [{ name: 'web', image: 'web:1' }] } },
+      template: {
+        metadata: { labels: { app: 'web' } },
+        spec: { containers: [{ name: 'web', image: 'web:1' }] },
+      },
     },
   };
   const replicas = () => server.kubectl('get deployment web -n shop -o jsonpath={.spec.replicas}');

@@ -1,4 +1,4 @@
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { openSync, readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -52,7 +52,11 @@ export class ApiServer {
   }
 
   /** @param directory for its keys and its log */
-  static async start(program: string, directory: string, endpoints: readonly string[]): Promise<ApiServer> {
+  static async start(
+    program: string,
+    directory: string,
+    endpoints: readonly string[],
+  ): Promise<ApiServer> {
     const server = new ApiServer(program, await freePort(), directory, endpoints);
     const deadline = performance.now() + READY_TIMEOUT_MS;
     for (;;) {
@@ -85,11 +89,16 @@ export class ApiServer {
   open(method: string, path: string, body?: object): Promise<IncomingMessage> {
     const headers = {
       authorization: `Bearer ${this.#token}`,
-      ...(body && { 'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json' }),
+      ...(body && {
+        'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
+      }),
     };
     return new Promise((resolve, reject) => {
       const { port } = this;
-      const call = request({ host: '127.0.0.1', port, method, path, headers, agent: this.#agent }, resolve);
+      const call = request(
+        { host: '127.0.0.1', port, method, path, headers, agent: this.#agent },
+        resolve,
+      );
       call.setTimeout(REQUEST_TIMEOUT_MS, () => call.destroy(new Error('no response')));
       call.once('error', reject).end(body && JSON.stringify(body));
     });
@@ -97,11 +106,19 @@ export class ApiServer {
 
   /** Runs kubectl with the words of `command`, and returns its output. @throws Error if it fails */
   kubectl(command: string, input = ''): string {
-    const access = [`--server=https://127.0.0.1:${this.port}`, '--insecure-skip-tls-verify', `--token=${this.#token}`];
-    const { status, stdout, stderr, error } = spawnSync('kubectl', [...access, ...command.split(' ')], {
-      input,
-      encoding: 'utf8',
-    });
+    const access = [
+      `--server=https://127.0.0.1:${this.port}`,
+      '--insecure-skip-tls-verify',
+      `--token=${this.#token}`,
+    ];
+    const { status, stdout, stderr, error } = spawnSync(
+      'kubectl',
+      [...access, ...command.split(' ')],
+      {
+        input,
+        encoding: 'utf8',
+      },
+    );
     if (status !== 0) throw error ?? new Error(`kubectl ${command} failed: ${stderr}`);
     return stdout;
   }

@@ -1,5 +1,13 @@
 import { execFile, spawn } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,14 +15,20 @@ import { promisify } from 'node:util';
 
 const MODULE = 'k8s.io/kubernetes';
 const STORAGE = 'pkg/storage';
-/** Kubernetes embeds etcd through this package. A package beside the tests replaces it: see embed/embed.go. */
+/**
+ * Kubernetes embeds etcd through this package. A package beside the tests replaces it: see
+ * embed/embed.go.
+ */
 const ETCD = '"go.etcd.io/etcd/server/v3/embed"';
 const TEST_SERVER = `${STORAGE}/etcd3/testserver`;
 
 /** For the storage tests, which use a changed copy of k8s.io/apiserver. */
 const TESTS_MOD = 'storage-tests.mod';
 
-/** A module of Go that builds Kubernetes, and its storage tests, changed so that they start any server. */
+/**
+ * A module of Go that builds Kubernetes, and its storage tests, changed so that they start any
+ * server.
+ */
 export class KubernetesModule {
   private constructor(readonly directory: string) {}
 
@@ -27,7 +41,10 @@ export class KubernetesModule {
     if (!existsSync(join(directory, 'go.mod'))) {
       const { GoMod } = await module.#downloadModule(`${MODULE}@v${version}`);
       const text = goMod(version, readFileSync(GoMod, 'utf8'));
-      writeFileSync(join(directory, TESTS_MOD), text.replace(/(k8s.io\/apiserver => ).*/, '$1./apiserver'));
+      writeFileSync(
+        join(directory, TESTS_MOD),
+        text.replace(/(k8s.io\/apiserver => ).*/, '$1./apiserver'),
+      );
       writeFileSync(join(directory, 'go.mod'), text);
     }
     const apiServer = join(directory, 'apiserver');
@@ -67,16 +84,24 @@ export class KubernetesModule {
   #replaceEtcd(): void {
     const folder = join(this.directory, 'apiserver', TEST_SERVER);
     const file = join(folder, 'test_server.go');
-    const source = readFileSync(file, 'utf8').replace(ETCD, `"k8s.io/apiserver/${TEST_SERVER}/embed"`);
-    if (!source.includes(`${TEST_SERVER}/embed"`))
+    const source = readFileSync(file, 'utf8').replace(
+      ETCD,
+      `"k8s.io/apiserver/${TEST_SERVER}/embed"`,
+    );
+    if (!source.includes(`${TEST_SERVER}/embed"`)) {
       throw new Error(`${file} does not import ${ETCD}: adapt ${import.meta.url}`);
+    }
     writeFileSync(file, source);
     rmSync(join(folder, 'embed'), { recursive: true, force: true });
-    cpSync(fileURLToPath(new URL('embed', import.meta.url)), join(folder, 'embed'), { recursive: true });
+    cpSync(fileURLToPath(new URL('embed', import.meta.url)), join(folder, 'embed'), {
+      recursive: true,
+    });
   }
 
   async #downloadModule(module: string): Promise<{ GoMod: string; Dir: string }> {
-    const { stdout } = await promisify(execFile)('go', ['mod', 'download', '-json', module], { cwd: this.directory });
+    const { stdout } = await promisify(execFile)('go', ['mod', 'download', '-json', module], {
+      cwd: this.directory,
+    });
     return JSON.parse(stdout) as { GoMod: string; Dir: string };
   }
 
@@ -86,7 +111,9 @@ export class KubernetesModule {
       env: { ...process.env, GOFLAGS: '-mod=mod' },
       stdio: ['ignore', 'inherit', 'inherit'],
     });
-    const code = await new Promise((resolve, reject) => child.once('error', reject).once('close', resolve));
+    const code = await new Promise((resolve, reject) =>
+      child.once('error', reject).once('close', resolve),
+    );
     if (code !== 0) throw new Error(`go ${args.join(' ')} failed with exit code ${String(code)}`);
   }
 }
@@ -101,9 +128,14 @@ export interface StorageTests {
 /** Kubernetes 1.37.3 contains version 0.37.3 of its libraries. */
 const stagingVersion = (version: string): string => version.replace(/^1/, 'v0');
 
-/** Kubernetes replaces its libraries by folders of its repository, which its module does not contain. */
+/**
+ * Kubernetes replaces its libraries by folders of its repository, which its module does not
+ * contain.
+ */
 function goMod(version: string, ofKubernetes: string): string {
-  const libraries = [...ofKubernetes.matchAll(/^\t(\S+) => \.\/staging\//gm)].map(([, name = '']) => name);
+  const libraries = [...ofKubernetes.matchAll(/^\t(\S+) => \.\/staging\//gm)].map(
+    ([, name = '']) => name,
+  );
   const replacements = libraries.map((name) => `${name} => ${name} ${stagingVersion(version)}`);
   const goVersion = /^go .*$/m.exec(ofKubernetes)?.[0] ?? '';
   return `module raftkv.test/kubernetes\n\n${goVersion}\n\nrequire ${MODULE} v${version}\n\nreplace (\n\t${replacements.join('\n\t')}\n)\n`;

@@ -21,9 +21,15 @@ interface List {
 
 const ABSENT = 'absent';
 
-/** Clients that create, patch and delete objects all the time, and remember what the API server has acknowledged. */
+/**
+ * Clients that create, patch and delete objects all the time, and remember what the API server has
+ * acknowledged.
+ */
 export class Writers {
-  /** The states in which an object can be, by name. There are several if a request got no clear response. */
+  /**
+   * The states in which an object can be, by name. There are several if a request got no clear
+   * response.
+   */
   readonly #possible = new Map<string, readonly string[]>();
   readonly #running: Promise<void>[] = [];
   #isStopped = false;
@@ -42,7 +48,9 @@ export class Writers {
     const wanted = this.acknowledged + count;
     const deadline = performance.now() + timeoutMs;
     while (this.acknowledged < wanted) {
-      if (performance.now() > deadline) throw new Error(`${wanted - this.acknowledged} of ${count} writes are missing`);
+      if (performance.now() > deadline) {
+        throw new Error(`${wanted - this.acknowledged} of ${count} writes are missing`);
+      }
       await sleep(20);
     }
   }
@@ -54,16 +62,22 @@ export class Writers {
 
   /** Asserts that each object is in a state that the responses allow. @param states by name */
   assertKept(states: ReadonlyMap<string, string>): void {
-    const wrong = [...this.#possible].filter(([name, possible]) => !possible.includes(states.get(name) ?? ABSENT));
+    const wrong = [...this.#possible].filter(
+      ([name, possible]) => !possible.includes(states.get(name) ?? ABSENT),
+    );
     const examples = wrong
       .slice(0, 5)
-      .map(([name, possible]) => `${name}: ${states.get(name)} instead of ${possible.join(' or ')}`);
+      .map(
+        ([name, possible]) => `${name}: ${states.get(name)} instead of ${possible.join(' or ')}`,
+      );
     assert.equal(
       wrong.length,
       0,
       `${wrong.length} of ${this.#possible.size} objects are wrong: ${examples.join(', ')}`,
     );
-    for (const name of states.keys()) assert.ok(this.#possible.has(name), `nobody has created ${name}`);
+    for (const name of states.keys()) {
+      assert.ok(this.#possible.has(name), `nobody has created ${name}`);
+    }
   }
 
   async #write(writer: number): Promise<void> {
@@ -71,14 +85,26 @@ export class Writers {
       const name = `writer-${writer}-${n}`;
       const metadata = { name, labels: { writer: String(writer) } };
       this.#possible.set(name, [ABSENT]);
-      if (!(await this.#change(name, '1', 'POST', PATH, { metadata, data: { step: '1' } }))) continue;
-      if (!(await this.#change(name, '2', 'PATCH', `${PATH}/${name}`, { data: { step: '2' } }))) continue;
+      if (!(await this.#change(name, '1', 'POST', PATH, { metadata, data: { step: '1' } }))) {
+        continue;
+      }
+      if (!(await this.#change(name, '2', 'PATCH', `${PATH}/${name}`, { data: { step: '2' } }))) {
+        continue;
+      }
       if (n % DELETED === 0) await this.#change(name, ABSENT, 'DELETE', `${PATH}/${name}`);
     }
   }
 
-  /** @returns whether the change was acknowledged. If not, nothing else may be done with the object. */
-  async #change(name: string, state: string, method: string, path: string, body?: object): Promise<boolean> {
+  /**
+   * @returns whether the change was acknowledged. If not, nothing else may be done with the object.
+   */
+  async #change(
+    name: string,
+    state: string,
+    method: string,
+    path: string,
+    body?: object,
+  ): Promise<boolean> {
     const before = this.#possible.get(name) ?? [];
     this.#possible.set(name, [...before, state]);
     const reply = await this.server.send(method, path, body);
@@ -94,7 +120,9 @@ export class Writers {
 }
 
 /** Lists all objects in pages, all at the revision of the first. */
-export async function list(server: ApiServer): Promise<{ states: Map<string, string>; resourceVersion: string }> {
+export async function list(
+  server: ApiServer,
+): Promise<{ states: Map<string, string>; resourceVersion: string }> {
   const states = new Map<string, string>();
   for (let next = ''; ;) {
     const reply = await server.send('GET', `${PATH}?limit=${PAGE}&continue=${next}`);
@@ -106,14 +134,17 @@ export async function list(server: ApiServer): Promise<{ states: Map<string, str
       continue;
     }
     const { metadata, items } = JSON.parse(reply.body) as List;
-    for (const item of items)
+    for (const item of items) {
       if (item.metadata.name.startsWith('writer-')) states.set(item.metadata.name, item.data.step);
+    }
     next = metadata.continue ?? '';
     if (next === '') return { states, resourceVersion: metadata.resourceVersion };
   }
 }
 
-/** The median duration of a consistent list with a selector that matches nothing, in milliseconds. */
+/**
+ * The median duration of a consistent list with a selector that matches nothing, in milliseconds.
+ */
 export async function selectorListMs(server: ApiServer, times = 51): Promise<number> {
   const durations: number[] = [];
   for (let i = 0; i < times; i++) {
@@ -132,11 +163,16 @@ interface WatchEvent {
 
 const GONE = 410;
 
-/** Follows all objects like a controller of Kubernetes: lists them, then watches, and watches again when the watch ends. */
+/**
+ * Follows all objects like a controller of Kubernetes: lists them, then watches, and watches again
+ * when the watch ends.
+ */
 export class Mirror {
   states = new Map<string, string>();
   watches = 0;
-  /** How often a watch could not continue where the last one had ended. The first list counts too. */
+  /**
+   * How often a watch could not continue where the last one had ended. The first list counts too.
+   */
   lists = 0;
   /** Events that came out of order. */
   readonly disordered: string[] = [];
@@ -155,7 +191,9 @@ export class Mirror {
     assert.deepEqual(this.disordered, []);
     const differs = () => [...expected].some(([name, state]) => this.states.get(name) !== state);
     while (this.states.size !== expected.size || differs()) {
-      if (performance.now() > deadline) assert.deepEqual(this.states, expected, 'a watch has missed events');
+      if (performance.now() > deadline) {
+        assert.deepEqual(this.states, expected, 'a watch has missed events');
+      }
       await sleep(50);
     }
   }
@@ -199,7 +237,10 @@ export class Mirror {
       this.disordered.push(`${name} at revision ${resourceVersion} after ${this.#resourceVersion}`);
     }
     this.#resourceVersion = resourceVersion;
-    if (type === 'DELETED') this.states.delete(name);
-    else if (type !== 'BOOKMARK' && name.startsWith('writer-')) this.states.set(name, object.data.step);
+    if (type === 'DELETED') {
+      this.states.delete(name);
+    } else if (type !== 'BOOKMARK' && name.startsWith('writer-')) {
+      this.states.set(name, object.data.step);
+    }
   }
 }

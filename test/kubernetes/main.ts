@@ -52,7 +52,11 @@ async function compareStorageTests(name: string): Promise<boolean> {
   const etcd = await runStorageTests(tests, 'etcd', values.run);
   const raftkv = await runStorageTests(tests, RAFTKV, values.run);
   const missingIn = (results: Results) =>
-    etcd.names('pass').filter((test) => raftkv.outcomes.get(test) !== 'pass' && results.outcomes.get(test) !== 'pass');
+    etcd
+      .names('pass')
+      .filter(
+        (test) => raftkv.outcomes.get(test) !== 'pass' && results.outcomes.get(test) !== 'pass',
+      );
   console.log(`\n${name}\n  etcd passes   ${etcd.summary}\n  raftkv passes ${raftkv.summary}`);
   const failed = missingIn(raftkv);
   if (failed.length === 0) return true;
@@ -62,7 +66,9 @@ async function compareStorageTests(name: string): Promise<boolean> {
   const names = new Set(failed.map((test) => test.replace(/\/.*/, '')));
   const repeated = await runStorageTests(tests, RAFTKV, `^(${[...names].join('|')})$`);
   const missing = missingIn(repeated);
-  for (const test of missing) console.log(`\n${test} passes with etcd only:\n${outputOf(repeated, test)}`);
+  for (const test of missing) {
+    console.log(`\n${test} passes with etcd only:\n${outputOf(repeated, test)}`);
+  }
   return missing.length === 0;
 }
 

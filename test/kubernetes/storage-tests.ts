@@ -4,7 +4,9 @@ import type { StorageTests } from './build.js';
 
 type Outcome = 'pass' | 'fail' | 'skip';
 
-/** The outcome and the output of each test, by name. Subtests have names such as `TestList/limit`. */
+/**
+ * The outcome and the output of each test, by name. Subtests have names such as `TestList/limit`.
+ */
 export class Results {
   readonly outcomes = new Map<string, Outcome>();
   readonly output = new Map<string, string>();
@@ -28,7 +30,11 @@ interface TestEvent {
 }
 
 /** @param server the command that starts a server, separated by spaces */
-export async function runStorageTests(tests: StorageTests, server: string, only: string): Promise<Results> {
+export async function runStorageTests(
+  tests: StorageTests,
+  server: string,
+  only: string,
+): Promise<Results> {
   const results = new Results();
   const flags = ['-test.v=test2json', '-test.timeout=30m', `-test.run=${only}`];
   // The group contains the servers, which would outlive tests that panic.
@@ -49,12 +55,18 @@ export async function runStorageTests(tests: StorageTests, server: string, only:
   let rest = '';
   for await (const line of createInterface({ input: child.stdout })) {
     const { Action: action, Test: name, Output: output = '' } = JSON.parse(line) as TestEvent;
-    if (name === undefined) rest += output;
-    else if (action === 'output') results.output.set(name, (results.output.get(name) ?? '') + output);
-    else if (action === 'pass' || action === 'fail' || action === 'skip') results.outcomes.set(name, action);
+    if (name === undefined) {
+      rest += output;
+    } else if (action === 'output') {
+      results.output.set(name, (results.output.get(name) ?? '') + output);
+    } else if (action === 'pass' || action === 'fail' || action === 'skip') {
+      results.outcomes.set(name, action);
+    }
   }
   killGroup();
   process.off('exit', killGroup);
-  if (results.outcomes.size === 0) throw new Error(`the tests of ${tests.name} did not run: ${rest}`);
+  if (results.outcomes.size === 0) {
+    throw new Error(`the tests of ${tests.name} did not run: ${rest}`);
+  }
   return results;
 }

@@ -3,21 +3,29 @@ import { test } from 'node:test';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../src/kv/commands.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
-import { Driver } from './support.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
-  PutRequest,
-  TxnRequest,
-  type RequestOp,
   LeaseGrantRequest,
   LeaseRevokeRequest,
+  PutRequest,
+  type RequestOp,
+  TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { Driver } from './support.js';
 
 const { noSpace, corrupt, none } = AlarmType;
 
-function setAlarm(driver: Driver, action: number, type: number, memberId = 5n, isAutomatic = false): Buffer {
-  return Buffer.from(driver.done(Kind.alarm, encodeAlarmCommand({ action, memberId, type }, isAutomatic)).body);
+function setAlarm(
+  driver: Driver,
+  action: number,
+  type: number,
+  memberId = 5n,
+  isAutomatic = false,
+): Buffer {
+  return Buffer.from(
+    driver.done(Kind.alarm, encodeAlarmCommand({ action, memberId, type }, isAutomatic)).body,
+  );
 }
 
 const put = PutRequest.encode({ key: 'k', value: Buffer.from('v') });
@@ -26,13 +34,22 @@ const grant = LeaseGrantRequest.encode({ TTL: 60, ID: 8n });
 const putting: RequestOp = {
   request: {
     case: 'requestPut',
-    value: { key: 'k', value: Buffer.from('v'), lease: 0n, prevKv: false, ignoreValue: false, ignoreLease: false },
+    value: {
+      key: 'k',
+      value: Buffer.from('v'),
+      lease: 0n,
+      prevKv: false,
+      ignoreValue: false,
+      ignoreLease: false,
+    },
   },
 };
 const deleting: RequestOp = {
   request: { case: 'requestDeleteRange', value: { key: 'k', rangeEnd: '', prevKv: false } },
 };
-const nested: RequestOp = { request: { case: 'requestTxn', value: { compare: [], success: [], failure: [putting] } } };
+const nested: RequestOp = {
+  request: { case: 'requestTxn', value: { compare: [], success: [], failure: [putting] } },
+};
 
 test('an alarm can be activated, listed by type and disarmed, without a new revision', async () => {
   const driver = await Driver.start();
@@ -63,7 +80,10 @@ test('the alarm NOSPACE rejects all puts and grants, but permits deletions and c
   assert.equal(driver.refused(Kind.put, put), 'KV_NO_SPACE');
   assert.equal(driver.refused(Kind.leaseGrant, grant), 'KV_NO_SPACE');
   // As in etcd, puts in the other branch and in nested transactions count too.
-  assert.equal(driver.refused(Kind.txn, TxnRequest.encode({ success: [deleting], failure: [putting] })), 'KV_NO_SPACE');
+  assert.equal(
+    driver.refused(Kind.txn, TxnRequest.encode({ success: [deleting], failure: [putting] })),
+    'KV_NO_SPACE',
+  );
   assert.equal(driver.refused(Kind.txn, TxnRequest.encode({ success: [nested] })), 'KV_NO_SPACE');
   assert.equal(driver.refused(Kind.txn, TxnRequest.encode({ success: [deleting] })), 'done');
   assert.equal(driver.refused(Kind.deleteRange, del), 'done');
@@ -108,6 +128,8 @@ test('alarms survive a restart', async () => {
   await driver.machine.flush();
   const content = driver.machine.contentHash();
   const reopened = await KvStateMachine.open(driver.store.copy());
-  assert.deepEqual(reopened.alarms.list(), [{ type: noSpace, memberId: 2n ** 64n - 1n, isAutomatic: true }]);
+  assert.deepEqual(reopened.alarms.list(), [
+    { type: noSpace, memberId: 2n ** 64n - 1n, isAutomatic: true },
+  ]);
   assert.equal(reopened.contentHash(), content);
 });

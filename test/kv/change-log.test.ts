@@ -4,12 +4,20 @@ import type { Change } from '../../src/kv/change-log.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { loadState, stateWrite } from '../../src/kv/load.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
+import {
+  CompactionRequest,
+  DeleteRangeRequest,
+  PutRequest,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from './support.js';
-import { CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 
 const put = (key: string, value = '') =>
   ({
-    request: { case: 'requestPut', value: PutRequest.decode(PutRequest.encode({ key, value: Buffer.from(value) })) },
+    request: {
+      case: 'requestPut',
+      value: PutRequest.decode(PutRequest.encode({ key, value: Buffer.from(value) })),
+    },
   }) as const;
 
 /** Revision 2 puts a and b, 3 puts a, 4 deletes both, 5 puts and deletes a, 6 puts c. */
@@ -21,7 +29,9 @@ async function sample(): Promise<Driver> {
   const removal = { key: 'a', rangeEnd: '\0', prevKv: false };
   driver.done(
     CommandKind.txn,
-    TxnRequest.encode({ success: [put('a', '3'), { request: { case: 'requestDeleteRange', value: removal } }] }),
+    TxnRequest.encode({
+      success: [put('a', '3'), { request: { case: 'requestDeleteRange', value: removal } }],
+    }),
   );
   driver.put('c', '1');
   return driver;
@@ -74,7 +84,9 @@ for (const compacted of [2, 3, 4, 5, 6]) {
     assert.deepEqual(read(driver, compacted), rest);
     assert.deepEqual(read(await driver.restart(), compacted), rest);
     assert.throws(() => [...driver.machine.changes.at(compacted - 1)], { code: 'KV_COMPACTED' });
-    assert.throws(() => driver.machine.changes.of('a', compacted - 1, 9, 9), { code: 'KV_COMPACTED' });
+    assert.throws(() => driver.machine.changes.of('a', compacted - 1, 9, 9), {
+      code: 'KV_COMPACTED',
+    });
   });
 }
 
@@ -127,6 +139,7 @@ test('changes do not keep the large buffers of the cache in memory', async () =>
   await driver.machine.flush();
   const { changes } = driver.machine;
   const cached = changes.before('a', 3)!;
-  for (const { kv } of [...changes.at(2), ...changes.of('a', 2, 1, 0).changes])
+  for (const { kv } of [...changes.at(2), ...changes.of('a', 2, 1, 0).changes]) {
     assert.notEqual(kv.buffer, cached.buffer);
+  }
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { TRUSTED, type Credentials } from '../../src/kv/auth/permissions.js';
+import { type Credentials, TRUSTED } from '../../src/kv/auth/permissions.js';
 import {
   admitForwardedCommand,
   AuthOperation,
@@ -12,7 +12,10 @@ import {
 } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
-import { AuthUserAddRequest, AuthUserGrantRoleRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  AuthUserAddRequest,
+  AuthUserGrantRoleRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -53,7 +56,13 @@ test('a forwarded command without a user does not administer users and roles whi
     caller: Credentials | null,
     isForwarded = true,
   ) => {
-    const payload = encodeCommand(CommandKind.auth, 1, 1, encodeAuthCommand(operation, request), caller);
+    const payload = encodeCommand(
+      CommandKind.auth,
+      1,
+      1,
+      encodeAuthCommand(operation, request),
+      caller,
+    );
     const outcome = machine.beginApply(
       ++index,
       1,
@@ -65,7 +74,11 @@ test('a forwarded command without a user does not administer users and roles whi
   const add = (name: string) => AuthUserAddRequest.encode({ name, options: { noPassword: true } });
   const grant = (user: string) => AuthUserGrantRoleRequest.encode({ user, role: 'root' });
   for (const user of ['root', 'mallory']) {
-    assert.equal(administer(AuthOperation.userAdd, add(user), TRUSTED), 'done', 'authentication is still disabled');
+    assert.equal(
+      administer(AuthOperation.userAdd, add(user), TRUSTED),
+      'done',
+      'authentication is still disabled',
+    );
   }
   assert.equal(administer(AuthOperation.userGrantRole, grant('root'), null), 'done');
   assert.equal(administer(AuthOperation.enable, Buffer.alloc(0), null), 'done');
@@ -75,7 +88,10 @@ test('a forwarded command without a user does not administer users and roles whi
     administer(AuthOperation.userGrantRole, grant('mallory'), { user: 'mallory', revision: 1 }),
     'KV_PERMISSION_DENIED',
   );
-  assert.equal(administer(AuthOperation.userAdd, add('alice'), { user: 'root', revision: 1 }), 'done');
+  assert.equal(
+    administer(AuthOperation.userAdd, add('alice'), { user: 'root', revision: 1 }),
+    'done',
+  );
   assert.deepEqual(machine.auth.user('mallory')?.roles, []);
 });
 
@@ -95,7 +111,9 @@ test('no committed command stops a member', async () => {
   let index = 0;
   let unknown = 0;
   // Consensus checks membership changes before it appends them.
-  const committed = fc.oneof(command, bytes).filter((payload) => (payload[0] ?? 0) % 0x40 !== CommandKind.changeMember);
+  const committed = fc
+    .oneof(command, bytes)
+    .filter((payload) => (payload[0] ?? 0) % 0x40 !== CommandKind.changeMember);
   fc.assert(
     fc.property(committed, (payload) => {
       try {
@@ -113,7 +131,10 @@ test('no committed command stops a member', async () => {
 
 test('rejects a forwarded membership change: only the leader proposes them', () => {
   const payload = encodeCommand(CommandKind.changeMember, 1, 1, Buffer.alloc(0));
-  assert.throws(() => admitForwardedCommand(payload, 1n), /only the leader itself proposes membership changes/);
+  assert.throws(
+    () => admitForwardedCommand(payload, 1n),
+    /only the leader itself proposes membership changes/,
+  );
 });
 
 test('commands that no service has checked stop no member, and leave data that it can load again', async () => {
@@ -128,6 +149,10 @@ test('commands that no service has checked stop no member, and leave data that i
       if (random.chance(0.2)) await machine.flush();
     }
     await machine.flush();
-    assert.equal((await KvStateMachine.open(store)).contentHash(), machine.contentHash(), `seed ${seed}`);
+    assert.equal(
+      (await KvStateMachine.open(store)).contentHash(),
+      machine.contentHash(),
+      `seed ${seed}`,
+    );
   }
 });

@@ -1,21 +1,45 @@
 import fc from 'fast-check';
-import type { Compare, RangeRequest, RequestOp, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import type {
+  Compare,
+  RangeRequest,
+  RequestOp,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 
 /* Random requests of the service KV, for the comparisons with the reference model and with etcd. */
 
 /** One of several arbitraries, each with its weight. */
-export function weighted<T>(...choices: readonly (readonly [number, fc.Arbitrary<T>])[]): fc.Arbitrary<T> {
+export function weighted<T>(
+  ...choices: readonly (readonly [number, fc.Arbitrary<T>])[]
+): fc.Arbitrary<T> {
   return fc.oneof(...choices.map(([weight, arbitrary]) => ({ weight, arbitrary })));
 }
 
 /** `usual` in nine of ten cases. */
-export const mostly = <T>(usual: T, rare: fc.Arbitrary<T>) => weighted([9, fc.constant(usual)], [1, rare]);
+export const mostly = <T>(usual: T, rare: fc.Arbitrary<T>) =>
+  weighted([9, fc.constant(usual)], [1, rare]);
 export const rarely = mostly<boolean>(false, fc.constant(true));
 
-/** A few keys, so that requests often use the same one. Includes the first and the last possible key, and prefixes of others. */
-export const key = fc.constantFrom<string>('a', 'b', 'c', 'aa', 'ab', 'a\0', '\0', '\xff', '\xff\xff', 'b\xe9');
+/**
+ * A few keys, so that requests often use the same one. Includes the first and the last possible
+ * key, and prefixes of others.
+ */
+export const key = fc.constantFrom<string>(
+  'a',
+  'b',
+  'c',
+  'aa',
+  'ab',
+  'a\0',
+  '\0',
+  '\xff',
+  '\xff\xff',
+  'b\xe9',
+);
 export const rangeEnd = fc.oneof(fc.constant(''), fc.constant('\0'), key);
-const value = fc.constantFrom('', 'x', 'y', 'xx', 'long '.repeat(30)).map((text) => Buffer.from(text));
+const value = fc
+  .constantFrom('', 'x', 'y', 'xx', 'long '.repeat(30))
+  .map((text) => Buffer.from(text));
 /** Most are within the history of a short test. */
 export const revision = weighted<number>(
   [8, fc.nat(20)],
@@ -67,13 +91,23 @@ const operands = [
 /** Result 4 and target 5 do not exist. Some targets do not match their operand. */
 const compare = fc.oneof(
   ...operands.map((targetUnion, target) =>
-    fc.record<Compare>({ result: fc.nat(4), target: mostly(target, fc.nat(5)), key, rangeEnd, targetUnion }),
+    fc.record<Compare>({
+      result: fc.nat(4),
+      target: mostly(target, fc.nat(5)),
+      key,
+      rangeEnd,
+      targetUnion,
+    }),
   ),
 );
 
 function txnOf(request: fc.Arbitrary<RequestOp['request']>): fc.Arbitrary<TxnRequest> {
   const branch = fc.array(fc.record({ request }), { maxLength: 3 });
-  return fc.record({ compare: fc.array(compare, { maxLength: 2 }), success: branch, failure: branch });
+  return fc.record({
+    compare: fc.array(compare, { maxLength: 2 }),
+    success: branch,
+    failure: branch,
+  });
 }
 
 function operation(depth: number): fc.Arbitrary<RequestOp['request']> {
@@ -81,7 +115,9 @@ function operation(depth: number): fc.Arbitrary<RequestOp['request']> {
     [10, choice('requestRange', rangeRequest)],
     [10, choice('requestPut', putRequest)],
     [4, choice('requestDeleteRange', deleteRangeRequest)],
-    depth === 0 ? [1, fc.constant(undefined)] : [4, choice('requestTxn', txnOf(operation(depth - 1)))],
+    depth === 0
+      ? [1, fc.constant(undefined)]
+      : [4, choice('requestTxn', txnOf(operation(depth - 1)))],
   );
 }
 

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { KeySet } from '../../src/kv/key-set.js';
 import { endOf, type KeyRange } from '../../src/kv/key.js';
+import { KeySet } from '../../src/kv/key-set.js';
 
 const KEYS = 'abcdefg\xff';
-const anyRange = fc.record({ key: fc.constantFrom(...KEYS), rangeEnd: fc.constantFrom('', '\0', ...KEYS) });
+const anyRange = fc.record({
+  key: fc.constantFrom(...KEYS),
+  rangeEnd: fc.constantFrom('', '\0', ...KEYS),
+});
 
 test('covers a range exactly if it covers each of its keys', () => {
   const holds = ({ key, rangeEnd }: KeyRange, probe: string) => {

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { STEP_BYTES } from '../../src/kv/steps.js';
 import { joinInSteps, responseWith } from '../../src/kv/wire/responses.js';
-import { RangeRequest_SortOrder as SortOrder, RangeResponse } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  RangeRequest_SortOrder as SortOrder,
+  RangeResponse,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from './support.js';
 
 test('a range of several MiB returns each key once, and obeys limit and order', async () => {
@@ -13,9 +16,17 @@ test('a range of several MiB returns each key once, and obeys limit and order', 
     for (const sortOrder of [SortOrder.NONE, SortOrder.DESCEND]) {
       const { body } = driver.range({ key: 'a', rangeEnd: 'z', limit, sortOrder });
       const { kvs, more, count } = RangeResponse.decode(body);
-      const expected = (sortOrder === SortOrder.NONE ? keys : keys.toReversed()).slice(0, limit || undefined);
-      const found = kvs.map(({ value }) => expected.find((key) => value.equals(Buffer.alloc(400_000, key))));
-      assert.deepEqual({ found, more, count }, { found: expected, more: expected.length < 20, count: 20 });
+      const expected = (sortOrder === SortOrder.NONE ? keys : keys.toReversed()).slice(
+        0,
+        limit || undefined,
+      );
+      const found = kvs.map(({ value }) =>
+        expected.find((key) => value.equals(Buffer.alloc(400_000, key))),
+      );
+      assert.deepEqual(
+        { found, more, count },
+        { found: expected, more: expected.length < 20, count: 20 },
+      );
     }
   }
 });

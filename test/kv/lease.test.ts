@@ -4,9 +4,14 @@ import { CommandKind } from '../../src/kv/commands.js';
 import type { Lease } from '../../src/kv/lease-table.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
-import { Driver } from './support.js';
-import { PutRequest, TxnRequest, LeaseGrantRequest, LeaseRevokeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  LeaseGrantRequest,
+  LeaseRevokeRequest,
+  PutRequest,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
+import { Driver } from './support.js';
 
 const { put: PUT, txn: TXN } = CommandKind;
 const { leaseGrant: GRANT, leaseRevoke: REVOKE, leaseExpire: EXPIRE } = CommandKind;
@@ -21,12 +26,17 @@ function put(driver: Driver, key: string, lease: bigint, more: Partial<PutReques
   driver.done(PUT, PutRequest.encode({ key, value: Buffer.from('v'), lease, ...more }));
 }
 
-function expire(driver: Driver, lease: { id: bigint; grantIndex: number }, term = driver.term): number {
+function expire(
+  driver: Driver,
+  lease: { id: bigint; grantIndex: number },
+  term = driver.term,
+): number {
   const { id, grantIndex } = lease;
   return driver.done(EXPIRE, LeaseExpire.encode({ term, id, grantIndex })).revision;
 }
 
-const keysOf = (driver: Driver, id: bigint) => [...(driver.machine.leases.find(id)?.keys ?? ['no lease'])].sort();
+const keysOf = (driver: Driver, id: bigint) =>
+  [...(driver.machine.leases.find(id)?.keys ?? ['no lease'])].sort();
 
 function liveKeys(driver: Driver): number {
   const { body } = driver.range({ ...emptyRange, ...RANGE_ALL });
@@ -54,8 +64,14 @@ suite('leases in the state machine', () => {
       assert.equal(driver.done(GRANT, LeaseGrantRequest.encode({ ID: id, TTL: 5 })).revision, 1);
       assert.equal(driver.machine.leases.find(id)?.ttlSeconds, 5);
     }
-    assert.equal(driver.refused(GRANT, LeaseGrantRequest.encode({ ID: -1n, TTL: 5 })), 'KV_LEASE_EXISTS');
-    assert.equal(driver.refused(GRANT, LeaseGrantRequest.encode({ ID: 0n, TTL: 5 })), 'KV_LEASE_NOT_FOUND');
+    assert.equal(
+      driver.refused(GRANT, LeaseGrantRequest.encode({ ID: -1n, TTL: 5 })),
+      'KV_LEASE_EXISTS',
+    );
+    assert.equal(
+      driver.refused(GRANT, LeaseGrantRequest.encode({ ID: 0n, TTL: 5 })),
+      'KV_LEASE_NOT_FOUND',
+    );
     const tooLong = LeaseGrantRequest.encode({ ID: 9n, TTL: 9_000_000_001 });
     assert.equal(driver.refused(GRANT, tooLong), 'KV_LEASE_TTL_TOO_LARGE');
     assert.equal(driver.machine.leases.size, 4);
@@ -73,8 +89,14 @@ suite('leases in the state machine', () => {
     const deleted = driver.store.changes().filter(({ main }) => main === revision);
     const keys = deleted.map(({ kv }) => decodeKeyValue(kv).key);
     assert.deepEqual(keys, ['a', 'aa', 'b', '\xff']);
-    assert.equal(driver.refused(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })), 'KV_LEASE_NOT_FOUND');
-    assert.equal(driver.refused(PUT, PutRequest.encode({ key: 'late', lease: 7n })), 'KV_LEASE_NOT_FOUND');
+    assert.equal(
+      driver.refused(REVOKE, LeaseRevokeRequest.encode({ ID: 7n })),
+      'KV_LEASE_NOT_FOUND',
+    );
+    assert.equal(
+      driver.refused(PUT, PutRequest.encode({ key: 'late', lease: 7n })),
+      'KV_LEASE_NOT_FOUND',
+    );
     assert.equal(driver.machine.revision, revision);
   });
 
@@ -89,16 +111,31 @@ suite('leases in the state machine', () => {
       ({
         request: {
           case: 'requestPut',
-          value: { key, value: Buffer.alloc(0), lease, prevKv: false, ignoreValue: false, ignoreLease: false },
+          value: {
+            key,
+            value: Buffer.alloc(0),
+            lease,
+            prevKv: false,
+            ignoreValue: false,
+            ignoreLease: false,
+          },
         },
       }) as const;
-    // The range at a future revision in the nested transaction fails after the other operations were executed.
+    // The range at a future revision in the nested transaction fails after the other operations
+    // were executed.
     const failing = TxnRequest.encode({
       success: [
         putOf('a', 2n),
-        { request: { case: 'requestDeleteRange', value: { key: 'b', rangeEnd: '', prevKv: false } } },
+        {
+          request: { case: 'requestDeleteRange', value: { key: 'b', rangeEnd: '', prevKv: false } },
+        },
         putOf('c', 2n),
-        { request: { case: 'requestPut', value: { ...putOf('b', 0n).request.value, ignoreLease: true } } },
+        {
+          request: {
+            case: 'requestPut',
+            value: { ...putOf('b', 0n).request.value, ignoreLease: true },
+          },
+        },
       ],
     });
     const { appliedIndex, appliedTerm } = driver.machine;
@@ -108,16 +145,21 @@ suite('leases in the state machine', () => {
     assert.equal(driver.refused(TXN, unknown), 'KV_LEASE_NOT_FOUND');
     assert.deepEqual(keysOf(driver, 1n), ['a', 'b']);
     assert.equal(driver.refused(TXN, TxnRequest.encode({ failure: [putOf('d', 5n)] })), 'done');
-    // The hash includes the applied index, so the second state machine needs the same number of failed commands.
+    // The hash includes the applied index, so the second state machine needs the same number of
+    // failed commands.
     const twin = await Driver.start();
     grant(twin, 1n);
     grant(twin, 2n);
     put(twin, 'a', 1n);
     put(twin, 'b', 1n);
-    assert.deepEqual([twin.machine.appliedIndex, twin.machine.appliedTerm], [appliedIndex, appliedTerm]);
+    assert.deepEqual(
+      [twin.machine.appliedIndex, twin.machine.appliedTerm],
+      [appliedIndex, appliedTerm],
+    );
     assert.equal(twin.machine.contentHash(), before);
-    while (twin.machine.appliedIndex < driver.machine.appliedIndex)
+    while (twin.machine.appliedIndex < driver.machine.appliedIndex) {
       twin.machine.applyNoop(twin.machine.appliedIndex + 1, 1);
+    }
     assert.equal(twin.machine.contentHash(), driver.machine.contentHash());
   });
 
@@ -164,7 +206,10 @@ suite('leases in the state machine', () => {
     assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
     assert.deepEqual(keysOf(restarted, -3n), ['a']);
     assert.equal(restarted.machine.leases.find(-3n)?.ttlSeconds, 1000);
-    assert.deepEqual([...restarted.machine.leases.all()].map(({ id }) => id).sort(), [-3n, 5n].sort());
+    assert.deepEqual(
+      [...restarted.machine.leases.all()].map(({ id }) => id).sort(),
+      [-3n, 5n].sort(),
+    );
   });
 
   test('a grant alone counts as a pending change', async () => {

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { loadIndex } from '../../src/kv/load.js';
-import { Driver } from './support.js';
 import { CompactionRequest, DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { Driver } from './support.js';
 
 /** A store with two keys, of which one was deleted and put again, and a compaction. */
 async function sample(): Promise<Driver> {
@@ -26,7 +26,10 @@ test('the index is the same when its keys are sorted in several batches', async 
   await driver.machine.flush();
   for (const batchKeys of [1, 100]) {
     const { index } = await loadIndex(driver.store, batchKeys);
-    assert.deepEqual([index.size, index.liveKeys, index.count('b', 'y'), index.find('a')?.newest], [9, 5, 2, 3]);
+    assert.deepEqual(
+      [index.size, index.liveKeys, index.count('b', 'y'), index.find('a')?.newest],
+      [9, 5, 2, 3],
+    );
   }
 });
 

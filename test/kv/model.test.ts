@@ -38,7 +38,12 @@ class Run {
 
   constructor(public driver: Driver) {}
 
-  apply(kind: CommandKind, request: Buffer, method: string, answer: (model: ReferenceModel) => Answer): void {
+  apply(
+    kind: CommandKind,
+    request: Buffer,
+    method: string,
+    answer: (model: ReferenceModel) => Answer,
+  ): void {
     this.#log.push([kind, request]);
     this.driver.stepKeys = 1;
     this.driver.betweenSteps = () => {
@@ -76,7 +81,9 @@ class Run {
   async crash(): Promise<void> {
     const hash = this.driver.machine.contentHash();
     this.driver = await this.driver.restart(OPTIONS);
-    for (const [kind, request] of this.#log.slice(this.driver.machine.appliedIndex)) this.driver.apply(kind, request);
+    for (const [kind, request] of this.#log.slice(this.driver.machine.appliedIndex)) {
+      this.driver.apply(kind, request);
+    }
     assert.equal(this.driver.machine.contentHash(), hash);
   }
 
@@ -102,15 +109,27 @@ class Run {
     expectAnswer('Range', driver.range(EVERYTHING), model.range(EVERYTHING));
     assert.equal(machine.compactRevision, model.compactRevision);
     assert.deepEqual(
-      new Map(Array.from(machine.leases.all(), ({ id, ttlSeconds, keys }) => [id, [ttlSeconds, ...[...keys].sort()]])),
-      new Map(Array.from(model.leases, ([id, ttlSeconds]) => [id, [ttlSeconds, ...model.keysOf(id)]])),
+      new Map(
+        Array.from(machine.leases.all(), ({ id, ttlSeconds, keys }) => [
+          id,
+          [ttlSeconds, ...[...keys].sort()],
+        ]),
+      ),
+      new Map(
+        Array.from(model.leases, ([id, ttlSeconds]) => [id, [ttlSeconds, ...model.keysOf(id)]]),
+      ),
     );
     const { changes } = machine.changes.of('a', Math.max(1, machine.compactRevision), 100, 10_000);
     assert.ok(changes.every(({ revision }) => revision <= model.revision));
   }
 }
 
-function action<T>(weight: number, name: string, input: fc.Arbitrary<T>, perform: (run: Run, drawn: T) => unknown) {
+function action<T>(
+  weight: number,
+  name: string,
+  input: fc.Arbitrary<T>,
+  perform: (run: Run, drawn: T) => unknown,
+) {
   const bind = (drawn: T) => ({
     perform: (run: Run) => perform(run, drawn),
     toString: () => `\n${name} ${fc.stringify(drawn)}`,
@@ -118,7 +137,10 @@ function action<T>(weight: number, name: string, input: fc.Arbitrary<T>, perform
   return [weight, input.map(bind)] as const;
 }
 
-const grant = fc.record({ ID: any.leaseId, TTL: fc.constantFrom(1, 5, 9_000_000_000, 9_000_000_001) });
+const grant = fc.record({
+  ID: any.leaseId,
+  TTL: fc.constantFrom(1, 5, 9_000_000_000, 9_000_000_001),
+});
 const actions = any.weighted(
   action(20, 'put', any.putRequest, (run, put) =>
     run.apply(CommandKind.put, pb.PutRequest.encode(put), 'Put', (model) => model.put(put)),
@@ -136,7 +158,9 @@ const actions = any.weighted(
   }),
   action(5, 'grant', grant, (run, { ID, TTL }) => {
     const request = pb.LeaseGrantRequest.encode({ ID, TTL });
-    run.apply(CommandKind.leaseGrant, request, 'LeaseGrant', (model) => model.leaseGrant(ID, BigInt(TTL)));
+    run.apply(CommandKind.leaseGrant, request, 'LeaseGrant', (model) =>
+      model.leaseGrant(ID, BigInt(TTL)),
+    );
   }),
   action(1, 'revoke', any.leaseId, (run, ID) => {
     const request = pb.LeaseRevokeRequest.encode({ ID });
@@ -144,7 +168,11 @@ const actions = any.weighted(
   }),
   action(1, 'expire', any.leaseId, (run, id) => {
     const { term, machine } = run.driver;
-    const request = LeaseExpire.encode({ term, id, grantIndex: machine.leases.find(id)?.grantIndex ?? 1 });
+    const request = LeaseExpire.encode({
+      term,
+      id,
+      grantIndex: machine.leases.find(id)?.grantIndex ?? 1,
+    });
     run.apply(CommandKind.leaseExpire, request, 'LeaseRevoke', (model) => model.leaseExpire(id));
   }),
   action(15, 'range', any.rangeRequest, (run, range) =>
@@ -153,7 +181,9 @@ const actions = any.weighted(
   action(4, 'read-only txn', any.readOnlyTxnRequest, (run, txn) =>
     run.read('Txn', () => run.driver.machine.openTxn(txn), run.model.txn(txn)),
   ),
-  action(4, 'compaction step', fc.nat(9), (run, keys) => run.driver.machine.compactionStep(keys + 1)),
+  action(4, 'compaction step', fc.nat(9), (run, keys) =>
+    run.driver.machine.compactionStep(keys + 1),
+  ),
   action(4, 'flush', fc.constant(null), (run) => run.driver.machine.flush()),
   action(2, 'crash', fc.constant(null), (run) => run.crash()),
 );

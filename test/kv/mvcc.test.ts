@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { KeyHistory, KeyIndex } from '../../src/kv/key-index.js';
 import { keyOf } from '../../src/kv/key.js';
+import { KeyHistory, KeyIndex } from '../../src/kv/key-index.js';
 import { LeaseTable } from '../../src/kv/lease-table.js';
 import { FIRST_REVISION, Mvcc, NEVER_COMPACTED } from '../../src/kv/mvcc.js';
-import { StepBudget } from '../../src/kv/steps.js';
 import { decodeChunk, RevisionChunks } from '../../src/kv/revision-chunks.js';
 import { RevisionStore } from '../../src/kv/revision-store.js';
+import { StepBudget } from '../../src/kv/steps.js';
 import { heapBytes } from '../api/heap.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
@@ -19,7 +19,13 @@ function empty(): Mvcc {
     { count: 0, bytes: 0 },
     10_000,
   );
-  return new Mvcc(new KeyIndex(), records, new LeaseTable([], new Map()), FIRST_REVISION, NEVER_COMPACTED);
+  return new Mvcc(
+    new KeyIndex(),
+    records,
+    new LeaseTable([], new Map()),
+    FIRST_REVISION,
+    NEVER_COMPACTED,
+  );
 }
 
 function rollback(mvcc: Mvcc): void {
@@ -55,8 +61,19 @@ test('the index counts any range of many keys', () => {
   mvcc.commit();
   for (const one of mixed.slice(0, KEYS / 8)) mvcc.index.remove(one);
   for (let first = 0; first < KEYS; first += 997) {
-    for (const end of [null, key(first), `${key(first)}~`, key(first + 50), key(first + 9_000), '']) {
-      assert.equal(mvcc.index.count(key(first), end), countByVisits(mvcc, key(first), end), `${first} to ${end}`);
+    for (const end of [
+      null,
+      key(first),
+      `${key(first)}~`,
+      key(first + 50),
+      key(first + 9_000),
+      '',
+    ]) {
+      assert.equal(
+        mvcc.index.count(key(first), end),
+        countByVisits(mvcc, key(first), end),
+        `${first} to ${end}`,
+      );
     }
   }
 });
@@ -78,7 +95,12 @@ test('a rollback restores the previous state completely', () => {
   assert.equal(mvcc.visibleRevision, 3);
   rollback(mvcc);
   assert.deepEqual(
-    { revision: mvcc.revision, count: records.count, pendingBytes: records.pendingBytes, keys: mvcc.index.size },
+    {
+      revision: mvcc.revision,
+      count: records.count,
+      pendingBytes: records.pendingBytes,
+      keys: mvcc.index.size,
+    },
     before,
   );
   assert.equal(mvcc.visibleRevision, 2);
@@ -86,7 +108,9 @@ test('a rollback restores the previous state completely', () => {
   put(mvcc, 'c');
   mvcc.commit();
   assert.deepEqual(
-    Array.from(records.takeBatch().writes, ({ value }) => decodeChunk(value!).map(({ main, sub }) => `${main}.${sub}`)),
+    Array.from(records.takeBatch().writes, ({ value }) =>
+      decodeChunk(value!).map(({ main, sub }) => `${main}.${sub}`),
+    ),
     [['2.0', '3.0']],
   );
 });
@@ -95,8 +119,9 @@ test('estimates the memory of the keys', async () => {
   const mvcc = empty();
   const KEYS = 150_000; // so many that the garbage of earlier tests in this process does not matter
   const putAll = () => {
-    for (let place = 0; place < KEYS; place++)
+    for (let place = 0; place < KEYS; place++) {
       put(mvcc, keyOf(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));
+    }
   };
   const emptyHeap = heapBytes();
   const check = async (what: string) => {
@@ -104,7 +129,10 @@ test('estimates the memory of the keys', async () => {
     mvcc.records.flushed(mvcc.records.takeBatch());
     await Promise.resolve(); // the batch is garbage only after this
     const real = heapBytes() - emptyHeap;
-    assert.ok(Math.abs(mvcc.memoryBytes / real - 1) < 0.25, `${what}: estimated ${mvcc.memoryBytes}, real ${real}`);
+    assert.ok(
+      Math.abs(mvcc.memoryBytes / real - 1) < 0.25,
+      `${what}: estimated ${mvcc.memoryBytes}, real ${real}`,
+    );
   };
   putAll();
   await check('new keys');

@@ -1,8 +1,8 @@
-import { type Key, endOf } from '../../src/kv/key.js';
+import { endOf, type Key } from '../../src/kv/key.js';
 import {
+  type Compare,
   Compare_CompareResult as CompareResult,
   Compare_CompareTarget as CompareTarget,
-  type Compare,
   type DeleteRangeRequest,
   type PutRequest,
   type RangeRequest,
@@ -12,8 +12,8 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 
 /*
- * A simple and slow model of etcd's key space, based on its documentation. It keeps all history in one list, and reads the whole list for
- * each request. It returns message objects for protobufjs.
+ * A simple and slow model of etcd's key space, based on its documentation. It keeps all history in
+ * one list, and reads the whole list for each request. It returns message objects for protobufjs.
  */
 
 interface Change {
@@ -119,8 +119,17 @@ export class ReferenceModel {
     return changes.map(({ key }) => {
       const [previous] = this.#select(key, '', revision - 1);
       const [kv] = this.#select(key, '', revision);
-      const deletion = { type: 'DELETE', kv: { key: Buffer.from(key, 'latin1'), mod_revision: revision } };
-      return { key, event: { ...(kv ? { kv: kvMessage(kv) } : deletion), prev_kv: previous && kvMessage(previous) } };
+      const deletion = {
+        type: 'DELETE',
+        kv: { key: Buffer.from(key, 'latin1'), mod_revision: revision },
+      };
+      return {
+        key,
+        event: {
+          ...(kv ? { kv: kvMessage(kv) } : deletion),
+          prev_kv: previous && kvMessage(previous),
+        },
+      };
     });
   }
 
@@ -172,8 +181,9 @@ export class ReferenceModel {
     for (const { main, key, value, lease } of this.#changes) {
       if (main > revision || key < first || (end !== null && key >= end)) continue;
       const before = state.get(key);
-      if (value === null) state.delete(key);
-      else
+      if (value === null) {
+        state.delete(key);
+      } else {
         state.set(key, {
           key,
           value,
@@ -182,6 +192,7 @@ export class ReferenceModel {
           create: before?.create ?? main,
           version: (before?.version ?? 0) + 1,
         });
+      }
     }
     return [...state.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
   }
@@ -208,11 +219,17 @@ export class ReferenceModel {
       request.maxCreateRevision,
     ].some((bound) => bound !== 0);
     let kvs = all;
-    if (request.limit > 0 && request.sortOrder === 0 && !hasFilter) kvs = kvs.slice(0, request.limit + 1);
+    if (request.limit > 0 && request.sortOrder === 0 && !hasFilter) {
+      kvs = kvs.slice(0, request.limit + 1);
+    }
     if (request.maxModRevision !== 0) kvs = kvs.filter((kv) => kv.mod <= request.maxModRevision);
     if (request.minModRevision !== 0) kvs = kvs.filter((kv) => kv.mod >= request.minModRevision);
-    if (request.maxCreateRevision !== 0) kvs = kvs.filter((kv) => kv.create <= request.maxCreateRevision);
-    if (request.minCreateRevision !== 0) kvs = kvs.filter((kv) => kv.create >= request.minCreateRevision);
+    if (request.maxCreateRevision !== 0) {
+      kvs = kvs.filter((kv) => kv.create <= request.maxCreateRevision);
+    }
+    if (request.minCreateRevision !== 0) {
+      kvs = kvs.filter((kv) => kv.create >= request.minCreateRevision);
+    }
     if (target !== undefined) {
       const sign = request.sortOrder === 2 ? -1 : 1;
       kvs = [...kvs].sort((a, b) => sign * order(a[target], b[target]));
@@ -220,14 +237,20 @@ export class ReferenceModel {
     const more = request.limit > 0 && kvs.length > request.limit;
     if (more) kvs = kvs.slice(0, request.limit);
     const hasLeases = request.sortTarget === SortTarget.VALUE;
-    const keyOnly = (kv: Kv): Kv => ({ ...kv, value: Buffer.alloc(0), lease: hasLeases ? kv.lease : 0n });
+    const keyOnly = (kv: Kv): Kv => ({
+      ...kv,
+      value: Buffer.alloc(0),
+      lease: hasLeases ? kv.lease : 0n,
+    });
     const kvMessages = kvs.map((kv) => kvMessage(request.keysOnly ? keyOnly(kv) : kv));
     return rangeResponse(kvMessages, more, all.length);
   }
 
   #put(request: PutRequest): Message {
     const [previous] = this.#select(request.key, '', this.#visible());
-    if ((request.ignoreValue || request.ignoreLease) && previous === undefined) throw new Refusal('KV_KEY_NOT_FOUND');
+    if ((request.ignoreValue || request.ignoreLease) && previous === undefined) {
+      throw new Refusal('KV_KEY_NOT_FOUND');
+    }
     const value = request.ignoreValue && previous !== undefined ? previous.value : request.value;
     const lease = request.ignoreLease && previous !== undefined ? previous.lease : request.lease;
     this.#change(request.key, value, lease);
@@ -243,13 +266,18 @@ export class ReferenceModel {
     };
   }
 
-  /** Whether the transaction succeeds, followed by the same for each executed nested one, depth first. */
+  /**
+   * Whether the transaction succeeds, followed by the same for each executed nested one, depth
+   * first.
+   */
   #choose(request: TxnRequest): boolean[] {
     const succeeded = request.compare.every((compare) => this.#holds(compare));
     const path = [succeeded];
     for (const operation of succeeded ? request.success : request.failure) {
       if (operation.request === undefined) throw new Refusal('KV_KEY_NOT_FOUND');
-      if (operation.request.case === 'requestTxn') path.push(...this.#choose(operation.request.value));
+      if (operation.request.case === 'requestTxn') {
+        path.push(...this.#choose(operation.request.value));
+      }
     }
     return path;
   }
@@ -258,7 +286,14 @@ export class ReferenceModel {
     const found = this.#select(compare.key, compare.rangeEnd, this.revision);
     if (found.length === 0) {
       if (compare.target === CompareTarget.VALUE) return false;
-      return compareKv(compare, { key: '', create: 0, mod: 0, version: 0, value: Buffer.alloc(0), lease: 0n });
+      return compareKv(compare, {
+        key: '',
+        create: 0,
+        mod: 0,
+        version: 0,
+        value: Buffer.alloc(0),
+        lease: 0n,
+      });
     }
     return found.every((kv) => compareKv(compare, kv));
   }
@@ -285,7 +320,10 @@ export class ReferenceModel {
   }
 
   #runOperation({ request }: RequestOp, path: boolean[]): Message {
-    const withHeader = (message: Message): Message => ({ header: { revision: this.#visible() }, ...message });
+    const withHeader = (message: Message): Message => ({
+      header: { revision: this.#visible() },
+      ...message,
+    });
     switch (request?.case) {
       case 'requestRange':
         return { response_range: withHeader(this.#range(request.value)) };

@@ -3,8 +3,13 @@ import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvError } from '../../src/kv/errors.js';
 import { MAX_TXN_REPLY_BYTES } from '../../src/kv/results.js';
+import {
+  DeleteRangeRequest,
+  PutRequest,
+  type RequestOp,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Driver, get, nested, put, readThrough } from './support.js';
-import { DeleteRangeRequest, PutRequest, TxnRequest, type RequestOp } from '../../src/rpc/generated/etcdserverpb.js';
 
 const MIB = 1024 * 1024;
 const KEYS = 4;
@@ -30,7 +35,10 @@ test('a transaction with a too large response changes nothing, and later command
     [put('x'), ...times(TIMES + 1)],
     [put('x'), nested(times(TIMES)), range],
   ]) {
-    assert.equal(driver.refused(CommandKind.txn, TxnRequest.encode({ success })), 'KV_REPLY_TOO_LARGE');
+    assert.equal(
+      driver.refused(CommandKind.txn, TxnRequest.encode({ success })),
+      'KV_REPLY_TOO_LARGE',
+    );
   }
   assert.equal(driver.machine.revision, revision);
   assert.equal(driver.range({ key: 'x' }).body.length, 0);
@@ -39,7 +47,9 @@ test('a transaction with a too large response changes nothing, and later command
 
 test('deleted values that prev_kv returns count towards the limit', async () => {
   const driver = await filled();
-  const deleting: RequestOp = { request: { case: 'requestDeleteRange', value: { ...ALL, prevKv: true } } };
+  const deleting: RequestOp = {
+    request: { case: 'requestDeleteRange', value: { ...ALL, prevKv: true } },
+  };
   const request = TxnRequest.encode({ success: [...times(TIMES), deleting] });
   assert.equal(driver.refused(CommandKind.txn, request), 'KV_REPLY_TOO_LARGE');
   assert.equal(driver.machine.liveKeys, KEYS);

@@ -13,16 +13,24 @@ import { del, Driver, put } from './support.js';
 function historyOf(driver: Driver): Buffer {
   const { machine } = driver;
   const found: Uint8Array[] = [];
-  for (let revision = Math.max(1, machine.compactRevision); revision <= machine.revision; revision++) {
+  for (
+    let revision = Math.max(1, machine.compactRevision);
+    revision <= machine.revision;
+    revision++
+  ) {
     found.push(driver.range({ key: '\0', rangeEnd: '\0', revision }).body);
-    for (const { key, kv } of machine.changes.at(revision))
+    for (const { key, kv } of machine.changes.at(revision)) {
       found.push(kv, machine.changes.before(key, revision) ?? Buffer.of());
+    }
   }
   return Buffer.concat(found);
 }
 
 test('the history is the same as in memory, across chunks and through flushes, compactions and restarts', async () => {
-  const change = fc.record({ key: fc.nat(30), bytes: fc.constantFrom(null, 0, 1, 1, 100, 100, 900, 3000) });
+  const change = fc.record({
+    key: fc.nat(30),
+    bytes: fc.constantFrom(null, 0, 1, 1, 100, 100, 900, 3000),
+  });
   const step = fc.record({
     changes: fc.uniqueArray(change, { selector: ({ key }) => key, maxLength: 25, size: 'max' }),
     keptRevisions: fc.nat(6),
@@ -30,29 +38,35 @@ test('the history is the same as in memory, across chunks and through flushes, c
     end: fc.constantFrom('nothing', 'begin a flush', 'flush', 'flush', 'restart'),
   });
   const options = { cacheBytes: 5000 };
-  const property = fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 20 }), async (steps) => {
-    const neverFlushed = await Driver.start();
-    let driver = await Driver.start(options);
-    for (const { changes, keptRevisions, compactedKeys, end } of steps) {
-      const { revision } = driver.machine;
-      const success = changes.map(({ key, bytes }) =>
-        bytes === null ? del(`${key}`) : put(`${key}`, { value: Buffer.alloc(bytes, revision) }),
-      );
-      for (const one of [neverFlushed, driver]) {
-        one.done(CommandKind.txn, TxnRequest.encode({ success }));
-        one.apply(CommandKind.compact, CompactionRequest.encode({ revision: revision + 1 - keptRevisions }));
+  const property = fc.asyncProperty(
+    fc.array(step, { minLength: 20, maxLength: 20 }),
+    async (steps) => {
+      const neverFlushed = await Driver.start();
+      let driver = await Driver.start(options);
+      for (const { changes, keptRevisions, compactedKeys, end } of steps) {
+        const { revision } = driver.machine;
+        const success = changes.map(({ key, bytes }) =>
+          bytes === null ? del(`${key}`) : put(`${key}`, { value: Buffer.alloc(bytes, revision) }),
+        );
+        for (const one of [neverFlushed, driver]) {
+          one.done(CommandKind.txn, TxnRequest.encode({ success }));
+          one.apply(
+            CommandKind.compact,
+            CompactionRequest.encode({ revision: revision + 1 - keptRevisions }),
+          );
+        }
+        driver.machine.compactionStep(compactedKeys);
+        if (end === 'begin a flush') void driver.machine.flush();
+        else if (end !== 'nothing') await driver.machine.flush();
+        if (end === 'restart') {
+          const { bytes } = driver.machine;
+          driver = await driver.restart(options);
+          assert.equal(driver.machine.bytes, bytes);
+        }
+        assert.ok(historyOf(driver).equals(historyOf(neverFlushed)));
       }
-      driver.machine.compactionStep(compactedKeys);
-      if (end === 'begin a flush') void driver.machine.flush();
-      else if (end !== 'nothing') await driver.machine.flush();
-      if (end === 'restart') {
-        const { bytes } = driver.machine;
-        driver = await driver.restart(options);
-        assert.equal(driver.machine.bytes, bytes);
-      }
-      assert.ok(historyOf(driver).equals(historyOf(neverFlushed)));
-    }
-  });
+    },
+  );
   await fc.assert(property, { numRuns: 25, unbiased: true });
 });
 
@@ -64,7 +78,9 @@ test('finds a change whenever the write that replaces its chunk takes effect', a
     let pending: KvWrite[] = [];
     const chunks = new RevisionChunks({
       get(table, key) {
-        if (store.gets === readsBefore) for (const write of pending) store.damage(table, write.key, write.value);
+        if (store.gets === readsBefore) {
+          for (const write of pending) store.damage(table, write.key, write.value);
+        }
         return store.get(table, key);
       },
     });
@@ -81,7 +97,10 @@ test('reads neighbours together, and removes large values without reading them',
   const large = [changeOf(4, 5000), changeOf(5, 5000), changeOf(6, 5000)];
   await store.write(chunks.writes([changeOf(2), changeOf(3), ...large], []));
   await store.write(chunks.writes([], large));
-  assert.deepEqual([chunks.find(2, 0), chunks.find(3, 0), chunks.find(4, 0)], [Buffer.of(2), Buffer.of(3), null]);
+  assert.deepEqual(
+    [chunks.find(2, 0), chunks.find(3, 0), chunks.find(4, 0)],
+    [Buffer.of(2), Buffer.of(3), null],
+  );
   assert.deepEqual([store.gets, store.keys('revision').length], [1, 1]);
 });
 

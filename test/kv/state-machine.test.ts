@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AuthOperation, CommandKind } from '../../src/kv/commands.js';
-import { type MemberChange, encodeMemberChange } from '../../src/kv/members.js';
+import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
+import {
+  CompactionRequest,
+  DeleteRangeRequest,
+  RangeRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { MemoryKvStore } from './memory-kv-store.js';
 import { del, Driver, txnOf } from './support.js';
-import { CompactionRequest, DeleteRangeRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 
 const everything = RangeRequest.decode(RangeRequest.encode({ key: '\0', rangeEnd: '\0' }));
 
@@ -49,7 +53,10 @@ test('a flush writes all applied changes together with the applied index', async
   await driver.machine.flush();
   assert.equal(driver.machine.pendingBytes, 0);
   const kept = await driver.restart();
-  assert.deepEqual([kept.machine.appliedIndex, kept.machine.appliedTerm, kept.machine.revision], [1, 1, 2]);
+  assert.deepEqual(
+    [kept.machine.appliedIndex, kept.machine.appliedTerm, kept.machine.revision],
+    [1, 1, 2],
+  );
   assert.equal(kept.machine.contentHash(), driver.machine.contentHash());
 });
 
@@ -167,7 +174,9 @@ test('the hash of an empty store is the same as in etcd', async () => {
 
 test('the hash does not depend on the progress of a compaction', async () => {
   const driver = await Driver.start();
-  for (let round = 0; round < 3; round++) for (const key of ['a', 'b', 'c']) driver.put(key, `${round}`);
+  for (let round = 0; round < 3; round++) {
+    for (const key of ['a', 'b', 'c']) driver.put(key, `${round}`);
+  }
   remove(driver, 'b');
   const { machine } = driver;
   assert.equal(machine.hashKV(0).compactRevision, -1);
@@ -200,7 +209,14 @@ test('members from the bootstrap publish their attributes, and are still there a
   const [one, two] = [2n ** 64n - 1n, 7n];
   const start = { number: 3, id: 5n };
   driver.machine.bootstrapMembers([
-    { id: one, name: '', peerURLs: ['http://one:2380'], clientURLs: [], isLearner: false, commandVersion: 0 },
+    {
+      id: one,
+      name: '',
+      peerURLs: ['http://one:2380'],
+      clientURLs: [],
+      isLearner: false,
+      commandVersion: 0,
+    },
     {
       id: two,
       name: '',
@@ -212,7 +228,10 @@ test('members from the bootstrap publish their attributes, and are still there a
     },
   ]);
   const publish = (id: bigint, name: string): void => {
-    driver.done(CommandKind.publishMember, Member.encode({ id, name, clientURLs: [`http://${name}:2379`], start }));
+    driver.done(
+      CommandKind.publishMember,
+      Member.encode({ id, name, clientURLs: [`http://${name}:2379`], start }),
+    );
   };
   publish(one, 'one');
   publish(99n, 'stranger');
@@ -252,7 +271,8 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   driver.machine.bootstrapMembers([
     { id: one, name: '', peerURLs: ['http://one:2380'], clientURLs: [], isLearner: false },
   ]);
-  const change = (change: MemberChange) => driver.done(CommandKind.changeMember, encodeMemberChange(change));
+  const change = (change: MemberChange) =>
+    driver.done(CommandKind.changeMember, encodeMemberChange(change));
   change({ kind: 'add', id: two, peerURLs: ['http://two:2380'], isLearner: true });
   driver.done(
     CommandKind.publishMember,
@@ -287,7 +307,10 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   assert.deepEqual(machine.members(), expected);
   assert.deepEqual([...machine.removedMembers], [one]);
   assert.equal(machine.contentHash(), driver.machine.contentHash());
-  assert.throws(() => change({ kind: 'add', id: one, peerURLs: [], isLearner: false }), /idRemoved/);
+  assert.throws(
+    () => change({ kind: 'add', id: one, peerURLs: [], isLearner: false }),
+    /idRemoved/,
+  );
 });
 
 test('the command version is the lowest that a member has published, and never decreases', async () => {
@@ -300,7 +323,8 @@ test('the command version is the lowest that a member has published, and never d
     isLearner: false,
   }));
   driver.machine.bootstrapMembers(members);
-  const change = (change: MemberChange) => driver.done(CommandKind.changeMember, encodeMemberChange(change));
+  const change = (change: MemberChange) =>
+    driver.done(CommandKind.changeMember, encodeMemberChange(change));
   const after = (id: bigint, commandVersion: number): number => {
     driver.done(CommandKind.publishMember, Member.encode({ id, commandVersion }));
     return driver.machine.commandVersion;

@@ -2,19 +2,19 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { sortInSteps, StepBudget } from '../../src/kv/steps.js';
-import { bufferBytes } from '../api/heap.js';
-import { del, Driver, get, put, rangeOf, txnOf } from './support.js';
 import {
   CompactionRequest,
-  PutRequest,
   Compare_CompareResult as CompareResult,
   DeleteRangeRequest,
   LeaseGrantRequest,
   LeaseRevokeRequest,
-  TxnRequest,
+  PutRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
+  TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { bufferBytes } from '../api/heap.js';
+import { del, Driver, get, put, rangeOf, txnOf } from './support.js';
 
 const MIB = 1024 * 1024;
 const MANY = 1000;
@@ -52,7 +52,12 @@ test('hashing and sorting a few large values takes several steps', async () => {
   for (let n = 0; n < 12; n++) {
     driver.done(CommandKind.put, PutRequest.encode({ key: `k${n}`, value: Buffer.alloc(MIB, n) }));
   }
-  const byValue = { sortTarget: SortTarget.VALUE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
+  const byValue = {
+    sortTarget: SortTarget.VALUE,
+    sortOrder: SortOrder.DESCEND,
+    limit: 1,
+    keysOnly: true,
+  };
   assert.ok(stepsOf(driver.machine.openHash(0), MANY) >= 3);
   assert.ok(stepsOf(driver.machine.openRange(rangeOf({ ...ALL, ...byValue })), MANY) >= 3);
 });
@@ -61,7 +66,9 @@ test('a transaction does not keep the values by which its finished ranges were s
   const driver = await Driver.start({ cacheBytes: 1024 });
   for (const key of ['k1', 'k2']) driver.put(key, 'v'.repeat(MIB / 2));
   await driver.machine.flush();
-  const success = Array.from({ length: 20 }, () => get('k', { ...ALL, sortTarget: SortTarget.VALUE, keysOnly: true }));
+  const success = Array.from({ length: 20 }, () =>
+    get('k', { ...ALL, sortTarget: SortTarget.VALUE, keysOnly: true }),
+  );
   const steps = stepsOf(driver.machine.openTxn(txnOf({ success })), 1);
   const before = bufferBytes();
   const read = driver.machine.openTxn(txnOf({ success }));
@@ -75,7 +82,9 @@ test('a transaction does not keep the values by which its finished ranges were s
 async function filled(): Promise<Driver> {
   const driver = await Driver.start();
   driver.done(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: 7n, TTL: 60 }));
-  for (let n = 0; n < 100; n++) driver.done(CommandKind.put, PutRequest.encode({ key: `k${n}`, lease: 7n }));
+  for (let n = 0; n < 100; n++) {
+    driver.done(CommandKind.put, PutRequest.encode({ key: `k${n}`, lease: 7n }));
+  }
   return driver;
 }
 
@@ -84,9 +93,19 @@ test('deletions, conditions and rollbacks of many keys take several steps', asyn
   for (const [kind, request, minSteps, keysLeft] of [
     [CommandKind.deleteRange, DeleteRangeRequest.encode(ALL), 10, 0],
     [CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 7n }), 10, 0],
-    [CommandKind.txn, TxnRequest.encode({ compare: [exist, exist], success: [del('k', 'l')] }), 30, 0],
+    [
+      CommandKind.txn,
+      TxnRequest.encode({ compare: [exist, exist], success: [del('k', 'l')] }),
+      30,
+      0,
+    ],
     // The key exists when the puts are checked, but not any more when it is put.
-    [CommandKind.txn, TxnRequest.encode({ success: [del('k', 'l'), put('k1', { ignoreValue: true })] }), 20, 100],
+    [
+      CommandKind.txn,
+      TxnRequest.encode({ success: [del('k', 'l'), put('k1', { ignoreValue: true })] }),
+      20,
+      100,
+    ],
   ] as const) {
     const driver = await filled();
     let steps = 1;

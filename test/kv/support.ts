@@ -1,6 +1,6 @@
+import '@grpc/proto-loader'; // makes google/protobuf/descriptor.proto known to protobufjs
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import '@grpc/proto-loader'; // makes google/protobuf/descriptor.proto known to protobufjs
 import protobuf from 'protobufjs';
 import type { Credentials } from '../../src/kv/auth/permissions.js';
 import { type CommandKind, CommandKind as Kind } from '../../src/kv/commands.js';
@@ -8,7 +8,12 @@ import { KvError } from '../../src/kv/errors.js';
 import type { SteppedRange } from '../../src/kv/range.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { KvStateMachine, type KvStateMachineOptions } from '../../src/kv/state-machine.js';
-import { PutRequest, RangeRequest, type RequestOp, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  PutRequest,
+  RangeRequest,
+  type RequestOp,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
 const protoFolder = resolve(fileURLToPath(import.meta.url), '../../../proto');
@@ -17,7 +22,8 @@ const protoFolder = resolve(fileURLToPath(import.meta.url), '../../../proto');
 export async function loadProtocol(): Promise<(name: string) => protobuf.Type> {
   const root = new protobuf.Root();
   const isOwn = (target: string) => !target.startsWith('google/');
-  root.resolvePath = (_origin, target) => (isOwn(target) ? resolve(protoFolder, target.replace(/^.*\//, '')) : target);
+  root.resolvePath = (_origin, target) =>
+    isOwn(target) ? resolve(protoFolder, target.replace(/^.*\//, '')) : target;
   await root.load('rpc.proto', { keepCase: true });
   return (name) => root.lookupType(name.includes('.') ? name : `etcdserverpb.${name}`);
 }
@@ -46,7 +52,13 @@ export class Driver {
 
   apply(kind: CommandKind, request: Uint8Array): KvResult | KvError {
     const { appliedIndex } = this.machine;
-    const command = { kind, bootId: 1, sequence: appliedIndex, request: Buffer.from(request), caller: this.caller };
+    const command = {
+      kind,
+      bootId: 1,
+      sequence: appliedIndex,
+      request: Buffer.from(request),
+      caller: this.caller,
+    };
     let outcome = this.machine.beginApply(appliedIndex + 1, this.term, command, this.stepKeys);
     while (outcome === null) {
       this.betweenSteps();
@@ -67,7 +79,8 @@ export class Driver {
   }
 
   put(key: string, value: string): number {
-    return this.done(Kind.put, PutRequest.encode({ key, value: Buffer.from(value, 'latin1') })).revision;
+    return this.done(Kind.put, PutRequest.encode({ key, value: Buffer.from(value, 'latin1') }))
+      .revision;
   }
 
   range(request: Partial<RangeRequest>): KvResult {
@@ -94,12 +107,15 @@ export function readThrough(read: SteppedRange, maxKeys = Infinity): KvResult {
 }
 
 /* Requests with the default values of all other fields. */
-export const rangeOf = (fields: Partial<RangeRequest>) => RangeRequest.decode(RangeRequest.encode(fields));
+export const rangeOf = (fields: Partial<RangeRequest>) =>
+  RangeRequest.decode(RangeRequest.encode(fields));
 export const txnOf = (fields: Partial<TxnRequest>) => TxnRequest.decode(TxnRequest.encode(fields));
 
 /* Operations of transactions. */
 export function put(key: string, more: Partial<PutRequest> = {}): RequestOp {
-  return { request: { case: 'requestPut', value: PutRequest.decode(PutRequest.encode({ key, ...more })) } };
+  return {
+    request: { case: 'requestPut', value: PutRequest.decode(PutRequest.encode({ key, ...more })) },
+  };
 }
 
 export function del(key: string, rangeEnd = '', prevKv = false): RequestOp {
@@ -110,6 +126,9 @@ export function get(key: string, more: Partial<RangeRequest> = {}): RequestOp {
   return { request: { case: 'requestRange', value: rangeOf({ key, ...more }) } };
 }
 
-export function nested(success: readonly RequestOp[], failure: readonly RequestOp[] = []): RequestOp {
+export function nested(
+  success: readonly RequestOp[],
+  failure: readonly RequestOp[] = [],
+): RequestOp {
   return { request: { case: 'requestTxn', value: { compare: [], success, failure } } };
 }

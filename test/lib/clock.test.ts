@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import os from 'node:os';
-import { test, type TestContext } from 'node:test';
 import { performance } from 'node:perf_hooks';
-import { SystemClock, TICK_MS, TickClock, BootClock } from '../../src/lib/clock.js';
+import { test, type TestContext } from 'node:test';
+import { BootClock, SystemClock, TICK_MS, TickClock } from '../../src/lib/clock.js';
 
 /** Far longer than any test. */
 const LONG_MS = 3_600_000;
@@ -46,7 +46,8 @@ class StandingClock extends TickClock {
   }
 }
 
-const timers = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
+const timers = (): number =>
+  process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
 
 test('sleeps that end at the same tick share a timer', async () => {
   const clock = new StandingClock();

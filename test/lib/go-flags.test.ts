@@ -6,7 +6,9 @@ test('parses and formats durations like Go', () => {
   assert.equal(parseGoDuration('1h30m'), 5_400_000);
   assert.equal(parseGoDuration('1.5s'), 1500);
   assert.equal(parseGoDuration('0'), 0);
-  for (const wrong of ['', '5', 's', '5 s', '1x', '1s2']) assert.equal(parseGoDuration(wrong), null, wrong);
+  for (const wrong of ['', '5', 's', '5 s', '1x', '1s2']) {
+    assert.equal(parseGoDuration(wrong), null, wrong);
+  }
   assert.equal(formatGoDuration(1.474133), '1.474133ms');
   assert.equal(formatGoDuration(5001.202812), '5.001202812s');
   assert.equal(formatGoDuration(0.5), '500µs');
@@ -56,5 +58,7 @@ test('rejects integers that Go rejects, and those above 2^53', () => {
     '--1',
     '0_',
   ];
-  for (const text of [...none, '9007199254740992', '1\n', '٣']) assert.equal(parseGoInteger(text), null, text);
+  for (const text of [...none, '9007199254740992', '1\n', '٣']) {
+    assert.equal(parseGoInteger(text), null, text);
+  }
 });

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { linkSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect } from 'node:net';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { connect, type AddressInfo } from 'node:net';
-import { createServer } from 'node:net';
 import { test } from 'node:test';
-import { listen, assertCanListen } from '../../src/lib/listener.js';
+import { assertCanListen, listen } from '../../src/lib/listener.js';
 
 const canConnect = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {
@@ -36,7 +36,13 @@ test('errors explain why listening failed, and what to do', async () => {
     listen('http://no-such-host.invalid:0', () => undefined),
     /host name cannot be resolved/,
   );
-  for (const url of ['127.0.0.1:1', 'ftp://127.0.0.1:2380', 'http://127.0.0.1', 'http://a:70000', 'http://a:1/x']) {
+  for (const url of [
+    '127.0.0.1:1',
+    'ftp://127.0.0.1:2380',
+    'http://127.0.0.1',
+    'http://a:70000',
+    'http://a:1/x',
+  ]) {
     await assert.rejects(assertCanListen(url), /expected http:\/\/host:port/);
   }
   holder.close();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LimitedLog } from '../../src/lib/logger.js';
-import { recordingLogger, type LogLine } from './recording-logger.js';
+import { type LogLine, recordingLogger } from './recording-logger.js';
 
 test('logs the first warning of a kind, then one in ten seconds with the number of suppressed ones', () => {
   const lines: LogLine[] = [];

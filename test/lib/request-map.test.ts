@@ -13,7 +13,10 @@ test('iterates in the order of insertion, also over changes that happen meanwhil
   }
   assert.deepEqual(seen, [3, 2, 0]);
   assert.deepEqual([...map.values()], [['v3'], ['v2'], ['v0']]);
-  assert.deepEqual([map.size, map.get(2), map.get(1), map.delete(1)], [3, ['v2'], undefined, false]);
+  assert.deepEqual(
+    [map.size, map.get(2), map.get(1), map.delete(1)],
+    [3, ['v2'], undefined, false],
+  );
 });
 
 test('a collection of the young generation frees deleted values', () => {

@@ -6,10 +6,10 @@ import { MemberError } from '../../src/member/errors.js';
 import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { bufferBytes } from '../api/heap.js';
-import { memberHome, peers, startLeader } from './support.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { bufferBytes } from '../api/heap.js';
 import { until } from '../until.js';
+import { memberHome, peers, startLeader } from './support.js';
 
 test('a member without a leader limits the number of pending writes', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
@@ -20,7 +20,9 @@ test('a member without a leader limits the number of pending writes', async (t) 
     const code = error instanceof MemberError ? error.code : 'none';
     codes.set(code, (codes.get(code) ?? 0) + 1);
   };
-  for (let i = 0; i < MAX_PENDING_WRITES + 1000; i++) member.propose(CommandKind.put, request, {}, count);
+  for (let i = 0; i < MAX_PENDING_WRITES + 1000; i++) {
+    member.propose(CommandKind.put, request, {}, count);
+  }
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok((codes.get('MEMBER_TOO_MANY_REQUESTS') ?? 0) >= 1000, JSON.stringify([...codes]));
   await member.stop();
@@ -48,7 +50,12 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
   const before = bufferBytes();
   for (let i = 1; i <= 100; i++) {
-    member.propose(CommandKind.put, PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) }), {}, () => {});
+    member.propose(
+      CommandKind.put,
+      PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) }),
+      {},
+      () => {},
+    );
     await until('the write is forwarded', () => forwarded >= i);
   }
   const kept = (bufferBytes() - before) / 1024 / 1024;

@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import { VERSION } from '../../src/lib/version.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { PeerRequest, PeerResponse } from '../../src/rpc/generated/raftkv.raft.js';
-import { memberHome } from './support.js';
 import { until } from '../until.js';
+import { memberHome } from './support.js';
 
 test('describes members that respond, do not respond, and do not know the request', async (t) => {
   const other = await (await memberHome(t, [1n])).start();
@@ -14,7 +14,9 @@ test('describes members that respond, do not respond, and do not know the reques
       asked.push(peer);
       if (peer === 3n) return null;
       // An earlier version skips the field of a request that it does not know.
-      const received = PeerRequest.decode(PeerRequest.encode(peer === 2n ? request : { originId: 1n }));
+      const received = PeerRequest.decode(
+        PeerRequest.encode(peer === 2n ? request : { originId: 1n }),
+      );
       const response = await other.member.peerHandler.callPeer(received);
       return response && PeerResponse.decode(PeerResponse.encode(response));
     },

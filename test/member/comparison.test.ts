@@ -3,13 +3,17 @@ import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { checkBeforeStart, type ComparedMember, membersThatDiffer } from '../../src/member/corruption-check.js';
+import {
+  checkBeforeStart,
+  type ComparedMember,
+  membersThatDiffer,
+} from '../../src/member/corruption-check.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
 import type { PeerClient } from '../../src/raft/ports.js';
-import { put, startLeader } from './support.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { ManualClock } from '../manual-clock.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
 import { until } from '../until.js';
+import { put, startLeader } from './support.js';
 
 const differing: readonly (readonly [
   what: string,
@@ -45,7 +49,8 @@ function compared(): ComparedMember {
     logger: silentLogger,
     isStopped: false,
     timeoutMs: 1000,
-    members: () => [1n, 0xa1n].map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
+    members: () =>
+      [1n, 0xa1n].map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
     hashKV: () => Promise.resolve(OWN),
   };
 }
@@ -81,11 +86,19 @@ for (const comparison of [
       if (request?.case !== 'hash' || request.value.revision === 1) return null;
       asked++;
       const own = await member.hashKV(request.value.revision);
-      const hash = memberId === 3n && own.compactRevision >= damagedFrom ? { ...own, hash: own.hash ^ 1 } : own;
+      const hash =
+        memberId === 3n && own.compactRevision >= damagedFrom
+          ? { ...own, hash: own.hash ^ 1 }
+          : own;
       return { memberId, response: { case: 'hash', value: { hash } } };
     };
-    const { member, clock } = await startLeader(t, { comparison }, { peerClient: { callPeer } }, [1n, 2n, 3n]);
-    const corrupt = () => member.maintenance.alarms(AlarmType.corrupt).map(({ memberId }) => memberId);
+    const { member, clock } = await startLeader(t, { comparison }, { peerClient: { callPeer } }, [
+      1n,
+      2n,
+      3n,
+    ]);
+    const corrupt = () =>
+      member.maintenance.alarms(AlarmType.corrupt).map(({ memberId }) => memberId);
     const compact = async () =>
       member.compact(CompactionRequest.encode({ revision: (await put(member, 'key')).revision }));
     await compact();
@@ -113,7 +126,10 @@ test('returns a hash to peers, one at a time, if it has the revision', async (t)
   };
   const { revision } = member;
   const expected = await member.hashKV(revision - 1);
-  assert.deepEqual(await Promise.all([ask(revision - 1), ask(revision - 1)]), [expected, undefined]);
+  assert.deepEqual(await Promise.all([ask(revision - 1), ask(revision - 1)]), [
+    expected,
+    undefined,
+  ]);
   assert.equal(await ask(revision + 1), undefined);
   await member.compact(CompactionRequest.encode({ revision }));
   assert.equal(await ask(revision - 1), undefined);

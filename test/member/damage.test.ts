@@ -1,12 +1,16 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import { isPublished } from '../../src/member/background-tasks.js';
 import type { Member } from '../../src/member/member.js';
-import { CompactionRequest, PutRequest, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  CompactionRequest,
+  PutRequest,
+  RangeRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { changeInTable, zeroFirstFilter } from '../storage/fixtures.js';
 import { until } from '../until.js';
 import { agreeingPeers, put, startLeader, write } from './support.js';
@@ -19,13 +23,18 @@ async function restarted(t: TestContext, ids: bigint[]) {
   await put(first, 'key', FIRST_VALUE);
   await put(first, 'overwritten');
   await put(first, 'overwritten');
-  await Promise.all(Array.from({ length: 50 }, (_, at) => put(first, `other${at}`, Buffer.alloc(200))));
+  await Promise.all(
+    Array.from({ length: 50 }, (_, at) => put(first, `other${at}`, Buffer.alloc(200))),
+  );
   await first.stop();
   const database = join(home.path, 'kv-0');
   /** Whether the damage was on record when the failure was reported. A daemon exits then. */
   const failures: { readonly code: unknown; readonly isRecorded: boolean }[] = [];
   const onFailure = (error: Error) =>
-    failures.push({ code: Reflect.get(error, 'code'), isRecorded: existsSync(join(database, 'DAMAGED')) });
+    failures.push({
+      code: Reflect.get(error, 'code'),
+      isRecorded: existsSync(join(database, 'DAMAGED')),
+    });
   const member = (await home.start(agreeingPeers, {}, { onFailure })).member;
   await until('the start is published', () => isPublished(member));
   const stopsAtDamage = async () => {
@@ -38,13 +47,28 @@ async function restarted(t: TestContext, ids: bigint[]) {
 
 const get = (member: Member) =>
   promised<KvResult>((done) =>
-    member.range(RangeRequest.decode(RangeRequest.encode({ key: 'key', serializable: true })), {}, done),
+    member.range(
+      RangeRequest.decode(RangeRequest.encode({ key: 'key', serializable: true })),
+      {},
+      done,
+    ),
   );
 
 function watchHistory(member: Member): Promise<void> {
-  const request = { key: 'key', rangeEnd: '', startRevision: 2, prevKv: false, noPut: false, noDelete: false };
+  const request = {
+    key: 'key',
+    rangeEnd: '',
+    startRevision: 2,
+    prevKv: false,
+    noPut: false,
+    noDelete: false,
+  };
   return new Promise((resolve, onFailed) => {
-    member.watch(request, { onEvents: () => (resolve(), true), onCompacted: () => resolve(), onFailed });
+    member.watch(request, {
+      onEvents: () => (resolve(), true),
+      onCompacted: () => resolve(),
+      onFailed,
+    });
   });
 }
 
@@ -59,10 +83,12 @@ async function readBackup(member: Member): Promise<void> {
 
 const readers: Record<string, (member: Member) => Promise<unknown>> = {
   'a read': get,
-  'a put with prev_kv': (member) => write(member, CommandKind.put, PutRequest.encode({ key: 'key', prevKv: true })),
+  'a put with prev_kv': (member) =>
+    write(member, CommandKind.put, PutRequest.encode({ key: 'key', prevKv: true })),
   'a watch': watchHistory,
   'a hash': (member) => member.hashKV(0),
-  'a compaction': (member) => member.compact(CompactionRequest.encode({ revision: 10, physical: true })),
+  'a compaction': (member) =>
+    member.compact(CompactionRequest.encode({ revision: 10, physical: true })),
   'a backup': readBackup,
 };
 

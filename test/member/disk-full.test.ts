@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../src/kv/commands.js';
-import type { Member } from '../../src/member/member.js';
-import { put, startLeader, write } from './support.js';
-import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import type { Member } from '../../src/member/member.js';
+import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
+import { put, startLeader, write } from './support.js';
 
 const MIB = 1024 * 1024;
 
@@ -23,7 +23,8 @@ test('rejects puts while the disk is almost full, but serves reads and deletions
   await member.linearizableRead();
   await write(member, Kind.deleteRange, DeleteRangeRequest.encode({ key: 'key' }));
 
-  // Slightly more space does not clear the alarm. Otherwise each merged file would raise or clear it.
+  // Slightly more space does not clear the alarm. Otherwise each merged file would raise or clear
+  // it.
   disk.freeBytes = 70 * MIB;
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
   assert.ok(isAlarmed(member));
@@ -38,7 +39,10 @@ test('only a few rejected writes wait until the alarm is raised', async (t) => {
   const { member, disk } = await startLeader(t, { leastFreeBytes: 64 * MIB });
   disk.writes = 'wait';
   disk.freeBytes = 63 * MIB;
-  await until('the disk is low', () => member.maintenance.disk.isLow && member.maintenance.disk.isNeeded);
+  await until(
+    'the disk is low',
+    () => member.maintenance.disk.isLow && member.maintenance.disk.isNeeded,
+  );
   let waiting = 100;
   const puts = Array.from({ length: waiting }, () => put(member, 'key').finally(() => waiting--));
   const rejected = Promise.all(puts.map((one) => assert.rejects(one, { code: 'KV_NO_SPACE' })));
@@ -54,7 +58,9 @@ test('rejects writes that could fill the disk before its free space is measured 
   const { member, disk, clock } = await startLeader(t, { leastFreeBytes: 64 * MIB });
   disk.freeBytes = 71 * MIB;
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
-  const outcomes = await Promise.allSettled(Array.from({ length: 10 }, () => put(member, 'key', Buffer.alloc(MIB))));
+  const outcomes = await Promise.allSettled(
+    Array.from({ length: 10 }, () => put(member, 'key', Buffer.alloc(MIB))),
+  );
   assert.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 2);
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
   await put(member, 'key');
@@ -68,5 +74,8 @@ test('a member whose disk fails stops, acknowledges no more writes, and reports 
   await assert.rejects(put(member, 'key'), { code: 'MEMBER_STOPPED' });
   disk.writes = 'succeed';
   await assert.rejects(put(member, 'key'), { code: 'MEMBER_STOPPED' });
-  assert.match(failures.map(({ message }) => message).join(), /^the log cannot be saved: EIO: i\/o error$/);
+  assert.match(
+    failures.map(({ message }) => message).join(),
+    /^the log cannot be saved: EIO: i\/o error$/,
+  );
 });

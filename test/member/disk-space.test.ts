@@ -2,23 +2,29 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../src/kv/commands.js';
-import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { isPublished } from '../../src/member/background-tasks.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
 import type { Member } from '../../src/member/member.js';
 import type { MemberId } from '../../src/raft/messages.js';
 import type { PeerClient, Transport } from '../../src/raft/ports.js';
-import { memberHome, type Started, put, write } from './support.js';
-import { isPublished } from '../../src/member/background-tasks.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
+import { memberHome, put, type Started, write } from './support.js';
 
 const MIB = 1024 * 1024;
 const IDS = [1n, 2n, 3n];
 const RESERVE_BYTES = 128 * MIB;
 
-/** Three members in this process whose disks a test can fill. They reach each other unless one has stopped. */
+/**
+ * Three members in this process whose disks a test can fill. They reach each other unless one has
+ * stopped.
+ */
 async function startCluster(t: TestContext): Promise<readonly Started[]> {
   const members = new Map<MemberId, Member>();
-  const call = async <T>(peer: MemberId, ask: (handler: Member['peerHandler']) => Promise<T>): Promise<T | null> => {
+  const call = async <T>(
+    peer: MemberId,
+    ask: (handler: Member['peerHandler']) => Promise<T>,
+  ): Promise<T | null> => {
     const member = members.get(peer);
     return member === undefined || member.isStopped ? null : ask(member.peerHandler);
   };
@@ -32,7 +38,9 @@ async function startCluster(t: TestContext): Promise<readonly Started[]> {
     forwardRequest: (peer, args) => call(peer, (to) => to.forwardRequest(args)),
     isDown: () => Promise.resolve(false),
   };
-  const peerClient: PeerClient = { callPeer: (peer, request) => call(peer, (to) => to.callPeer(request)) };
+  const peerClient: PeerClient = {
+    callPeer: (peer, request) => call(peer, (to) => to.callPeer(request)),
+  };
   const started: Started[] = [];
   for (const memberId of IDS) {
     const home = await memberHome(t, IDS);
@@ -51,7 +59,8 @@ const leaderOf = (cluster: readonly Started[]): Started => {
   return found;
 };
 
-const alarmsOf = ({ member }: Started) => member.maintenance.alarms(AlarmType.noSpace).map(({ memberId }) => memberId);
+const alarmsOf = ({ member }: Started) =>
+  member.maintenance.alarms(AlarmType.noSpace).map(({ memberId }) => memberId);
 
 test('a member whose disk is almost full continues while it has some space left', async (t) => {
   const cluster = await startCluster(t);

@@ -15,7 +15,13 @@ import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
 
 const OLD = 0xccn;
 const NEW = 0xddn;
-const record = (id: bigint) => ({ id, name: '', peerURLs: [`http://m${id}:1`], clientURLs: [], isLearner: false });
+const record = (id: bigint) => ({
+  id,
+  name: '',
+  peerURLs: [`http://m${id}:1`],
+  clientURLs: [],
+  isLearner: false,
+});
 const options = (clusterId: bigint) => ({
   memberId: 1n,
   clusterId,
@@ -27,8 +33,14 @@ const options = (clusterId: bigint) => ({
 });
 const ask = (newClusterId = NEW) => ({ newClusterId, bootId: 7 });
 
-/** The disk of member 1 of 1, 2 and 3, with three entries of term 5; the last may be another configuration. */
-async function withMember(body: (disk: Disk) => Promise<void>, configuration?: Configuration): Promise<void> {
+/**
+ * The disk of member 1 of 1, 2 and 3, with three entries of term 5; the last may be another
+ * configuration.
+ */
+async function withMember(
+  body: (disk: Disk) => Promise<void>,
+  configuration?: Configuration,
+): Promise<void> {
   const disk = new RecordingDisk(await temporaryDirectory());
   try {
     const member = await openMemberDisk(options(OLD), disk);
@@ -64,7 +76,13 @@ const ALONE: Configuration = { voters: [1n], learners: [] };
 test('keeps the log, appends the removal of the other members, and changes the cluster id', async () => {
   await withMember(async (disk) => {
     const forced = await forceNewCluster(disk, ask());
-    assert.deepEqual(forced, { kind: 'done', memberId: 1n, clusterId: NEW, formerClusterId: OLD, left: [2n, 3n] });
+    assert.deepEqual(forced, {
+      kind: 'done',
+      memberId: 1n,
+      clusterId: NEW,
+      formerClusterId: OLD,
+      left: [2n, 3n],
+    });
     assert.deepEqual(await logOf(disk, NEW), {
       hardState: { currentTerm: 7, votedFor: 1n },
       configuration: ALONE,
@@ -87,7 +105,10 @@ test('uses the last configuration in the log, committed or not, including learne
     async (disk) => {
       await forceNewCluster(disk, ask());
       const { configuration, changes } = await logOf(disk, NEW);
-      assert.deepEqual([configuration, changes], [ALONE, ['7 promote 1', '7 remove 2', '7 remove 3']]);
+      assert.deepEqual(
+        [configuration, changes],
+        [ALONE, ['7 promote 1', '7 remove 2', '7 remove 3']],
+      );
     },
     { voters: [2n, 3n], learners: [1n] },
   );
@@ -97,7 +118,11 @@ test('runs once; after an interruption it starts again with the same cluster id'
   await withMember(async (disk) => {
     const marker = await readMemberMarker(disk);
     assert.ok(marker);
-    await writeMemberMarker(disk, { ...marker, clusterId: NEW, forced: { formerClusterId: OLD, stage: 'begun' } });
+    await writeMemberMarker(disk, {
+      ...marker,
+      clusterId: NEW,
+      forced: { formerClusterId: OLD, stage: 'begun' },
+    });
     const forced = await forceNewCluster(disk, ask(0xeen));
     assert.deepEqual([forced.kind, forced.clusterId, forced.formerClusterId], ['done', NEW, OLD]);
     const after = await logOf(disk, NEW);

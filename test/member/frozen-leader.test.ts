@@ -38,23 +38,45 @@ for (const [name, request] of Object.entries(REQUESTS)) {
           response:
             asked?.case === 'leaseTimes'
               ? { case: 'leaseTimes', value: { ttlSeconds: [5] } }
-              : { case: 'memberChange', value: { result: { case: 'refusal', value: 'MEMBER_NOT_FOUND' } } },
+              : {
+                  case: 'memberChange',
+                  value: { result: { case: 'refusal', value: 'MEMBER_NOT_FOUND' } },
+                },
         })),
       forwardProposals: (peer, { term, proposals }) =>
         unlessFrozen(peer, () => {
           const { log } = member.node.raft;
           const { lastIndex: prevLogIndex, lastTerm: prevLogTerm } = log;
-          const entries = proposals.map((payload, position) => makeEntry(prevLogIndex + 1 + position, term, payload));
-          puts += proposals.filter((payload) => decodeCommand(payload).kind === CommandKind.put).length;
-          const position = { prevLogIndex, prevLogTerm, leaderCommit: prevLogIndex + entries.length };
-          void member.peerHandler.appendEntries({ term, leaderId: NEXT, entries, round: 0, ...position });
+          const entries = proposals.map((payload, position) =>
+            makeEntry(prevLogIndex + 1 + position, term, payload),
+          );
+          puts += proposals.filter(
+            (payload) => decodeCommand(payload).kind === CommandKind.put,
+          ).length;
+          const position = {
+            prevLogIndex,
+            prevLogTerm,
+            leaderCommit: prevLogIndex + entries.length,
+          };
+          void member.peerHandler.appendEntries({
+            term,
+            leaderId: NEXT,
+            entries,
+            round: 0,
+            ...position,
+          });
           return { term, firstIndex: prevLogIndex + 1, notLeader: false };
         }),
     });
     let puts = 0;
-    const { member } = await (await memberHome(t, [1n, FROZEN, NEXT])).start(transport, LONG_ELECTION_TIMEOUT);
+    const { member } = await (
+      await memberHome(t, [1n, FROZEN, NEXT])
+    ).start(transport, LONG_ELECTION_TIMEOUT);
     await lead(member, FROZEN, 1, 1);
-    await until('the member has asked for a read index, to publish its start', () => unanswered === 1);
+    await until(
+      'the member has asked for a read index, to publish its start',
+      () => unanswered === 1,
+    );
 
     const outcome = request.start(member).then(
       () => 'done',

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
-import { KeySpace } from '../../src/member/member-disk.js';
 import type { Member } from '../../src/member/member.js';
+import { KeySpace } from '../../src/member/member-disk.js';
 import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { settle } from '../manual-clock.js';
@@ -27,8 +27,15 @@ async function leaderWithKeys(t: TestContext): Promise<Member> {
 
 /** Sends a snapshot of `leader` to `follower`. Resolves when it is installed. */
 async function install(leader: Member, follower: Member): Promise<void> {
-  const snapshot = await leader.applier.openSnapshot((index) => leader.node.raft.log.configurationAt(index));
-  const transfer = { term: leader.term, leaderId: LEADER, snapshot: snapshot.marker, transferId: 1 };
+  const snapshot = await leader.applier.openSnapshot((index) =>
+    leader.node.raft.log.configurationAt(index),
+  );
+  const transfer = {
+    term: leader.term,
+    leaderId: LEADER,
+    snapshot: snapshot.marker,
+    transferId: 1,
+  };
   let offset = 0;
   for (let data = await snapshot.nextChunk(); data;) {
     const next = await snapshot.nextChunk();
@@ -42,19 +49,30 @@ async function install(leader: Member, follower: Member): Promise<void> {
 
 test('a watch that needs history during the installation of a snapshot waits for the new data', async (t) => {
   const leader = await leaderWithKeys(t);
-  const { member, failures } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
+  const { member, failures } = await (
+    await memberHome(t, CLUSTER)
+  ).start(peers(), LONG_ELECTION_TIMEOUT);
   const { log } = leader.node.raft;
-  for (let index = 1; member.revision < 2; index++) await lead(member, LEADER, 1, index, log.at(index).payload);
+  for (let index = 1; member.revision < 2; index++) {
+    await lead(member, LEADER, 1, index, log.at(index).payload);
+  }
 
   const listener = new RecordingListener();
-  const loading = t.mock.method(KeySpace.prototype, 'loadSnapshot', async function (this: KeySpace) {
-    member.watch(watchOf({ key: 'a', rangeEnd: 'z', startRevision: 2 }), listener);
-    await settle();
-    loading.mock.restore();
-    return this.loadSnapshot();
-  });
+  const loading = t.mock.method(
+    KeySpace.prototype,
+    'loadSnapshot',
+    async function (this: KeySpace) {
+      member.watch(watchOf({ key: 'a', rangeEnd: 'z', startRevision: 2 }), listener);
+      await settle();
+      loading.mock.restore();
+      return this.loadSnapshot();
+    },
+  );
   await install(leader, member);
-  await until('the watch has its events', () => listener.received.length === 2 || listener.failure !== null);
+  await until(
+    'the watch has its events',
+    () => listener.received.length === 2 || listener.failure !== null,
+  );
   assert.deepEqual([listener.take(), listener.failure, failures], ['2+a 3+b', null, []]);
 });
 
@@ -86,7 +104,9 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
   const leader = await leaderWithKeys(t);
   const lasting = await leader.leaseGrant(1_000, 1n);
   const old = await leader.leaseGrant(100, 2n);
-  const { member, clock } = await (await memberHome(t, CLUSTER)).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
+  const { member, clock } = await (
+    await memberHome(t, CLUSTER)
+  ).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
   await install(leader, member);
   startElection(member.node.raft);
   // The leader starts the time of the leases that it has, at the latest for this request.

@@ -4,9 +4,9 @@ import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { PendingProposals } from '../../src/member/proposals.js';
-import type { KeySpace } from '../../src/member/member-disk.js';
 import { Applier } from '../../src/member/applier.js';
+import type { KeySpace } from '../../src/member/member-disk.js';
+import { PendingProposals } from '../../src/member/proposals.js';
 import { WatchHub } from '../../src/member/watches/hub.js';
 import type { Entry } from '../../src/raft/messages.js';
 import { DeleteRangeRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -35,7 +35,14 @@ async function start() {
   const options = { tuning: { applyStepKeys: 1 } };
   const ports = { clock, logger: silentLogger };
   const events = { onMembers() {}, onCommandVersion() {} };
-  const state = new Applier({ kv } as KeySpace, new PendingProposals(1), new WatchHub(kv), options, ports, events);
+  const state = new Applier(
+    { kv } as KeySpace,
+    new PendingProposals(1),
+    new WatchHub(kv),
+    options,
+    ports,
+    events,
+  );
   const { waiters } = state;
   let index = 0;
   const entry = (kind: CommandKind, request: Buffer): Entry => ({
@@ -45,7 +52,8 @@ async function start() {
     configuration: null,
     record: Buffer.alloc(0),
   });
-  const put = (n: number) => entry(CommandKind.put, PutRequest.encode({ key: `k${n}`, value: Buffer.from('value') }));
+  const put = (n: number) =>
+    entry(CommandKind.put, PutRequest.encode({ key: `k${n}`, value: Buffer.from('value') }));
   const deleteAll = (prevKv = false) =>
     entry(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'k', rangeEnd: 'l', prevKv }));
   await state.apply(Array.from({ length: KEYS }, (_, n) => put(n)));

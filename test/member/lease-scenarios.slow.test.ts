@@ -5,16 +5,23 @@ import { type LeaseGranted, promised } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases.js';
 import type { Member } from '../../src/member/member.js';
+import {
+  LeaseLeasesResponse,
+  LeaseTimeToLiveResponse,
+  PutRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
+import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Host } from '../simulation/cluster.js';
 import { Simulation } from '../simulation/simulation.js';
-import { LeaseLeasesResponse, LeaseTimeToLiveResponse, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 
 /** Real members on virtual time. */
 class World {
   private constructor(readonly sim: Simulation) {}
 
-  static async start(seed: number, raft: Partial<Simulation['profile']['raft']> = {}): Promise<World> {
+  static async start(
+    seed: number,
+    raft: Partial<Simulation['profile']['raft']> = {},
+  ): Promise<World> {
     const { profile } = Simulation.scripted({ seed });
     const sim = Simulation.scripted({ seed, profile: { raft: { ...profile.raft, ...raft } } });
     const world = new World(sim);
@@ -55,7 +62,9 @@ class World {
 
   async put(machine: Host, key: string, lease: bigint): Promise<void> {
     const request = PutRequest.encode({ key, value: Buffer.from('v'), lease });
-    await this.do(promised((done) => this.member(machine).propose(CommandKind.put, request, {}, done)));
+    await this.do(
+      promised((done) => this.member(machine).propose(CommandKind.put, request, {}, done)),
+    );
   }
 
   /** The TTL that a renewal is answered with. */
@@ -75,7 +84,9 @@ class World {
 
   /** Whether the lease is there, on each running member. */
   known(id: bigint): boolean[] {
-    return this.sim.cluster.running.map((machine) => this.member(machine).applier.kv.leases.find(id) !== undefined);
+    return this.sim.cluster.running.map(
+      (machine) => this.member(machine).applier.kv.leases.find(id) !== undefined,
+    );
   }
 
   isGone(id: bigint): boolean {
@@ -106,11 +117,17 @@ suite('leases of a cluster', () => {
       const { id, ttlSeconds } = await world.grant(world.follower, 5);
       const grantedAt = world.nowMs;
       await world.put(world.follower, 'k', id);
-      await world.sim.until('its beginning on every member', () => !world.known(id).includes(false));
+      await world.sim.until(
+        'its beginning on every member',
+        () => !world.known(id).includes(false),
+      );
       await world.sim.until('its end on some member', () => world.known(id).includes(false));
       assert.ok(world.nowMs >= askedAt + 1000 * ttlSeconds, 'never early');
       await world.sim.until('its end', () => world.isGone(id));
-      assert.ok(world.nowMs <= grantedAt + 1000 * ttlSeconds + 500, `${world.nowMs - grantedAt} ms`);
+      assert.ok(
+        world.nowMs <= grantedAt + 1000 * ttlSeconds + 500,
+        `${world.nowMs - grantedAt} ms`,
+      );
       await world.sim.settle();
     }
   });
@@ -150,11 +167,15 @@ suite('leases of a cluster', () => {
 
   test('raises a TTL to 1.5 election timeouts, and limits it as etcd does', async () => {
     const world = await World.start(1, { electionTimeoutMs: 1000, heartbeatIntervalMs: 100 });
-    for (const asked of [-5, 0, 1, 2]) assert.equal((await world.grant(world.leader, asked)).ttlSeconds, 2);
+    for (const asked of [-5, 0, 1, 2]) {
+      assert.equal((await world.grant(world.leader, asked)).ttlSeconds, 2);
+    }
     assert.equal((await world.grant(world.leader, 3)).ttlSeconds, 3);
     const { ttlSeconds, id } = await world.grant(world.leader, 9_000_000_000, -(2n ** 63n));
     assert.deepEqual([ttlSeconds, id], [9_000_000_000, -(2n ** 63n)]);
-    await assert.rejects(world.grant(world.leader, 9_000_000_001), { code: 'KV_LEASE_TTL_TOO_LARGE' });
+    await assert.rejects(world.grant(world.leader, 9_000_000_001), {
+      code: 'KV_LEASE_TTL_TOO_LARGE',
+    });
     await assert.rejects(world.grant(world.leader, 5, id), { code: 'KV_LEASE_EXISTS' });
   });
 
@@ -178,7 +199,11 @@ suite('leases of a cluster', () => {
     assert.notEqual(world.leader, former);
     for (const machine of world.sim.members) {
       const request = LeaseExpire.encode({ term, id, grantIndex });
-      await world.do(promised((done) => world.member(machine).propose(CommandKind.leaseExpire, request, {}, done)));
+      await world.do(
+        promised((done) =>
+          world.member(machine).propose(CommandKind.leaseExpire, request, {}, done),
+        ),
+      );
     }
     assert.deepEqual(world.known(id), [true, true, true]);
   });
@@ -276,7 +301,10 @@ suite('leases of a cluster', () => {
     assert.equal((await world.timeToLive(behind, id, true)).keys.length, 4);
     assert.equal(await world.keepAlive(behind, id), 20);
     await world.do(world.member(world.leader).transferLeadership(world.member(behind).memberId));
-    await world.sim.until('the member that was behind to lead', () => world.sim.cluster.leader === behind);
+    await world.sim.until(
+      'the member that was behind to lead',
+      () => world.sim.cluster.leader === behind,
+    );
     await world.sim.pass(500);
     const remaining = await world.remaining(id);
     assert.ok(remaining >= 18, `${remaining} s remain`);
@@ -288,7 +316,9 @@ suite('leases of a cluster', () => {
     const world = await World.start(9);
     const member = world.member(world.leader);
     let granted = 0;
-    for (let count = 1n; count <= 2500n; count++) void member.leaseGrant(3, count).then(() => granted++);
+    for (let count = 1n; count <= 2500n; count++) {
+      void member.leaseGrant(3, count).then(() => granted++);
+    }
     await world.sim.until('all grants', () => granted === 2500);
     const before = world.nowMs;
     await world.sim.until('the first end', () => member.applier.kv.leases.size < 2500);
@@ -302,9 +332,13 @@ suite('leases of a cluster', () => {
   test('lease requests time out with an error while the cluster has no leader', async () => {
     const world = await World.start(10);
     const alone = world.follower;
-    for (const machine of world.sim.members) if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
+    for (const machine of world.sim.members) {
+      if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
+    }
     const begunAt = world.nowMs;
-    await assert.rejects(world.do(world.member(alone).leaseTimeToLive(1n, false)), { code: 'MEMBER_NO_LEADER' });
+    await assert.rejects(world.do(world.member(alone).leaseTimeToLive(1n, false)), {
+      code: 'MEMBER_NO_LEADER',
+    });
     const waitedMs = world.nowMs - begunAt;
     assert.ok(waitedMs >= 5_600 && waitedMs <= 6_000, `${waitedMs} ms`);
     await assert.rejects(world.do(world.member(alone).leaseKeepAlive(1n, { remainingMs: 500 })), {
@@ -320,8 +354,12 @@ suite('leases of a cluster', () => {
     world.sim.isolate(former);
     await world.sim.electAny({ except: former });
     await world.sim.pass(10_000);
-    // The others have ended it. Cut off, the former leader knows nothing of that, and does nothing by itself.
-    assert.deepEqual(LeaseLeasesResponse.decode((await world.member(former).leases()).body).leases, [{ ID: id }]);
+    // The others have ended it. Cut off, the former leader knows nothing of that, and does nothing
+    // by itself.
+    assert.deepEqual(
+      LeaseLeasesResponse.decode((await world.member(former).leases()).body).leases,
+      [{ ID: id }],
+    );
     world.sim.heal();
     await world.sim.settle();
     assert.ok(world.isGone(id));
@@ -357,7 +395,9 @@ suite('leases of a cluster', () => {
     const world = await World.start(14);
     const alone = world.follower;
     const member = world.member(alone);
-    for (const machine of world.sim.members) if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
+    for (const machine of world.sim.members) {
+      if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
+    }
     const codes = new Map<string, number>();
     for (let count = 0; count < MAX_WAITING_LEASE_REQUESTS + 3; count++) {
       member.leaseKeepAlive(1n).catch((error: unknown) => {

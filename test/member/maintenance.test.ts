@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
-import type { Member } from '../../src/member/member.js';
-import { LONG_MS, memberHome, peers, put, startLeader } from './support.js';
-import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { rangeOf } from '../kv/support.js';
 import { promised } from '../../src/member/api.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import type { Member } from '../../src/member/member.js';
+import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
+import { LONG_MS, memberHome, peers, put, startLeader } from './support.js';
 
 const retentionMs = 3_600_000;
 const VALUE = Buffer.alloc(64 * 1024, 'v');
@@ -56,8 +56,11 @@ test('a rejected write does not wait for the alarm while there is no leader', as
 test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces dbSize to it', async (t) => {
   const { member, home, disk } = await startLeader(t);
   disk.freeBytes = 0; // otherwise the member would free the space by itself
-  for (let count = 0; count < 100; count++) await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
-  await member.applier.flush(); // a revision that is compacted before its flush never reaches the disk
+  for (let count = 0; count < 100; count++) {
+    await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
+  }
+  // A revision that is compacted before its flush never reaches the disk.
+  await member.applier.flush();
   const size = async () => {
     await member.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();
@@ -67,14 +70,23 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
   const request = CompactionRequest.encode({ revision: member.revision, physical: true });
   await member.compact(request);
   const compacted = await size();
-  assert.ok(compacted.dbSizeBytes > 10 * expected, `${compacted.dbSizeBytes} bytes after compaction`);
+  assert.ok(
+    compacted.dbSizeBytes > 10 * expected,
+    `${compacted.dbSizeBytes} bytes after compaction`,
+  );
   assert.ok(compacted.dbSizeInUseBytes >= expected && compacted.dbSizeInUseBytes < 1.1 * expected);
   disk.freeBytes = 2 ** 40;
   await member.maintenance.defragment();
   const left = await size();
-  assert.ok(left.dbSizeInUseBytes >= expected && left.dbSizeBytes < 1.1 * left.dbSizeInUseBytes, JSON.stringify(left));
+  assert.ok(
+    left.dbSizeInUseBytes >= expected && left.dbSizeBytes < 1.1 * left.dbSizeInUseBytes,
+    JSON.stringify(left),
+  );
   const { maintenance, kv } = member.meters();
-  assert.deepEqual([maintenance.compactions.count, maintenance.defragmentations.count, kv.compacted], [1, 1, 94]);
+  assert.deepEqual(
+    [maintenance.compactions.count, maintenance.defragmentations.count, kv.compacted],
+    [1, 1, 94],
+  );
   await member.stop();
 
   const { member: again } = await home.start();
@@ -84,7 +96,8 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
 
 test('does not clear an alarm that an operator has raised', async (t) => {
   const { member } = await startLeader(t, { quotaBytes: 4 * 1024 * 1024 });
-  const set = (action: number) => member.maintenance.setAlarm({ action, memberId: 1n, type: AlarmType.noSpace });
+  const set = (action: number) =>
+    member.maintenance.setAlarm({ action, memberId: 1n, type: AlarmType.noSpace });
   await set(AlarmAction.activate);
   await member.maintenance.defragment();
   await member.measure();
@@ -96,7 +109,9 @@ test('does not clear an alarm that an operator has raised', async (t) => {
 });
 
 test('periodic auto compaction removes revisions older than the retention', async (t) => {
-  const { member, clock } = await startLeader(t, { autoCompaction: { mode: 'periodic', retentionMs } });
+  const { member, clock } = await startLeader(t, {
+    autoCompaction: { mode: 'periodic', retentionMs },
+  });
   await put(member, 'key');
   const old = member.revision;
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
@@ -110,17 +125,24 @@ test('periodic auto compaction removes revisions older than the retention', asyn
 });
 
 test('revision auto compaction keeps the configured number of revisions', async (t) => {
-  const { member, clock } = await startLeader(t, { autoCompaction: { mode: 'revision', retainedRevisions: 3 } });
+  const { member, clock } = await startLeader(t, {
+    autoCompaction: { mode: 'revision', retainedRevisions: 3 },
+  });
   for (let count = 0; count < 10; count++) await put(member, `key${count}`);
   clock.jump(300_000);
-  await until('the history is compacted', () => member.meters().compactRevision === member.revision - 3);
+  await until(
+    'the history is compacted',
+    () => member.meters().compactRevision === member.revision - 3,
+  );
 });
 
 /** A member that has applied a physical compaction of a hundred steps, and not finished it yet. */
 async function startCompacting(t: TestContext) {
   const { member, clock } = await startLeader(t, { tuning: { compactionStepKeys: 1 } });
   await Promise.all(Array.from({ length: 100 }, () => put(member, 'key')));
-  const compacted = member.compact(CompactionRequest.encode({ revision: member.revision, physical: true }));
+  const compacted = member.compact(
+    CompactionRequest.encode({ revision: member.revision, physical: true }),
+  );
   await new Promise((done) =>
     member.waiters.add({ index: member.applier.lastApplied + 1, deadline: Infinity, resume: done }),
   );

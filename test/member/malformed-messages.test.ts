@@ -2,12 +2,21 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { Status } from '../../src/http2/handlers.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
-import { stateWrite, FRESH_STATE } from '../../src/kv/load.js';
-import { encodeMemberChange, type MemberChange, memberChangeMessage } from '../../src/kv/members.js';
+import { FRESH_STATE, stateWrite } from '../../src/kv/load.js';
+import {
+  encodeMemberChange,
+  type MemberChange,
+  memberChangeMessage,
+} from '../../src/kv/members.js';
 import type { Member } from '../../src/member/member.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { StorageError } from '../../src/raft/errors.js';
-import { type AppendEntriesArgs, type Configuration, type Entry, MAX_TERM_LEAP } from '../../src/raft/messages.js';
+import {
+  type AppendEntriesArgs,
+  type Configuration,
+  type Entry,
+  MAX_TERM_LEAP,
+} from '../../src/raft/messages.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { type MemberChangeRequest, PeerMessage } from '../../src/rpc/generated/raftkv.raft.js';
 import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
@@ -29,11 +38,18 @@ const NO_OP = Buffer.alloc(0);
 const LEARNER: MemberChange = { kind: 'add', id: 7n, peerURLs: ['http://h7:1'], isLearner: true };
 const WITH_LEARNER: Configuration = { voters: VOTERS, learners: [7n] };
 
-const command = (kind: number, request: Buffer = NO_OP) => encodeCommand(kind as CommandKind, 1, 1, request);
-const changeCommand = (change: MemberChange) => command(CommandKind.changeMember, encodeMemberChange(change));
+const command = (kind: number, request: Buffer = NO_OP) =>
+  encodeCommand(kind as CommandKind, 1, 1, request);
+const changeCommand = (change: MemberChange) =>
+  command(CommandKind.changeMember, encodeMemberChange(change));
 const PUT = command(CommandKind.put, PutRequest.encode({ key: 'k' }));
 
-function append(leaderId: bigint, term: number, entries: Entry[] = [], prevLogTerm = 0): AppendEntriesArgs {
+function append(
+  leaderId: bigint,
+  term: number,
+  entries: Entry[] = [],
+  prevLogTerm = 0,
+): AppendEntriesArgs {
   const prevLogIndex = (entries[0]?.index ?? 1) - 1;
   return { term, leaderId, prevLogIndex, prevLogTerm, entries, leaderCommit: 99, round: 0 };
 }
@@ -48,9 +64,19 @@ function forward(...proposals: Buffer[]): Send {
 }
 
 function forwardChange(fields: Partial<MemberChangeRequest>): Send {
-  const value = { bootId: 1, sequence: 1, isRepeated: false, change: memberChangeMessage(LEARNER), ...fields };
+  const value = {
+    bootId: 1,
+    sequence: 1,
+    isRepeated: false,
+    change: memberChangeMessage(LEARNER),
+    ...fields,
+  };
   return (peer, term) =>
-    peer.ask('forwardRequest', { term, originId: peer.id, request: { case: 'memberChange', value } });
+    peer.ask('forwardRequest', {
+      term,
+      originId: peer.id,
+      request: { case: 'memberChange', value },
+    });
 }
 
 function stateOf({ node: { raft } }: Member) {
@@ -69,13 +95,23 @@ async function assertRejected(started: Started, send: Send, reason: RegExp): Pro
   assert.equal(peer.status?.code, Status.INVALID_ARGUMENT);
   assert.match(peer.status.message, reason);
   assert.deepEqual(stateOf(member), before);
-  assert.ok(lines.some(({ message }) => message === 'closed the connection of a peer after a malformed message'));
+  assert.ok(
+    lines.some(
+      ({ message }) => message === 'closed the connection of a peer after a malformed message',
+    ),
+  );
 }
 
 const TO_LEADER: Record<string, [Send, RegExp]> = {
-  'a forwarded command of an unknown kind': [forward(PUT, command(63)), /command kind 63 is unknown/],
+  'a forwarded command of an unknown kind': [
+    forward(PUT, command(63)),
+    /command kind 63 is unknown/,
+  ],
   'an empty forwarded command': [forward(NO_OP), /too short/],
-  'a membership change among forwarded commands': [forward(changeCommand(LEARNER)), /only the leader itself/],
+  'a membership change among forwarded commands': [
+    forward(changeCommand(LEARNER)),
+    /only the leader itself/,
+  ],
   'a membership change with too large a boot id': [forwardChange({ bootId: 2 ** 48 }), /boot id/],
   'a membership change with a negative sequence': [forwardChange({ sequence: -1 }), /sequence -1/],
   'a membership change without content': [forwardChange({ change: undefined }), /no change/],
@@ -83,7 +119,10 @@ const TO_LEADER: Record<string, [Send, RegExp]> = {
     forwardChange({ change: { ...memberChangeMessage(LEARNER), kind: 9 } }),
     /is unknown/,
   ],
-  'the addition of member 0': [forwardChange({ change: memberChangeMessage({ ...LEARNER, id: 0n }) }), /id 0/],
+  'the addition of member 0': [
+    forwardChange({ change: memberChangeMessage({ ...LEARNER, id: 0n }) }),
+    /id 0/,
+  ],
   'a request in the name of another member': [
     (peer, term) => peer.ask('readIndex', { term, originId: HONEST }),
     /sends a request of 2/,
@@ -116,7 +155,10 @@ for (const [name, [send, reason]] of Object.entries(TO_LEADER)) {
 async function follower(t: TestContext) {
   const started = await startBehindPeerPort(t, 'follower');
   const leader = await started.connect(HONEST);
-  await leader.ask('appendEntries', append(HONEST, 5, [makeEntry(1, 5, NO_OP), makeEntry(2, 5, PUT)]));
+  await leader.ask(
+    'appendEntries',
+    append(HONEST, 5, [makeEntry(1, 5, NO_OP), makeEntry(2, 5, PUT)]),
+  );
   await until('the entries are applied', () => started.member.node.raft.lastApplied === 2);
   return { ...started, leader };
 }
@@ -129,8 +171,14 @@ function thirdEntry(payload: Buffer, configuration: Configuration | null): [Send
 const TO_FOLLOWER: Record<string, [Send, RegExp]> = {
   'a configuration without a command': thirdEntry(NO_OP, WITH_LEARNER),
   'a configuration with a put': thirdEntry(PUT, WITH_LEARNER),
-  'a configuration with a damaged change': thirdEntry(command(CommandKind.changeMember, Buffer.of(255)), WITH_LEARNER),
-  'a configuration with another change': thirdEntry(changeCommand({ ...LEARNER, id: 8n }), WITH_LEARNER),
+  'a configuration with a damaged change': thirdEntry(
+    command(CommandKind.changeMember, Buffer.of(255)),
+    WITH_LEARNER,
+  ),
+  'a configuration with another change': thirdEntry(
+    changeCommand({ ...LEARNER, id: 8n }),
+    WITH_LEARNER,
+  ),
   'a change without a configuration': thirdEntry(changeCommand(LEARNER), null),
   'the removal of an unknown member': thirdEntry(changeCommand({ kind: 'remove', id: 8n }), {
     voters: VOTERS,
@@ -158,7 +206,9 @@ for (const [name, [send, reason]] of Object.entries(TO_FOLLOWER)) {
 
 test('discards a complete snapshot whose data do not belong to its marker', async (t) => {
   const { member, leader, failures } = await follower(t);
-  const store = await KvStoreOnDisk.open(new LevelDisk(await temporaryDirectory(t)), 'kv', { create: true });
+  const store = await KvStoreOnDisk.open(new LevelDisk(await temporaryDirectory(t)), 'kv', {
+    create: true,
+  });
   await store.write([stateWrite({ ...FRESH_STATE, appliedIndex: 20, appliedTerm: 5 })]);
   const view = store.view();
   const chunks: Buffer[] = [];
@@ -167,7 +217,11 @@ test('discards a complete snapshot whose data do not belong to its marker', asyn
   await store.close();
   let offset = 0;
   for (const data of chunks) {
-    await leader.ask('installSnapshot', { ...chunk(HONEST, 5, data), offset, done: data === chunks.at(-1) });
+    await leader.ask('installSnapshot', {
+      ...chunk(HONEST, 5, data),
+      offset,
+      done: data === chunks.at(-1),
+    });
     offset += data.length;
   }
   assert.deepEqual([failures, member.node.raft.lastApplied], [[], 2]);
@@ -183,7 +237,13 @@ test('discards a snapshot with a chunk that has more keys than values', async (t
 test('a malformed reply costs its sender the connection, and nothing else', async (t) => {
   const { member, failures, connect } = await startBehindPeerPort(t, 'leader');
   const { term } = member;
-  const value = { term: term + MAX_TERM_LEAP + 1, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false };
+  const value = {
+    term: term + MAX_TERM_LEAP + 1,
+    success: true,
+    hintIndex: 0,
+    hintTerm: 0,
+    needsSnapshot: false,
+  };
   const responses: PeerMessage['response'][] = [
     { case: 'appendEntriesReply', value },
     { case: 'readIndexReply', value: { term, readIndex: 1 } },
@@ -215,6 +275,9 @@ test('a member stops if the leader that it follows lacks an entry that is commit
   const leader = await connect(HOSTILE);
   const replaced = append(HOSTILE, 6, [makeEntry(1, 6, NO_OP)]);
   // In one turn of the event loop, so that the election timeout cannot pass in between.
-  await Promise.all([leader.ask('appendEntries', append(HOSTILE, 6)), leader.ask('appendEntries', replaced)]);
+  await Promise.all([
+    leader.ask('appendEntries', append(HOSTILE, 6)),
+    leader.ask('appendEntries', replaced),
+  ]);
   assert.match(String(failures[0]), /everything through 2 is committed/);
 });

@@ -6,13 +6,14 @@ import fc from 'fast-check';
 import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { isPublished } from '../../src/member/background-tasks.js';
-import { MemberStarts } from '../../src/member/membership/member-starts.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance.js';
+import { MemberStarts } from '../../src/member/membership/member-starts.js';
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
+import { until } from '../until.js';
 import {
   agreeingPeers,
   lead,
@@ -23,7 +24,6 @@ import {
   startLeader,
   write,
 } from './support.js';
-import { until } from '../until.js';
 
 const PEER: Start = { number: 1, id: 5n };
 
@@ -38,8 +38,8 @@ class Directory {
 }
 
 /**
- * One member with the data directories that an operator may give it, and the cluster's record of its starts. Publications may be lost, and
- * arrive late and repeatedly.
+ * One member with the data directories that an operator may give it, and the cluster's record of
+ * its starts. Publications may be lost, and arrive late and repeatedly.
  */
 class Model {
   readonly #cluster = new MemberTable([], 0);
@@ -74,7 +74,9 @@ class Model {
         return;
       case 3: {
         const start = this.#sent[step % Math.max(1, this.#sent.length)];
-        if (start) this.#cluster.publish({ id: 1n, name: '', clientURLs: [], commandVersion: 0, start });
+        if (start) {
+          this.#cluster.publish({ id: 1n, name: '', clientURLs: [], commandVersion: 0, start });
+        }
       }
     }
   }
@@ -148,7 +150,12 @@ test('a member that learns of a later start from a peer stops, and does not star
 test('a member stops when a copy of its data directory has published a later start', async (t) => {
   const { member, failures, home } = await startLeader(t);
   const start = { number: 2, id: 99n };
-  member.propose(CommandKind.publishMember, Member.encode({ id: 1n, name: 'copy', start }), {}, () => undefined);
+  member.propose(
+    CommandKind.publishMember,
+    Member.encode({ id: 1n, name: 'copy', start }),
+    {},
+    () => undefined,
+  );
   await until('the member has stopped', () => failures.length > 0);
   await member.stop();
   await assert.rejects(home.start(), { code: 'MEMBER_DATA_COPIED' });
@@ -156,12 +163,20 @@ test('a member stops when a copy of its data directory has published a later sta
 
 test('a member takes part in consensus when its peers have answered, or cannot be reached', async (t) => {
   const asked = new Map<bigint, (reply: null) => void>();
-  const peerClient = { callPeer: (peer: bigint) => new Promise<null>((resolve) => asked.set(peer, resolve)) };
+  const peerClient = {
+    callPeer: (peer: bigint) => new Promise<null>((resolve) => asked.set(peer, resolve)),
+  };
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start(undefined, {}, { peerClient });
   const { raft } = member.node;
   let vote: RequestVoteReply | null | undefined;
   const position = { lastLogIndex: 0, lastLogTerm: 0 };
-  const request = { term: 1, candidateId: 2n, ...position, preVote: false, leadershipTransfer: false };
+  const request = {
+    term: 1,
+    candidateId: 2n,
+    ...position,
+    preVote: false,
+    leadershipTransfer: false,
+  };
   void member.peerHandler.requestVote(request).then((reply) => (vote = reply));
   assert.deepEqual([...asked.keys()], [2n, 3n]);
   asked.get(2n)?.(null);
@@ -234,11 +249,15 @@ test('a member publishes its start only after its data directory has recorded it
   const transport = peers({
     readIndex: (_peer, { term }) => mayRead.then(() => ({ term, readIndex: 1 })),
     forwardProposals: async (_peer, { proposals }) => {
-      published += proposals.filter((payload) => decodeCommand(payload).kind === CommandKind.publishMember).length;
+      published += proposals.filter(
+        (payload) => decodeCommand(payload).kind === CommandKind.publishMember,
+      ).length;
       return null;
     },
   });
-  const { member, disk, clock } = await (await memberHome(t, [1n, 2n, 3n])).start(transport, LONG_ELECTION_TIMEOUT);
+  const { member, disk, clock } = await (
+    await memberHome(t, [1n, 2n, 3n])
+  ).start(transport, LONG_ELECTION_TIMEOUT);
   await lead(member, 2n, 1, 1);
   disk.writes = 'wait';
   confirmRead();

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import { memberChangeMessage } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
-import { type Started, startLeader } from './support.js';
 import type { Entry } from '../../src/raft/messages.js';
 import type { PeerAddress } from '../../src/raft/ports.js';
 import { until } from '../until.js';
+import { type Started, startLeader } from './support.js';
 
 const voter: MemberChange = { kind: 'add', id: 9n, peerURLs: ['http://h9:1'], isLearner: false };
 const learner: MemberChange = { ...voter, isLearner: true };
@@ -40,7 +40,8 @@ test('a single member changes the members of the cluster, and updates the addres
   assert.deepEqual(updates.at(-1), [{ id: 9n, peerURLs: ['http://h99:1'] }]);
   await member.membership.change(removal(9n));
   assert.equal(member.membership.isTaken(9n), true);
-  await assert.rejects(member.membership.change(learner), { code: 'MEMBER_NOT_FOUND' }); // the id of a removed member cannot be used again
+  // The id of a removed member cannot be used again.
+  await assert.rejects(member.membership.change(learner), { code: 'MEMBER_NOT_FOUND' });
 });
 
 test('applies a repeated change once, also after a restart of the leader', async (t) => {
@@ -65,10 +66,17 @@ test('applies a repeated change once, also after a restart of the leader', async
 test('a leader checks a change only after it has applied the one before', async (t) => {
   const { member, clock, failures } = await startLeader(t);
   const ask = (sequence: number, change: MemberChange) =>
-    member.membership.answer({ bootId: 5, sequence, isRepeated: false, change: memberChangeMessage(change) });
+    member.membership.answer({
+      bootId: 5,
+      sequence,
+      isRepeated: false,
+      change: memberChangeMessage(change),
+    });
   // The state machine is slow: the first change is committed long before it is applied.
   const apply = member.applier.apply.bind(member.applier);
-  t.mock.method(member.applier, 'apply', (entries: readonly Entry[]) => clock.sleep(500).then(() => apply(entries)));
+  t.mock.method(member.applier, 'apply', (entries: readonly Entry[]) =>
+    clock.sleep(500).then(() => apply(entries)),
+  );
   const [first, second] = await Promise.all([ask(1, learner), ask(2, { ...learner, id: 10n })]);
   assert.equal(first?.result?.case, 'appended');
   assert.deepEqual([second?.result?.value, failures], ['MEMBER_URL_EXISTS', []]);
@@ -80,7 +88,9 @@ test('a leader limits the number of pending changes', async (t) => {
     const change = memberChangeMessage(removal(BigInt(sequence + 100)));
     return member.membership.answer({ bootId: 5, sequence, isRepeated: false, change });
   };
-  const answers = await Promise.all(Array.from({ length: MAX_WAITING_CHANGES + 10 }, (_, n) => ask(n + 1)));
+  const answers = await Promise.all(
+    Array.from({ length: MAX_WAITING_CHANGES + 10 }, (_, n) => ask(n + 1)),
+  );
   const codes = answers.map((answer) => answer?.result?.value);
   assert.equal(codes.filter((code) => code === 'MEMBER_TOO_MANY_REQUESTS').length, 10);
   assert.equal(codes.filter((code) => code === 'MEMBER_NOT_FOUND').length, MAX_WAITING_CHANGES);
@@ -88,7 +98,10 @@ test('a leader limits the number of pending changes', async (t) => {
 
 test('a removed member answers its clients, and then stops with MEMBER_REMOVED', async (t) => {
   const { member, failures } = await startLeader(t, { strictReconfigCheck: false });
-  await assert.rejects(member.membership.change(removal(1n)), { code: 'MEMBER_NOT_ENOUGH_STARTED' }); // even without the strict reconfig check
+  // Even without the strict reconfig check.
+  await assert.rejects(member.membership.change(removal(1n)), {
+    code: 'MEMBER_NOT_ENOUGH_STARTED',
+  });
   const last = member.membership.change({ kind: 'update', id: 1n, peerURLs: ['http://h1:2'] });
   member.membership.onRemoved();
   await last;

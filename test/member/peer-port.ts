@@ -6,7 +6,12 @@ import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { dial } from '../../src/transport/dial.js';
 import { introductionTo } from '../../src/transport/introduction.js';
-import { encodeArgs, MAX_MESSAGE_BYTES, type RpcName, type Rpcs } from '../../src/transport/messages.js';
+import {
+  encodeArgs,
+  MAX_MESSAGE_BYTES,
+  type RpcName,
+  type Rpcs,
+} from '../../src/transport/messages.js';
 import { startPeerServer } from '../../src/transport/server.js';
 import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
@@ -88,7 +93,12 @@ export class RawPeer {
 export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower') {
   const lines: LogLine[] = [];
   const logger = recordingLogger(lines);
-  const grpc = new GrpcTransport({ clusterId: CLUSTER, memberId: MEMBER, starts: ANY_START, logger });
+  const grpc = new GrpcTransport({
+    clusterId: CLUSTER,
+    memberId: MEMBER,
+    starts: ANY_START,
+    logger,
+  });
   const honest = role === 'leader' ? agreeingPeers : peers();
   const via = (peer: bigint): Transport => (peer === HOSTILE ? grpc : honest);
   const transport: Transport = {
@@ -120,6 +130,7 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
     await until('the start is published', () => isPublished(member));
   }
   const url = server.addresses[0] as string;
-  const connect = (id: bigint, isForEntries = false) => new RawPeer(url, id).introduce(isForEntries);
+  const connect = (id: bigint, isForEntries = false) =>
+    new RawPeer(url, id).introduce(isForEntries);
   return { ...started, home, lines, url, connect };
 }

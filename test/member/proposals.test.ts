@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { COMMAND_HEADER_BYTES, CommandKind, decodeCommand } from '../../src/kv/commands.js';
-import type { Done } from '../../src/member/api.js';
 import type { KvResult } from '../../src/kv/results.js';
+import type { Done } from '../../src/member/api.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance.js';
 import { PendingProposals } from '../../src/member/proposals.js';
 import type { MemberId } from '../../src/raft/messages.js';
-import { lead, LONG_MS, memberHome, peers, put, startLeader } from './support.js';
 import { until } from '../until.js';
+import { lead, LONG_MS, memberHome, peers, put, startLeader } from './support.js';
 
 /** A PutRequest with key `k`. */
 const PUT = Buffer.from([0x0a, 1, 0x6b]);
@@ -84,7 +84,12 @@ test('a leadership transfer times out if the target does not start an election',
   await assert.rejects(member.transferLeadership(2n), { code: 'MEMBER_TIMEOUT' });
 });
 
-function pendingWrite(): { pending: PendingProposals; sequence: number; errors: unknown[]; sent: () => number } {
+function pendingWrite(): {
+  pending: PendingProposals;
+  sequence: number;
+  errors: unknown[];
+  sent: () => number;
+} {
   const errors: unknown[] = [];
   const pending = new PendingProposals(7);
   const done: Done<KvResult> = (error) => void errors.push(error);
@@ -128,7 +133,11 @@ test('fails a write that only the previous leader had appended, when the next le
 test('fails a lost write that was too large to keep, when the next leader commits an entry', () => {
   const errors: unknown[] = [];
   const pending = new PendingProposals(7);
-  const sequence = pending.add((error) => void errors.push((error as { code?: string }).code), 1_000, 4);
+  const sequence = pending.add(
+    (error) => void errors.push((error as { code?: string }).code),
+    1_000,
+    4,
+  );
   pending.keep(sequence, Infinity, () => assert.fail('it was not kept'));
   pending.onAppendResult(sequence, { kind: 'unknown', term: 4 });
   pending.onApplied({ term: 5 }, null, null);

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LongReads, MAX_LONG_READS, MAX_READ_TURN_MS, STEP_KEYS } from '../../src/member/reads.js';
-import type { Member } from '../../src/member/member.js';
-import type { FlowControl } from '../../src/member/api.js';
 import { CommandKind } from '../../src/kv/commands.js';
+import type { FlowControl } from '../../src/member/api.js';
+import type { Member } from '../../src/member/member.js';
+import { LongReads, MAX_LONG_READS, MAX_READ_TURN_MS, STEP_KEYS } from '../../src/member/reads.js';
 import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { put, startLeader, write } from './support.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
+import { put, startLeader, write } from './support.js';
 
 /** A caller whose free buffer space the test sets. */
 class Caller implements FlowControl {
@@ -72,7 +72,9 @@ test('does not execute the read of a cancelled call', async (t) => {
 
 test('limits the number of concurrent long reads, and answers all of them', async (t) => {
   const { member } = await startLeader(t);
-  await Promise.all(Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`, Buffer.alloc(10))));
+  await Promise.all(
+    Array.from({ length: 2 * STEP_KEYS + 1 }, (_, i) => put(member, `k${i}`, Buffer.alloc(10))),
+  );
   const answers: (number | string)[] = [];
   const callers = Array.from({ length: 3 * MAX_LONG_READS }, () => new Caller());
   for (const caller of callers) ask(member, caller, answers);

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterService, type Member as ClusterMember } from '../../src/rpc/generated/etcdserverpb.js';
 import type { MemberRecord } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
 import { checkReconfiguration } from '../../src/member/membership/reconfiguration.js';
+import {
+  ClusterService,
+  type Member as ClusterMember,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { testCluster } from '../../src/testing/index.js';
 
 const record = (id: bigint, name = `m${id}`, isLearner = false): MemberRecord => {
@@ -18,8 +21,9 @@ const UNSTARTED = 'MEMBER_NOT_ENOUGH_STARTED';
 const NO_MAJORITY = 'MEMBER_UNHEALTHY';
 
 /**
- * Each word of `members` is one member; their ids count from 1. v: a voter, l: a learner, -: it is down, ?: it has not published
- * its name. `match` is how many of the leader's 100 entries they have.
+ * Each word of `members` is one member; their ids count from 1. v: a voter, l: a learner, -: it is
+ * down, ?: it has not published its name. `match` is how many of the leader's 100 entries they
+ * have.
  */
 const cases: readonly (readonly [
   what: string,
@@ -53,7 +57,12 @@ const cases: readonly (readonly [
   ['to promote a learner that has nine tenths of the log', 'v l', promotion(2n), null, 90],
   ['to promote when too few voters have started', 'v v?- v?- l', promotion(4n), UNSTARTED],
   ['to promote a learner that is down', 'v l-', promotion(2n), NO_MAJORITY],
-  ['to promote while writes would have to wait for the learner', 'v v v- l', promotion(4n), NO_MAJORITY],
+  [
+    'to promote while writes would have to wait for the learner',
+    'v v v- l',
+    promotion(4n),
+    NO_MAJORITY,
+  ],
   ['to promote while one of four voters is down', 'v v v v- l', promotion(5n), null],
   ['to promote a removed member', 'v v v', promotion(7n), 'MEMBER_NOT_FOUND', 0],
   ['new peer URLs at any time', 'v v- v-', { kind: 'update', id: 2n, peerURLs: [] }, null],
@@ -63,7 +72,9 @@ for (const [what, members, change, refusal, match = 100] of cases) {
   test(`the strict reconfig check ${refusal === null ? 'allows' : 'refuses'} ${what}`, () => {
     const words = members.split(' ');
     const view = {
-      members: words.map((word, at) => record(BigInt(at + 1), word.includes('?') ? '' : 'name', word.includes('l'))),
+      members: words.map((word, at) =>
+        record(BigInt(at + 1), word.includes('?') ? '' : 'name', word.includes('l')),
+      ),
       lastIndex: 100,
       matchIndexOf: () => match,
       isHealthy: (id: bigint) => !words[Number(id) - 1]?.includes('-'),
@@ -85,9 +96,15 @@ test('right after a member died, only its removal is accepted, and the cluster g
       client.call(ClusterService.MemberAdd, { peerURLs: ['http://n4:2380'], isLearner });
     const remove = ({ ID }: ClusterMember) => client.call(ClusterService.MemberRemove, { ID });
     const { members } = await cluster.run(client.memberList());
-    const [healthy, dead] = members.filter(({ name }) => name !== cluster.leader()) as [ClusterMember, ClusterMember];
+    const [healthy, dead] = members.filter(({ name }) => name !== cluster.leader()) as [
+      ClusterMember,
+      ClusterMember,
+    ];
     cluster.crash(dead.name); // the leader has not noticed it yet
-    await assert.rejects(cluster.run(refused === 'removal' ? remove(healthy) : add(refused === 'learner')), UNHEALTHY);
+    await assert.rejects(
+      cluster.run(refused === 'removal' ? remove(healthy) : add(refused === 'learner')),
+      UNHEALTHY,
+    );
     await cluster.run(remove(dead), { limitMs: 500 });
     assert.equal((await cluster.run(add(true), { limitMs: 500 })).members.length, 3);
     await cluster.run(client.put('still', 'written'), { limitMs: 5_000 });

@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import { SlowApplies } from '../../src/member/slow-applies.js';
+import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { ManualClock } from '../manual-clock.js';
-import { recordingLogger, type LogLine } from '../lib/recording-logger.js';
 
 const command = decodeCommand(encodeCommand(CommandKind.txn, 1, 1, Buffer.alloc(40)));
 
@@ -31,5 +31,9 @@ test('counts and logs each command whose own apply time is too long', () => {
       { ...common, index: 5, durationMs: 150, error: 'etcdserver: key not found' },
     ],
   );
-  assert.ok(lines.every(({ level, message }) => level === 'warn' && message === 'apply request took too long'));
+  assert.ok(
+    lines.every(
+      ({ level, message }) => level === 'warn' && message === 'apply request took too long',
+    ),
+  );
 });

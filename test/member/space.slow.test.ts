@@ -12,7 +12,11 @@ const MIB = 1024 * 1024;
 const VALUE = Buffer.alloc(MIB / 4, 'v');
 
 /** Writes `mebibytes` of values to the key space on disk. */
-async function fill(member: Member, mebibytes: number, keyOf: (count: number) => string = () => 'key'): Promise<void> {
+async function fill(
+  member: Member,
+  mebibytes: number,
+  keyOf: (count: number) => string = () => 'key',
+): Promise<void> {
   for (let count = 0; count < 4 * mebibytes; count += 4) {
     await Promise.all([0, 1, 2, 3].map((more) => put(member, keyOf(count + more), VALUE)));
   }
@@ -29,7 +33,10 @@ async function fileBytes(member: Member): Promise<number> {
 }
 
 function untilReclaimed(member: Member): Promise<void> {
-  return until('the space is back', async () => (await fileBytes(member)) < 1.4 * member.applier.kv.bytes + MIB);
+  return until(
+    'the space is back',
+    async () => (await fileBytes(member)) < 1.4 * member.applier.kv.bytes + MIB,
+  );
 }
 
 async function readToEnd(backup: Backup): Promise<void> {
@@ -64,7 +71,11 @@ test('a backup keeps the history that is compacted meanwhile, and the space come
   await fill(member, 40, (count) => `key-${count}`);
   const backup = await member.openBackup();
   await backup.nextChunk();
-  await write(member, CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'key-', rangeEnd: 'key.' }));
+  await write(
+    member,
+    CommandKind.deleteRange,
+    DeleteRangeRequest.encode({ key: 'key-', rangeEnd: 'key.' }),
+  );
   await compact(member);
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
   // This moves the values and their deletions to the last level, where LevelDB would leave them.
@@ -80,7 +91,10 @@ test('a backup that nobody reads is ended when it keeps compacted history', asyn
   await compact(member);
   clock.jump(LONG_MS);
   await untilReclaimed(member);
-  await assert.rejects(backup.nextChunk(), { code: 'MEMBER_BACKUP_EXPIRED', message: /too slowly, and it kept 5 MiB/ });
+  await assert.rejects(backup.nextChunk(), {
+    code: 'MEMBER_BACKUP_EXPIRED',
+    message: /too slowly, and it kept 5 MiB/,
+  });
   await backup.close();
   assert.deepEqual(failures, []);
 });
@@ -92,5 +106,8 @@ test('a backup is ended when it keeps compacted history on a disk that is almost
   await compact(member);
   disk.freeBytes = 100 * MIB;
   await untilReclaimed(member);
-  await assert.rejects(backup.nextChunk(), { code: 'MEMBER_BACKUP_EXPIRED', message: /the disk is almost full/ });
+  await assert.rejects(backup.nextChunk(), {
+    code: 'MEMBER_BACKUP_EXPIRED',
+    message: /the disk is almost full/,
+  });
 });

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ReadIndexReply } from '../../src/raft/messages.js';
-import { memberHome, peers, startLeader } from './support.js';
 import { until } from '../until.js';
+import { memberHome, peers, startLeader } from './support.js';
 
 const CLUSTER = [1n, 2n, 3n];
 
@@ -31,7 +31,9 @@ test('stop rejects if the disk fails, but closes the data directory', async (t) 
 
 test('a read fails if its ReadIndex response arrives after the member has stopped', async (t) => {
   const confirmations: ((reply: ReadIndexReply) => void)[] = [];
-  const transport = peers({ readIndex: () => new Promise((resolve) => confirmations.push(resolve)) });
+  const transport = peers({
+    readIndex: () => new Promise((resolve) => confirmations.push(resolve)),
+  });
   const { member } = await (await memberHome(t, CLUSTER)).start(transport);
   await member.peerHandler.appendEntries(heartbeat);
   const read = assert.rejects(member.linearizableRead(), { code: 'MEMBER_STOPPED' });

@@ -1,18 +1,18 @@
 import type { TestContext } from 'node:test';
+import { CommandKind } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
+import { type KvResult, promised } from '../../src/member/api.js';
+import { isPublished } from '../../src/member/background-tasks.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Transport } from '../../src/raft/ports.js';
+import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
-import { type Cleanup, temporaryDirectory } from '../storage/fixtures.js';
-import { CommandKind } from '../../src/kv/commands.js';
-import { type KvResult, promised } from '../../src/member/api.js';
-import { isPublished } from '../../src/member/background-tasks.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { ManualClock } from '../manual-clock.js';
+import { type Cleanup, temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
 
 /** Longer than the timeout of any request. */
@@ -20,10 +20,15 @@ export const LONG_MS = 60_000;
 
 /** How far the clock of a member advances in a turn of the event loop, at most. */
 const TICK_MS = 10;
-/** Operations in progress on all disks. Clocks stand still meanwhile, so neither a slow disk nor a busy machine causes a timeout. */
+/**
+ * Operations in progress on all disks. Clocks stand still meanwhile, so neither a slow disk nor a
+ * busy machine causes a timeout.
+ */
 let diskOperations = 0;
 
-/** Returns `target` with some methods replaced. Counts the calls of the others in `diskOperations`. */
+/**
+ * Returns `target` with some methods replaced. Counts the calls of the others in `diskOperations`.
+ */
 function counted<T extends object>(target: T, replaced: Partial<T> = {}): T {
   const get = (_: T, name: string | symbol): unknown => {
     if (Object.hasOwn(replaced, name)) return Reflect.get(replaced, name);
@@ -50,7 +55,9 @@ export class FaultyDisk {
   wrap(disk: Disk): Disk {
     const open: Disk['open'] = async (...args) => {
       const database = await counted(disk).open(...args);
-      return counted(database, { write: (...batch) => this.#write(() => counted(database).write(...batch)) });
+      return counted(database, {
+        write: (...batch) => this.#write(() => counted(database).write(...batch)),
+      });
     };
     return counted(disk, { open, freeBytes: async () => this.freeBytes });
   }
@@ -83,12 +90,23 @@ export function peers(responses: Partial<Transport> = {}): Transport {
 
 /** Peers that grant all votes and accept all entries. */
 export const agreeingPeers = peers({
-  requestVote: async (_peer, { term, preVote }) => ({ term: preVote ? term - 1 : term, voteGranted: true }),
-  appendEntries: async (_peer, { term }) => ({ term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false }),
+  requestVote: async (_peer, { term, preVote }) => ({
+    term: preVote ? term - 1 : term,
+    voteGranted: true,
+  }),
+  appendEntries: async (_peer, { term }) => ({
+    term,
+    success: true,
+    hintIndex: 0,
+    hintTerm: 0,
+    needsSnapshot: false,
+  }),
 });
 
 /** For a follower that gets no heartbeats: it starts no election during the test. */
-export const LONG_ELECTION_TIMEOUT = { raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 } };
+export const LONG_ELECTION_TIMEOUT = {
+  raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 },
+};
 
 export interface Started {
   readonly member: Member;
@@ -98,7 +116,10 @@ export interface Started {
   readonly failures: Error[];
 }
 
-/** A data directory for member 1 of `ids`, which a test can start repeatedly. The member stops after the test. */
+/**
+ * A data directory for member 1 of `ids`, which a test can start repeatedly. The member stops after
+ * the test.
+ */
 export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
   const members: Member[] = [];
   const clock = new ManualClock();
@@ -126,7 +147,13 @@ export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
           clusterId: 7n,
           name: 'm1',
           clientURLs: [],
-          initialMembers: ids.map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
+          initialMembers: ids.map((id) => ({
+            id,
+            name: '',
+            peerURLs: [],
+            clientURLs: [],
+            isLearner: false,
+          })),
           ...more,
         },
         {

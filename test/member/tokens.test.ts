@@ -11,7 +11,11 @@ function someTokens() {
   for (const [user, digest] of ['alice a', 'alice b', 'bob c'].map((line) => line.split(' '))) {
     tokens.onToken(user ?? '', digest ?? '');
   }
-  return { clock, tokens, users: (...digests: string[]) => digests.map((digest) => tokens.userOf(digest)) };
+  return {
+    clock,
+    tokens,
+    users: (...digests: string[]) => digests.map((digest) => tokens.userOf(digest)),
+  };
 }
 
 test('each use of a token renews its TTL, and an unused token expires', () => {

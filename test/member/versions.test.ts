@@ -13,8 +13,8 @@ import type { MemberError } from '../../src/member/errors.js';
 import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { memberHome, put, startLeader } from './support.js';
 import { until } from '../until.js';
+import { memberHome, put, startLeader } from './support.js';
 
 const LATER_KIND = 60;
 
@@ -71,7 +71,9 @@ test('a new kind of command is refused until all members understand it', async (
   await upgraded.member.stop();
 
   // The way back is closed, and nothing was changed.
-  await assert.rejects(home.start(undefined, { tuning: { commandVersion: 1 } }), { code: 'MEMBER_OUTDATED' });
+  await assert.rejects(home.start(undefined, { tuning: { commandVersion: 1 } }), {
+    code: 'MEMBER_OUTDATED',
+  });
   const { member: last } = await home.start(undefined, { tuning: { commandVersion: 3 } });
   await until('the history is compacted', () => last.compactRevision === 2);
 });
@@ -85,7 +87,11 @@ test('a member that is too old for its cluster stops before the next command, an
     start: member.starts.own,
   });
   const { lastIndex } = member.node.raft.log;
-  member.node.propose(encodeCommand(CommandKind.publishMember, 1, 1, published), Infinity, () => undefined);
+  member.node.propose(
+    encodeCommand(CommandKind.publishMember, 1, 1, published),
+    Infinity,
+    () => undefined,
+  );
   const putRequest = PutRequest.encode({ key: 'key' });
   member.node.propose(encodeCommand(CommandKind.put, 1, 2, putRequest), Infinity, () => undefined);
   await until('the member has stopped', () => failures.length > 0);

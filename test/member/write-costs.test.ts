@@ -3,7 +3,11 @@ import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
-import { Compare_CompareTarget as Target, type RequestOp, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  Compare_CompareTarget as Target,
+  type RequestOp,
+  TxnRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { del, get, nested, put as putOp } from '../kv/support.js';
 import { until } from '../until.js';
 import { put, startLeader } from './support.js';
@@ -11,7 +15,8 @@ import { put, startLeader } from './support.js';
 const MIB = 1024 * 1024;
 const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
 const ALL = { key: 'k', rangeEnd: 'l' };
-const times = <T>(count: number, make: (place: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
+const times = <T>(count: number, make: (place: number) => T): T[] =>
+  Array.from({ length: count }, (_, i) => make(i));
 const copies = (count: number): RequestOp[] =>
   times(count, (i) => putOp(`k${i}`, { ignoreValue: true, value: Buffer.alloc(0) }));
 
@@ -34,21 +39,29 @@ test('limits the values that transactions copy and read', async (t) => {
   const { revision } = member;
   const { lastIndex } = member.node.raft.log;
   await assert.rejects(txn(member, { success: copies(5) }), TOO_COSTLY);
-  await assert.rejects(txn(member, { failure: copies(5).map((copy) => nested([copy])) }), TOO_COSTLY);
+  await assert.rejects(
+    txn(member, { failure: copies(5).map((copy) => nested([copy])) }),
+    TOO_COSTLY,
+  );
   assert.equal(member.node.raft.log.lastIndex, lastIndex, 'nothing has entered the log');
   await appendUnchecked(member, copies(5));
 
   const sorted = get('k', { ...ALL, sortTarget: 4, keysOnly: true });
   const compare = times(10, () => ({ ...ALL, target: Target.LEASE }));
   await assert.rejects(txn(member, { compare, success: [putOp('x')] }), TOO_COSTLY);
-  await assert.rejects(txn(member, { success: [putOp('x'), ...times(5, () => sorted)] }), TOO_COSTLY);
+  await assert.rejects(
+    txn(member, { success: [putOp('x'), ...times(5, () => sorted)] }),
+    TOO_COSTLY,
+  );
   assert.deepEqual([member.revision, member.applier.kv.liveKeys], [revision, 5]);
 
   // Each is within the limit, but together they are too much. The conditions keep the test cheap.
   const failing = { compare: [{ key: 'k0', target: Target.VERSION }], success: copies(4) };
   const outcomes = await Promise.allSettled(times(3, () => txn(member, failing)));
   assert.deepEqual(
-    outcomes.map((outcome) => (outcome.status === 'rejected' ? (outcome.reason as { code: string }).code : 'applied')),
+    outcomes.map((outcome) =>
+      outcome.status === 'rejected' ? (outcome.reason as { code: string }).code : 'applied',
+    ),
     ['applied', 'applied', 'MEMBER_TOO_MANY_REQUESTS'],
   );
   await txn(member, failing);
@@ -61,7 +74,10 @@ test('limits the keys that a transaction visits, also deleted ones', async (t) =
   const { revision } = member;
   const deletions = times(3000, () => del('k', 'l'));
   await assert.rejects(txn(member, { success: deletions }), TOO_COSTLY);
-  await assert.rejects(txn(member, { compare: times(3000, () => ALL), success: [putOp('x')] }), TOO_COSTLY);
+  await assert.rejects(
+    txn(member, { compare: times(3000, () => ALL), success: [putOp('x')] }),
+    TOO_COSTLY,
+  );
   await appendUnchecked(member, deletions);
   assert.equal(member.revision, revision);
   const firstKeys = [del('x'), ...times(3000, () => get('k', { ...ALL, limit: 1 }))];

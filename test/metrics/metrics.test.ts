@@ -6,7 +6,7 @@ import { CallMeters } from '../../src/http2/call-meters.js';
 import { Status } from '../../src/http2/handlers.js';
 import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/histogram.js';
 import { ConnectionBudget } from '../../src/lib/listener.js';
-import { type MemberMeters, MaintenanceMeters } from '../../src/member/meters.js';
+import { MaintenanceMeters, type MemberMeters } from '../../src/member/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
 import { Account } from '../../src/net/account.js';
@@ -96,7 +96,9 @@ test('lists each gRPC method with every status code from the start, as etcd does
   assert.ok(before.includes(`\ngrpc_server_handled_total{grpc_code="Canceled",${labels} 0\n`));
   assert.ok(before.includes(`\ngrpc_server_handling_seconds_count{${labels} 0\n`));
   watch.end(Status.CANCELLED, watch.begin());
-  assert.ok((await page.text()).includes(`\ngrpc_server_handled_total{grpc_code="Canceled",${labels} 1\n`));
+  assert.ok(
+    (await page.text()).includes(`\ngrpc_server_handled_total{grpc_code="Canceled",${labels} 1\n`),
+  );
 });
 
 interface Board {
@@ -120,23 +122,32 @@ const FUNCTIONS = new Set([
   'up',
 ]);
 
-/** The metrics in an expression of Prometheus: what is neither a function, nor a label, nor in quotes. */
+/**
+ * The metrics in an expression of Prometheus: what is neither a function, nor a label, nor in
+ * quotes.
+ */
 function metricsIn(expression: string): string[] {
   const bare = expression.replace(/\{[^}]*\}|\[[^\]]*\]|by \([^)]*\)/g, ' ');
-  return [...bare.matchAll(/[a-z_][a-z0-9_]*/gi)].map(([name]) => name).filter((name) => !FUNCTIONS.has(name));
+  return [...bare.matchAll(/[a-z_][a-z0-9_]*/gi)]
+    .map(([name]) => name)
+    .filter((name) => !FUNCTIONS.has(name));
 }
 
 test('the dashboard and the alerts use only metrics that a member has', async () => {
   const text = await pageOf(new CallMeters(true)).text();
   const names = new Set([...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name));
-  const board = JSON.parse(readFileSync('config/monitoring/grafana/dashboards/raftkv.json', 'utf8')) as Board;
+  const board = JSON.parse(
+    readFileSync('config/monitoring/grafana/dashboards/raftkv.json', 'utf8'),
+  ) as Board;
   const alerts = parse(readFileSync('config/monitoring/alerts.yml', 'utf8')) as Alerts;
   const used = [
     ...board.panels.flatMap(({ targets }) => targets.flatMap(({ expr }) => metricsIn(expr))),
     ...alerts.groups.flatMap(({ rules }) => rules.flatMap(({ expr }) => metricsIn(expr))),
   ];
   assert.ok(used.length > 20);
-  const missing = used.filter((name) => !names.has(name) && !names.has(name.replace(/_(bucket|sum|count)$/, '')));
+  const missing = used.filter(
+    (name) => !names.has(name) && !names.has(name.replace(/_(bucket|sum|count)$/, '')),
+  );
   assert.deepEqual(missing, []);
 });
 
@@ -144,19 +155,29 @@ interface Composition {
   readonly services: Readonly<
     Record<
       string,
-      { readonly profiles?: readonly string[]; readonly volumes: readonly string[]; readonly ports: readonly string[] }
+      {
+        readonly profiles?: readonly string[];
+        readonly volumes: readonly string[];
+        readonly ports: readonly string[];
+      }
     >
   >;
 }
 
 test('the compose file starts the members without a profile and mounts only files that exist', () => {
-  const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), { merge: true }) as Composition;
+  const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), {
+    merge: true,
+  }) as Composition;
   const plain = Object.keys(services).filter((name) => services[name]?.profiles === undefined);
   assert.deepEqual(plain, ['raftkv1', 'raftkv2', 'raftkv3']);
   for (const { volumes } of Object.values(services)) {
-    for (const volume of volumes.filter((one) => one.startsWith('.'))) statSync(volume.split(':')[0] ?? '');
+    for (const volume of volumes.filter((one) => one.startsWith('.'))) {
+      statSync(volume.split(':')[0] ?? '');
+    }
   }
-  const { scrape_configs: scraped } = parse(readFileSync('config/monitoring/prometheus.yml', 'utf8')) as {
+  const { scrape_configs: scraped } = parse(
+    readFileSync('config/monitoring/prometheus.yml', 'utf8'),
+  ) as {
     scrape_configs: { static_configs: { targets: string[] }[] }[];
   };
   assert.deepEqual(
@@ -166,6 +187,10 @@ test('the compose file starts the members without a profile and mounts only file
 });
 
 test('the compose file publishes its ports to this machine only', () => {
-  const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), { merge: true }) as Composition;
-  for (const port of Object.values(services).flatMap(({ ports }) => ports)) assert.match(port, /^127\.0\.0\.1:/);
+  const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), {
+    merge: true,
+  }) as Composition;
+  for (const port of Object.values(services).flatMap(({ ports }) => ports)) {
+    assert.match(port, /^127\.0\.0\.1:/);
+  }
 });

@@ -12,7 +12,11 @@ function accountOf(limitBytes: number, isAuthEnabled = false) {
   const account = new Account({ limitBytes, isAuthEnabled: () => isAuthEnabled });
   const evicted: string[] = [];
   const open = (peerAddress: string, bytes = 0): Share => {
-    const share = account.open({ peerAddress, rejectRequests() {}, evict: () => evicted.push(peerAddress) });
+    const share = account.open({
+      peerAddress,
+      rejectRequests() {},
+      evict: () => evicted.push(peerAddress),
+    });
     share.add(bytes);
     return share;
   };

@@ -20,7 +20,8 @@ startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'
 });`;
 
 /** Packages in CommonJS need it in an ES module. */
-const REQUIRE = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.filename);";
+const REQUIRE =
+  "import { createRequire } from 'node:module'; const require = createRequire(import.meta.filename);";
 
 for (const format of ['cjs', 'esm'] as const) {
   test(`an application with startNode that esbuild has bundled as ${format} needs only LevelDB`, async (t) => {
@@ -31,7 +32,18 @@ for (const format of ['cjs', 'esm'] as const) {
     const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
     const banner = { js: format === 'esm' ? REQUIRE : '' };
     const stdin = { contents: APPLICATION, resolveDir: root };
-    await build({ stdin, outfile, format, banner, bundle: true, platform: 'node', external: ['level'] });
-    assert.equal(execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8' }), '200 200 404\n');
+    await build({
+      stdin,
+      outfile,
+      format,
+      banner,
+      bundle: true,
+      platform: 'node',
+      external: ['level'],
+    });
+    assert.equal(
+      execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8' }),
+      '200 200 404\n',
+    );
   });
 }

@@ -1,6 +1,15 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -45,12 +54,18 @@ before(async () => {
 after(() => rmSync(project, { recursive: true, force: true }));
 
 async function printed(...args: readonly string[]): Promise<string> {
-  const { stdout, stderr } = await run(process.execPath, args, { cwd: project, timeout: TIMEOUT_MS });
+  const { stdout, stderr } = await run(process.execPath, args, {
+    cwd: project,
+    timeout: TIMEOUT_MS,
+  });
   return stdout + stderr;
 }
 
 test('a JavaScript module imports raftkv, raftkv/client and raftkv/testing', async () => {
-  assert.equal(await printed('app.mjs'), `${manifest.version}: embedded b, over the network b, in memory b\n`);
+  assert.equal(
+    await printed('app.mjs'),
+    `${manifest.version}: embedded b, over the network b, in memory b\n`,
+  );
 });
 
 test('CommonJS can require or import() the package, depending on the version of Node', async () => {
@@ -69,10 +84,27 @@ const typed = [
 for (const [module, resolution, ...files] of typed) {
   test(`TypeScript finds the types under moduleResolution ${resolution}`, async () => {
     const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-    const kind = ['--module', module, '--moduleResolution', resolution, '--target', 'es2023', '--types', 'node'];
-    const options = ['--noEmit', '--strict', '--exactOptionalPropertyTypes', '--lib', 'es2023,esnext.disposable'];
+    const kind = [
+      '--module',
+      module,
+      '--moduleResolution',
+      resolution,
+      '--target',
+      'es2023',
+      '--types',
+      'node',
+    ];
+    const options = [
+      '--noEmit',
+      '--strict',
+      '--exactOptionalPropertyTypes',
+      '--lib',
+      'es2023,esnext.disposable',
+    ];
     // Errors are printed to the standard output.
-    const ran = await printed(tsc, ...kind, ...options, ...files).catch((error: { stdout: string }) => error.stdout);
+    const ran = await printed(tsc, ...kind, ...options, ...files).catch(
+      (error: { stdout: string }) => error.stdout,
+    );
     assert.equal(ran, '');
   });
 }
@@ -94,9 +126,16 @@ const appLog = pino();
 `;
 
 test('the TypeScript examples in the documentation compile', async () => {
-  const pages = ['README.md', 'docs/coordination.md', 'docs/embedding.md', 'docs/testing-applications.md'];
+  const pages = [
+    'README.md',
+    'docs/coordination.md',
+    'docs/embedding.md',
+    'docs/testing-applications.md',
+  ];
   const examples = pages.flatMap((page) =>
-    [...readFileSync(join(root, page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)].map(([, code = '']) => code),
+    [...readFileSync(join(root, page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)].map(
+      ([, code = '']) => code,
+    ),
   );
   assert.ok(examples.length > 5);
   const files = examples.map((_, place) => `documented-${place}.mts`);
@@ -104,37 +143,74 @@ test('the TypeScript examples in the documentation compile', async () => {
     // In a block of its own, an example can declare again what the application has.
     const imports = code.match(/^import .*$/gm) ?? [];
     const body = code.replace(/^import .*$/gm, '');
-    writeFileSync(join(project, files[place] ?? ''), `${APPLICATION}${imports.join('\n')}\n{\n${body}\n}\n`);
+    writeFileSync(
+      join(project, files[place] ?? ''),
+      `${APPLICATION}${imports.join('\n')}\n{\n${body}\n}\n`,
+    );
   }
   const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-  const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--target', 'es2023'];
-  const ran = await printed(tsc, ...options, '--types', 'node', '--lib', 'es2023,esnext.disposable', ...files).catch(
-    (error: { stdout: string }) => error.stdout,
-  );
+  const options = [
+    '--noEmit',
+    '--strict',
+    '--skipLibCheck',
+    '--module',
+    'nodenext',
+    '--target',
+    'es2023',
+  ];
+  const ran = await printed(
+    tsc,
+    ...options,
+    '--types',
+    'node',
+    '--lib',
+    'es2023,esnext.disposable',
+    ...files,
+  ).catch((error: { stdout: string }) => error.stdout);
   assert.equal(ran, '');
 });
 
-test('the binary of the package runs a cluster and connects to it', { timeout: TIMEOUT_MS }, async (t) => {
-  const bin = join(project, 'node_modules', '.bin', 'raftkv');
-  const port = await freeBasePort();
-  const args = ['dev', '--members', '1', '--base-port', String(port), '--data-dir', join(project, 'dev')];
-  const dev = new Running(args, {}, { program: [bin] });
-  t.after(() => dev.kill());
-  const ask = async (...words: readonly string[]) =>
-    (await run(bin, [...words, `--endpoints=127.0.0.1:${port}`], { cwd: project, timeout: TIMEOUT_MS })).stdout;
-  await dev.said(/ready|listening|members? /i);
-  assert.equal(await ask('put', 'a', 'b'), 'OK\n');
-  assert.equal(await ask('get', 'a'), 'a\nb\n');
-  dev.signal('SIGINT');
-  assert.equal(await dev.ended, 0, dev.stdout + dev.stderr);
-});
+test(
+  'the binary of the package runs a cluster and connects to it',
+  { timeout: TIMEOUT_MS },
+  async (t) => {
+    const bin = join(project, 'node_modules', '.bin', 'raftkv');
+    const port = await freeBasePort();
+    const args = [
+      'dev',
+      '--members',
+      '1',
+      '--base-port',
+      String(port),
+      '--data-dir',
+      join(project, 'dev'),
+    ];
+    const dev = new Running(args, {}, { program: [bin] });
+    t.after(() => dev.kill());
+    const ask = async (...words: readonly string[]) =>
+      (
+        await run(bin, [...words, `--endpoints=127.0.0.1:${port}`], {
+          cwd: project,
+          timeout: TIMEOUT_MS,
+        })
+      ).stdout;
+    await dev.said(/ready|listening|members? /i);
+    assert.equal(await ask('put', 'a', 'b'), 'OK\n');
+    assert.equal(await ask('get', 'a'), 'a\nb\n');
+    dev.signal('SIGINT');
+    assert.equal(await dev.ended, 0, dev.stdout + dev.stderr);
+  },
+);
 
 test('the package contains no unused files', () => {
   const dist = join(project, 'node_modules', 'raftkv', 'dist');
   const files = readdirSync(dist, { recursive: true }).map(String);
-  const isUsed = (file: string) => /(\.(c?js|d\.ts|js\.map)|LICENSES\.txt)$/.test(file) || file.startsWith('console/');
+  const isUsed = (file: string) =>
+    /(\.(c?js|d\.ts|js\.map)|LICENSES\.txt)$/.test(file) || file.startsWith('console/');
   const odd = files.filter((file) => /\.\w+$/.test(file) && !isUsed(file));
   assert.deepEqual(odd, []);
-  const map = JSON.parse(readFileSync(join(dist, 'client/index.js.map'), 'utf8')) as { sourcesContent?: string[] };
+  const map = JSON.parse(readFileSync(join(dist, 'client/index.js.map'), 'utf8')) as {
+    sourcesContent?: string[];
+  };
   assert.match(map.sourcesContent?.join() ?? '', /RemoteClient/);
 });

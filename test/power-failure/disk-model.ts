@@ -41,8 +41,8 @@ export interface PowerCut {
 }
 
 /**
- * A file system with only the guarantees of POSIX: fsync makes the content of a file or the names in a directory
- * durable. All other changes reach the disk at any time or never, in any order.
+ * A file system with only the guarantees of POSIX: fsync makes the content of a file or the names
+ * in a directory durable. All other changes reach the disk at any time or never, in any order.
  */
 export class DiskModel {
   readonly #root = new Directory();
@@ -68,8 +68,9 @@ export class DiskModel {
     switch (step.type) {
       case 'create':
       case 'open':
-        if (!(found instanceof File)) change(directory, number, [[name, new File()]]);
-        else if (step.type === 'create' && found.sizeBytes > 0) {
+        if (!(found instanceof File)) {
+          change(directory, number, [[name, new File()]]);
+        } else if (step.type === 'create' && found.sizeBytes > 0) {
           found.pending.push({ step: number, data: null });
           found.sizeBytes = 0;
         }
@@ -78,13 +79,17 @@ export class DiskModel {
         change(directory, number, [[name, new Directory()]]);
         break;
       case 'append': {
-        if (!(found instanceof File)) throw new Error(`${step.path} is written and was never created`);
+        if (!(found instanceof File)) {
+          throw new Error(`${step.path} is written and was never created`);
+        }
         found.pending.push({ step: number, data: step.data });
         found.sizeBytes += step.data.length;
         break;
       }
       case 'rename': {
-        if (dirname(step.to) !== dirname(step.path)) throw new Error(`${step.path} is renamed into another directory`);
+        if (dirname(step.to) !== dirname(step.path)) {
+          throw new Error(`${step.path} is renamed into another directory`);
+        }
         const moved = [basename(step.to), found ?? null] as const;
         change(directory, number, [[name, null], moved]);
         break;
@@ -97,16 +102,24 @@ export class DiskModel {
     return null;
   }
 
-  #sync(sync: Extract<Step, { type: 'sync' }>, isIgnored: (place: SyncPlace) => boolean): SyncPlace | null {
+  #sync(
+    sync: Extract<Step, { type: 'sync' }>,
+    isIgnored: (place: SyncPlace) => boolean,
+  ): SyncPlace | null {
     const { path, begun } = sync;
-    const node = path === this.root ? this.#root : this.#directory(dirname(path)).current.get(basename(path));
-    if (node === undefined && (this.#removed.get(path) ?? -1) >= begun) return null; // removed during the sync
+    const node =
+      path === this.root ? this.#root : this.#directory(dirname(path)).current.get(basename(path));
+    // Removed during the sync.
+    if (node === undefined && (this.#removed.get(path) ?? -1) >= begun) return null;
     if (node === undefined) throw new Error(`${path} is synced and was never created`);
     // Changes during the sync may not be included.
     const isCovered = ({ step }: { readonly step: number }) => step < begun;
     const covered = (node.pending as readonly { readonly step: number }[]).filter(isCovered).length;
     if (covered === 0) return null;
-    const place = placeOf(sync, node instanceof File ? [] : [...node.pending[covered - 1]!.names.keys()]);
+    const place = placeOf(
+      sync,
+      node instanceof File ? [] : [...node.pending[covered - 1]!.names.keys()],
+    );
     if (isIgnored(place)) return place;
     if (node instanceof File) node.durable = written(node.durable, node.pending.splice(0, covered));
     else for (const { names } of node.pending.splice(0, covered)) rewrite(node.durable, names);
@@ -136,7 +149,10 @@ function change(
   directory.pending.push({ step, names });
 }
 
-function rewrite(names: Map<string, File | Directory>, changed: ReadonlyMap<string, File | Directory | null>): void {
+function rewrite(
+  names: Map<string, File | Directory>,
+  changed: ReadonlyMap<string, File | Directory | null>,
+): void {
   for (const [name, node] of changed) {
     if (node === null) names.delete(name);
     else names.set(name, node);
@@ -154,7 +170,10 @@ function written(durable: Buffer, writes: readonly Write[]): Buffer {
 }
 
 /** @param names changed last in the synced directory; empty for a file */
-function placeOf({ path, by }: Extract<Step, { type: 'sync' }>, names: readonly string[]): SyncPlace {
+function placeOf(
+  { path, by }: Extract<Step, { type: 'sync' }>,
+  names: readonly string[],
+): SyncPlace {
   if (names.length === 0) return `${by}: content of ${kindOf(basename(path))}`;
   const isDatabase = names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name));
   if (isDatabase) return `${by}: names in a database`;
@@ -178,11 +197,15 @@ function writeDirectory(target: string, { durable, pending }: Directory, cut: Po
       mkdirSync(path, { mode: 0o700 });
       writeDirectory(path, node, cut);
     } else {
-      // LevelDB writes the name of a table into its MANIFEST and syncs the directory some microseconds later. It
-      // assumes that file systems do not write the first without the second meanwhile, and so does this model.
+      // LevelDB writes the name of a table into its MANIFEST and syncs the directory some
+      // microseconds later. It assumes that file systems do not write the first without the second
+      // meanwhile, and so does this model.
       const isEarly = name.startsWith('MANIFEST') && kept.length < pending.length;
       const isWhole = node.pending.length === 0 || isEarly;
-      writeFileSync(path, isWhole ? node.durable : cut.contentOf(node.durable, written(node.durable, node.pending)));
+      writeFileSync(
+        path,
+        isWhole ? node.durable : cut.contentOf(node.durable, written(node.durable, node.pending)),
+      );
     }
   }
 }
@@ -218,8 +241,8 @@ export function randomCut(random: Random): PowerCut {
 }
 
 /**
- * Disks write whole sectors, and file systems whole pages, in any order. A missing piece contains zeros or earlier
- * data.
+ * Disks write whole sectors, and file systems whole pages, in any order. A missing piece contains
+ * zeros or earlier data.
  */
 function torn(durable: Buffer, whole: Buffer, pieceBytes: number, happens: () => boolean): Buffer {
   const found = Buffer.alloc(whole.length);

@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { cutAllAtOnce, cutAnywhere, damageWithout, NEEDLESS, syncPlacesIn } from './replay.js';
 import { recordLife, whyNoRecording } from './recording.js';
+import { cutAllAtOnce, cutAnywhere, damageWithout, NEEDLESS, syncPlacesIn } from './replay.js';
 
 const USAGE = `npm run power-failure -- [options]
 
@@ -24,9 +24,11 @@ const { values: options } = parseArgs({
 });
 
 const impossible = whyNoRecording();
-if (options.help) console.log(USAGE);
-else if (impossible === false) await run();
-else {
+if (options.help) {
+  console.log(USAGE);
+} else if (impossible === false) {
+  await run();
+} else {
   console.error(impossible);
   process.exitCode = 1;
 }
@@ -39,9 +41,13 @@ async function run(): Promise<void> {
   try {
     for (const recording of life.recordings) {
       broken.push(...(await cutAnywhere(recording, Number(options.cuts), random)));
-      console.log(`${recording.member}: ${options.cuts} power cuts in ${recording.steps.length} steps`);
+      console.log(
+        `${recording.member}: ${options.cuts} power cuts in ${recording.steps.length} steps`,
+      );
     }
-    for (let round = 0; round < Number(options.together); round++) broken.push(...(await cutAllAtOnce(life, random)));
+    for (let round = 0; round < Number(options.together); round++) {
+      broken.push(...(await cutAllAtOnce(life, random)));
+    }
     if (options.syncs) {
       for (const place of [...syncPlacesIn(life.recordings)].sort()) {
         const damage = await damageWithout(place, life.recordings);
@@ -52,6 +58,8 @@ async function run(): Promise<void> {
     await life.cluster.destroy();
   }
   for (const line of broken) console.error(line);
-  console.log(broken.length === 0 ? 'every promise was kept' : `${broken.length} promises were broken`);
+  console.log(
+    broken.length === 0 ? 'every promise was kept' : `${broken.length} promises were broken`,
+  );
   if (broken.length > 0) process.exitCode = 1;
 }

@@ -5,21 +5,30 @@ import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { everythingWritten } from './disk-model.js';
-import { recordLife, whyNoRecording, type RecordedLife } from './recording.js';
-import { cutAllAtOnce, cutAnywhere, damageWithout, NEEDLESS, Replay, syncPlacesIn } from './replay.js';
+import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
+import {
+  cutAllAtOnce,
+  cutAnywhere,
+  damageWithout,
+  NEEDLESS,
+  Replay,
+  syncPlacesIn,
+} from './replay.js';
 
 /*
  * Power cuts, and whether members keep their promises after them.
  *
- * kill -9 does not reveal a missing fsync, because the operating system still writes the data. So three real members run under
- * strace, which records every system call that changes a file (trace.ts). They also record each promise right before they
- * send it: a vote, an acknowledged entry, a file that others rely on (recorded-member.ts, promises.ts). The recording is
- * replayed on a model of a disk that keeps only what was synced (disk-model.ts). The power can fail after any step; then each
- * unsynced name and each unsynced piece of a file may or may not be there. The code of the product opens the result, which is
- * compared with the promises (replay.ts). One recording serves thousands of power cuts.
+ * kill -9 does not reveal a missing fsync, because the operating system still writes the data. So
+ * three real members run under strace, which records every system call that changes a file
+ * (trace.ts). They also record each promise right before they send it: a vote, an acknowledged
+ * entry, a file that others rely on (recorded-member.ts, promises.ts). The recording is replayed on
+ * a model of a disk that keeps only what was synced (disk-model.ts). The power can fail after any
+ * step; then each unsynced name and each unsynced piece of a file may or may not be there. The code
+ * of the product opens the result, which is compared with the promises (replay.ts). One recording
+ * serves thousands of power cuts.
  *
- * To prove that this finds errors, the recording is also replayed without the syncs of each place in the program. Each time a
- * promise must break.
+ * To prove that this finds errors, the recording is also replayed without the syncs of each place
+ * in the program. Each time a promise must break.
  */
 
 const CUTS_PER_MEMBER = 100;
@@ -40,36 +49,50 @@ test('the recording contains all writes of the members', options, () => {
     while (!replay.isAtEnd) replay.step();
     const image = mkdtempSync(join(tmpdir(), 'raftkv-power-cut-'));
     replay.writeImage(image, everythingWritten);
-    const directories = [recording.dataDir, ...(recording.walDir === null ? [] : [recording.walDir])];
+    const directories = [
+      recording.dataDir,
+      ...(recording.walDir === null ? [] : [recording.walDir]),
+    ];
     for (const directory of directories) {
-      assert.deepEqual(contentOf(join(image, relative(recording.root, directory))), contentOf(directory));
+      assert.deepEqual(
+        contentOf(join(image, relative(recording.root, directory))),
+        contentOf(directory),
+      );
     }
     rmSync(image, { recursive: true });
   }
 });
 
-test('a member starts again after a power cut at any moment, and keeps what it has promised', options, async (t) => {
-  t.diagnostic(`seed ${seed}`);
-  const random = new SeededRandom(seed);
-  for (const recording of life.recordings) {
-    assert.deepEqual(await cutAnywhere(recording, CUTS_PER_MEMBER, random), []);
-  }
-});
+test(
+  'a member starts again after a power cut at any moment, and keeps what it has promised',
+  options,
+  async (t) => {
+    t.diagnostic(`seed ${seed}`);
+    const random = new SeededRandom(seed);
+    for (const recording of life.recordings) {
+      assert.deepEqual(await cutAnywhere(recording, CUTS_PER_MEMBER, random), []);
+    }
+  },
+);
 
-test('without the syncs of any single place in the program, a power cut breaks a promise', options, async (t) => {
-  const places = syncPlacesIn(life.recordings);
-  const steps = life.recordings.flatMap((recording) => recording.steps);
-  assert.ok(
-    steps.some((step) => step.type === 'remove' && step.path.endsWith('kv-0')),
-    'a snapshot was installed',
-  );
-  for (const place of places) {
-    if (place in NEEDLESS) continue;
-    const damage = await damageWithout(place, life.recordings);
-    t.diagnostic(`${place}: ${damage}`);
-    assert.notEqual(damage, null, `nothing needs the syncs of ${place}`);
-  }
-});
+test(
+  'without the syncs of any single place in the program, a power cut breaks a promise',
+  options,
+  async (t) => {
+    const places = syncPlacesIn(life.recordings);
+    const steps = life.recordings.flatMap((recording) => recording.steps);
+    assert.ok(
+      steps.some((step) => step.type === 'remove' && step.path.endsWith('kv-0')),
+      'a snapshot was installed',
+    );
+    for (const place of places) {
+      if (place in NEEDLESS) continue;
+      const damage = await damageWithout(place, life.recordings);
+      t.diagnostic(`${place}: ${damage}`);
+      assert.notEqual(damage, null, `nothing needs the syncs of ${place}`);
+    }
+  },
+);
 
 test('a power cut of all members loses no acknowledged write', options, async () => {
   assert.deepEqual(await cutAllAtOnce(life, new SeededRandom(seed)), []);
@@ -77,7 +100,9 @@ test('a power cut of all members loses no acknowledged write', options, async ()
 
 /** By path, the files below a directory. */
 function contentOf(directory: string): Map<string, string> {
-  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) =>
+    entry.isFile(),
+  );
   const paths = files.map((file) => join(file.parentPath, file.name)).sort();
   return new Map(paths.map((path) => [relative(directory, path), readFileSync(path, 'latin1')]));
 }

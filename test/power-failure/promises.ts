@@ -1,7 +1,7 @@
 import { deserialize, serialize } from 'node:v8';
 import type { MemberOptions } from '../../src/member/options.js';
-import type { Loaded } from '../../src/raft/ports.js';
 import type { LogIndex, MemberId, Term } from '../../src/raft/messages.js';
+import type { Loaded } from '../../src/raft/ports.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
 
 /** The index and term of a log entry. */
@@ -11,7 +11,10 @@ export type EntryId = readonly [LogIndex, Term];
 export type Mark =
   /** The member begins to open its data. */
   | { readonly type: 'start'; readonly options: MemberOptions }
-  /** The next message of the member shows that it is in this term. `votedFor` null: it has not voted in it, or says nothing of it. */
+  /**
+   * The next message of the member shows that it is in this term. `votedFor` null: it has not voted
+   * in it, or says nothing of it.
+   */
   | { readonly type: 'term'; readonly term: Term; readonly votedFor: MemberId | null }
   /** A leader has sent these entries. What the log holds in their place may go from now on. */
   | { readonly type: 'received'; readonly entries: readonly EntryId[] }
@@ -34,7 +37,10 @@ export class Promises {
   #start = 0;
   /** The term of each acknowledged entry, until a leader may have replaced it. */
   readonly #entries = new Map<LogIndex, Term>();
-  /** The possible contents of each file: the old and the new one while it is being replaced. Null: no file. */
+  /**
+   * The possible contents of each file: the old and the new one while it is being replaced. Null:
+   * no file.
+   */
   readonly #files = new Map<string, (Buffer | null)[]>();
 
   add(mark: Mark): void {
@@ -72,24 +78,36 @@ export class Promises {
   brokenByFiles(read: (name: string) => Buffer | null): string | null {
     for (const [name, allowed] of this.#files) {
       const found = read(name);
-      if (allowed.some((content) => (content && found ? content.equals(found) : content === found))) continue;
+      if (
+        allowed.some((content) => (content && found ? content.equals(found) : content === found))
+      ) {
+        continue;
+      }
       return `${name} ${found === null ? 'is gone' : `is ${JSON.stringify(found.toString('latin1').slice(0, 200))}`}`;
     }
     return null;
   }
 
-  /** Returns the promise that a member breaks if it starts with these data; null if it keeps all. */
+  /**
+   * Returns the promise that a member breaks if it starts with these data; null if it keeps all.
+   */
   brokenBy({ hardState, snapshot, entries }: Loaded, { published }: StartRecord): string | null {
     const { currentTerm, votedFor } = hardState;
-    if (published < this.#start) return `it would publish start ${published + 1} after start ${this.#start}`;
-    if (currentTerm < this.#term) return `it is back in term ${currentTerm} and was in term ${this.#term}`;
-    if (currentTerm === this.#term && this.#votedFor !== null && votedFor !== this.#votedFor)
+    if (published < this.#start) {
+      return `it would publish start ${published + 1} after start ${this.#start}`;
+    }
+    if (currentTerm < this.#term) {
+      return `it is back in term ${currentTerm} and was in term ${this.#term}`;
+    }
+    if (currentTerm === this.#term && this.#votedFor !== null && votedFor !== this.#votedFor) {
       return `it has forgotten its vote in term ${currentTerm}`;
+    }
     for (const [index, term] of this.#entries) {
       if (index <= snapshot.index) continue;
       const found = entries[index - snapshot.index - 1]?.term;
-      if (found !== term)
+      if (found !== term) {
         return `entry ${index} of term ${term} was acknowledged, and is ${found ? 'another' : 'gone'}`;
+      }
     }
     return null;
   }

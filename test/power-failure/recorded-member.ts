@@ -1,5 +1,5 @@
-// The recording starts this file as `recorded-member.js server --name=...`. It runs the daemon, and writes each promise
-// into $MARKS_FILE right before the message with the promise is sent.
+// The recording starts this file as `recorded-member.js server --name=...`. It runs the daemon, and
+// writes each promise into $MARKS_FILE right before the message with the promise is sent.
 import { openSync, writeSync } from 'node:fs';
 import { Level } from 'level';
 import { main } from '../../src/cli/main.js';
@@ -13,7 +13,10 @@ const marks = openSync(process.env['MARKS_FILE'] ?? '', 'a');
 const mark = (made: Mark): void => void writeSync(marks, encodeMark(made));
 
 /** With small buffers LevelDB creates new logs and tables often, not every 16 MiB. */
-const openLevel = Reflect.get(Level.prototype, '_open') as (this: Level, options: object) => Promise<void>;
+const openLevel = Reflect.get(Level.prototype, '_open') as (
+  this: Level,
+  options: object,
+) => Promise<void>;
 Reflect.set(Level.prototype, '_open', function open(this: Level, options: object) {
   return openLevel.call(this, { ...options, writeBufferSize: 64 * 1024, maxFileSize: 1024 * 1024 });
 });
@@ -22,7 +25,11 @@ const startMember = Member.start.bind(Member);
 Member.start = async (options, ports) => {
   mark({ type: 'start', options });
   const disk = markFiles(ports.disk);
-  const member = await startMember(options, { ...ports, disk, transport: markCandidacies(ports.transport) });
+  const member = await startMember(options, {
+    ...ports,
+    disk,
+    transport: markCandidacies(ports.transport),
+  });
   markPublication(member);
   markReplies(member);
   markAcknowledgements(member);
@@ -65,7 +72,9 @@ function markReplies({ peerHandler }: Member): void {
   peerHandler.requestVote = async (request) => {
     const reply = await requestVote(request);
     const isVote = reply?.voteGranted === true && !request.preVote;
-    if (reply) mark({ type: 'term', term: reply.term, votedFor: isVote ? request.candidateId : null });
+    if (reply) {
+      mark({ type: 'term', term: reply.term, votedFor: isVote ? request.candidateId : null });
+    }
     return reply;
   };
   peerHandler.appendEntries = async (request) => {
@@ -90,8 +99,8 @@ function entriesOf({ prevLogIndex, prevLogTerm, entries }: AppendEntriesArgs): E
 }
 
 /**
- * A write is acknowledged in the same turn of the event loop in which its entry is applied, so it is the last applied
- * entry.
+ * A write is acknowledged in the same turn of the event loop in which its entry is applied, so it
+ * is the last applied entry.
  */
 function markAcknowledgements(member: Member): void {
   const propose = member.propose.bind(member);

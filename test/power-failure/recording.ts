@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { call, CallError, callOnce, Cluster, type MemberProcess } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
-import { readTraces, traceCommand, type Step } from './trace.js';
+import { readTraces, type Step, traceCommand } from './trace.js';
 
 /** Compiled beside the test or tool that runs. */
 const RECORDED_MEMBER = join(dirname(process.argv[1] ?? ''), 'recorded-member.js');
@@ -14,7 +14,9 @@ const RECORDED_MEMBER = join(dirname(process.argv[1] ?? ''), 'recorded-member.js
 export function whyNoRecording(): string | false {
   const [program = '', ...args] = [...traceCommand('/dev/null'), 'true'];
   const { error, status, stderr } = spawnSync(program, args);
-  if (error) return `strace cannot be started (${error.message}); on Debian: apt-get install strace`;
+  if (error) {
+    return `strace cannot be started (${error.message}); on Debian: apt-get install strace`;
+  }
   return status !== 0 && `strace does not work here: ${stderr.toString().trim()}`;
 }
 
@@ -41,7 +43,12 @@ export interface RecordedLife {
 export async function recordLife(): Promise<RecordedLife> {
   // The log is compacted often, so a member that was down needs a snapshot.
   const extraArgs = ['--snapshot-count=40', '--snapshot-catchup-entries=5'];
-  const cluster = await Cluster.prepare({ program: 'raftkv', members: 3, electionTimeoutMs: 1000, extraArgs });
+  const cluster = await Cluster.prepare({
+    program: 'raftkv',
+    members: 3,
+    electionTimeoutMs: 1000,
+    extraArgs,
+  });
   const recorder = new Recorder(cluster.directory);
   try {
     for (const member of cluster.members) recorder.start(member);
@@ -83,7 +90,12 @@ class Recorder {
     const outputs = this.#outputs.get(member) ?? [];
     const output = join(this.#traces, `${member.name}-${outputs.length}`);
     this.#outputs.set(member, [...outputs, output]);
-    const environment = ['env', `MARKS_FILE=${this.#marks}`, 'UV_USE_IO_URING=0', 'UV_THREADPOOL_SIZE=16'];
+    const environment = [
+      'env',
+      `MARKS_FILE=${this.#marks}`,
+      'UV_USE_IO_URING=0',
+      'UV_THREADPOOL_SIZE=16',
+    ];
     const { executable } = member;
     member.executable = RECORDED_MEMBER;
     member.start(walArgsOf(member), [...environment, ...traceCommand(output), process.execPath]);

@@ -7,11 +7,11 @@ import type { MemberOptions } from '../../src/member/options.js';
 import type { Random } from '../../src/raft/ports.js';
 import { nullIfMissing } from '../../src/storage/files.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
-import { corners, DiskModel, randomCut, type PowerCut, type SyncPlace } from './disk-model.js';
-import { Promises } from './promises.js';
-import { type Recording, valueOf, walArgsOf, type RecordedLife } from './recording.js';
 import { callOnce, type Cluster } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
+import { corners, DiskModel, type PowerCut, randomCut, type SyncPlace } from './disk-model.js';
+import { Promises } from './promises.js';
+import { type RecordedLife, type Recording, valueOf, walArgsOf } from './recording.js';
 
 /** Images are written to memory where possible, because each is read only once. */
 const SHARED_MEMORY = '/dev/shm';
@@ -62,8 +62,9 @@ export class Replay {
   }
 
   /**
-   * Starts the member after a power cut. @returns the promise that it breaks, or why it does not start; null if all is
-   * correct
+   * Starts the member after a power cut.
+   *
+   * @returns the promise that it breaks, or why it does not start; null if all is correct
    */
   async restartAfter(cut: PowerCut): Promise<string | null> {
     const image = mkdtempSync(join(IMAGES, 'raftkv-power-cut-'));
@@ -77,7 +78,9 @@ export class Replay {
       const broken =
         this.#promises.brokenByFiles((name) => readIfAny(join(data, name))) ??
         (await start(data, log, this.#options, this.#promises));
-      return broken && `${this.recording.member}, step ${this.#next}: ${broken.replaceAll(image, '')}`;
+      return (
+        broken && `${this.recording.member}, step ${this.#next}: ${broken.replaceAll(image, '')}`
+      );
     } finally {
       rmSync(image, { recursive: true });
     }
@@ -97,7 +100,9 @@ async function start(
       const disk = await openMemberDisk(options, directory.disk);
       try {
         // Peers could replace the data, but a power cut must not make that necessary.
-        if (disk.keySpace.damage) return `the data are damaged: ${disk.keySpace.damage.error.message}`;
+        if (disk.keySpace.damage) {
+          return `the data are damaged: ${disk.keySpace.damage.error.message}`;
+        }
         return promises.brokenBy(disk.loaded, disk.raftStore.starts);
       } finally {
         await disk.close();
@@ -119,9 +124,15 @@ function readIfAny(path: string): Buffer | null {
 }
 
 /** Cuts the power `count` times at random steps. @returns the errors with their member and step */
-export async function cutAnywhere(recording: Recording, count: number, random: Random): Promise<string[]> {
+export async function cutAnywhere(
+  recording: Recording,
+  count: number,
+  random: Random,
+): Promise<string[]> {
   const { steps } = recording;
-  const places = Array.from({ length: count }, () => 1 + random.below(steps.length)).sort((a, b) => a - b);
+  const places = Array.from({ length: count }, () => 1 + random.below(steps.length)).sort(
+    (a, b) => a - b,
+  );
   const replay = new Replay(recording);
   const broken: string[] = [];
   for (const [number, place] of places.entries()) {
@@ -135,7 +146,8 @@ export async function cutAnywhere(recording: Recording, count: number, random: R
 
 /** Places where a missing sync has no effect, with the reason. */
 export const NEEDLESS: Readonly<Record<SyncPlace, string>> = {
-  'LevelDB: content of *.dbtmp': 'it becomes CURRENT, which raftkv writes again before it opens a database',
+  'LevelDB: content of *.dbtmp':
+    'it becomes CURRENT, which raftkv writes again before it opens a database',
 };
 
 /** The places of all syncs that made something durable. */
@@ -151,14 +163,21 @@ export function syncPlacesIn(recordings: readonly Recording[]): Set<SyncPlace> {
   return places;
 }
 
-/** After a missing sync the power is cut right before each of so many later syncs, which might make up for it. */
+/**
+ * After a missing sync the power is cut right before each of so many later syncs, which might make
+ * up for it.
+ */
 const LATER_SYNCS = 24;
 
 /**
- * Replays the recording without the syncs at `place`, with power cuts after each. @returns the first error; null if the
- * syncs were not needed
+ * Replays the recording without the syncs at `place`, with power cuts after each.
+ *
+ * @returns the first error; null if the syncs were not needed
  */
-export async function damageWithout(place: SyncPlace, recordings: readonly Recording[]): Promise<string | null> {
+export async function damageWithout(
+  place: SyncPlace,
+  recordings: readonly Recording[],
+): Promise<string | null> {
   for (const recording of recordings) {
     const replay = new Replay(recording, place);
     let cutsLeft = 0;
@@ -175,8 +194,9 @@ export async function damageWithout(place: SyncPlace, recordings: readonly Recor
 }
 
 /**
- * Starts the cluster after a power cut of all members, some time after a write was acknowledged. @returns acknowledged
- * keys that are missing or have another value
+ * Starts the cluster after a power cut of all members, some time after a write was acknowledged.
+ *
+ * @returns acknowledged keys that are missing or have another value
  */
 export async function cutAllAtOnce(
   { cluster, recordings, acknowledgedMs }: RecordedLife,
@@ -187,8 +207,9 @@ export async function cutAllAtOnce(
   for (const recording of recordings) {
     const replay = new Replay(recording);
     replay.stepUntil(cutMs);
-    for (const directory of [recording.dataDir, recording.walDir])
+    for (const directory of [recording.dataDir, recording.walDir]) {
       if (directory) rmSync(directory, { recursive: true });
+    }
     replay.writeImage(recording.root, randomCut(random));
   }
   for (const member of cluster.members) member.start(walArgsOf(member));
@@ -201,9 +222,17 @@ export async function cutAllAtOnce(
 
 async function missingOf(cluster: Cluster, keys: readonly string[]): Promise<string[]> {
   const [member] = cluster.members;
-  const reply = await callOnce(member!.clientPort, methods.range, { key: 'key-', range_end: 'key.' }, 60_000);
+  const reply = await callOnce(
+    member!.clientPort,
+    methods.range,
+    { key: 'key-', range_end: 'key.' },
+    60_000,
+  );
   const found = new Map(
-    (reply['kvs'] as { key: Buffer; value: Buffer }[]).map(({ key, value }) => [String(key), String(value)]),
+    (reply['kvs'] as { key: Buffer; value: Buffer }[]).map(({ key, value }) => [
+      String(key),
+      String(value),
+    ]),
   );
   return keys.filter((key) => found.get(key) !== valueOf(key));
 }

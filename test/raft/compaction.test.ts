@@ -10,13 +10,17 @@ import { clusterWith, restarted, T } from './support/paper.js';
 test('compacts the log after snapshotCount entries, and keeps some for slow followers', async () => {
   const cluster = await clusterWith({ n1: [] }, { snapshotCount: 10, snapshotCatchupEntries: 4 });
   await cluster.elect(cluster.member('n1'));
-  for (let count = 0; count < 40; count++)
+  for (let count = 0; count < 40; count++) {
     cluster.member('n1').up.propose(Buffer.from(`c${count}`), Infinity, () => {});
+  }
   await cluster.settle();
   const { log, lastApplied } = cluster.raft('n1');
   assert.equal(log.marker.index, lastApplied - 4);
   assert.equal(cluster.member('n1').disk.snapshot.index, log.marker.index);
-  assert.ok(cluster.member('n1').volume.durable.index >= log.marker.index, 'nothing is forgotten before it is durable');
+  assert.ok(
+    cluster.member('n1').volume.durable.index >= log.marker.index,
+    'nothing is forgotten before it is durable',
+  );
   await cluster.start(...restarted(cluster, 'n1'));
   await cluster.settle();
   assert.equal(cluster.member('n1').applied.length, 40);
@@ -25,10 +29,12 @@ test('compacts the log after snapshotCount entries, and keeps some for slow foll
 describe('§7 log compaction when the log exceeds its size limit', () => {
   const options = { snapshotCatchupEntries: 0, maxLogBytes: 1_000 };
   const propose = (cluster: Cluster, entries: number): void => {
-    for (let count = 0; count < entries; count++)
+    for (let count = 0; count < entries; count++) {
       cluster.member('n1').up.propose(Buffer.from(`c${count}`), Infinity, () => {});
+    }
   };
-  const sentSnapshots = (cluster: Cluster): number => cluster.raft('n1').counts.sentSnapshots.succeeded;
+  const sentSnapshots = (cluster: Cluster): number =>
+    cluster.raft('n1').counts.sentSnapshots.succeeded;
 
   test('a follower that is a little slower than the majority receives the entries, and no snapshot', async () => {
     const cluster = await clusterWith({ n1: [], n2: [], n3: [] }, options);
@@ -44,7 +50,10 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
     assert.equal(sentSnapshots(cluster), 0);
     propose(cluster, 60);
     await cluster.settle();
-    assert.ok(cluster.raft('n1').log.sizeBytes <= options.maxLogBytes, 'the log shrinks when no peer needs it');
+    assert.ok(
+      cluster.raft('n1').log.sizeBytes <= options.maxLogBytes,
+      'the log shrinks when no peer needs it',
+    );
   });
 
   test('a follower that has installed a snapshot receives the entries that were written meanwhile', async () => {
@@ -93,7 +102,9 @@ test('the leader opens no snapshot for a peer that is down, and closes it when t
   const opened = t.mock.method(leader.ports.stateMachine, 'openSnapshot').mock;
   cluster.isolate(cluster.member('n3'));
   await cluster.run(4 * T);
-  for (let count = 0; count < 20; count++) cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  for (let count = 0; count < 20; count++) {
+    cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  }
   await cluster.run(2 * T);
   assert.equal(opened.callCount(), 0);
 
@@ -117,14 +128,18 @@ test('the leader sends another snapshot when the state machine has closed the fi
   await cluster.elect(cluster.member('n1'));
   await cluster.settle();
   const leader = cluster.raft('n1');
-  t.mock.method(leader.ports.stateMachine, 'openSnapshot').mock.mockImplementationOnce(async () => ({
-    marker: leader.log.marker,
-    nextChunk: () => Promise.reject(new SnapshotExpiredError('it was read too slowly')),
-    close: async () => {},
-  }));
+  t.mock
+    .method(leader.ports.stateMachine, 'openSnapshot')
+    .mock.mockImplementationOnce(async () => ({
+      marker: leader.log.marker,
+      nextChunk: () => Promise.reject(new SnapshotExpiredError('it was read too slowly')),
+      close: async () => {},
+    }));
   cluster.isolate(cluster.member('n3'));
   await cluster.run(4 * T);
-  for (let count = 0; count < 20; count++) cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  for (let count = 0; count < 20; count++) {
+    cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  }
   await cluster.run(T);
   cluster.heal();
   await cluster.run(3 * T);
@@ -137,7 +152,15 @@ test('a follower discards an incomplete snapshot when it has caught up without i
   await cluster.settle();
   const { id: leaderId, currentTerm: term, log } = cluster.raft('n1');
   const snapshot = { index: log.lastIndex + 1, term, configuration: log.configuration };
-  const chunk = { term, leaderId, snapshot, transferId: 1, offset: 0, data: Buffer.alloc(8), done: false };
+  const chunk = {
+    term,
+    leaderId,
+    snapshot,
+    transferId: 1,
+    offset: 0,
+    data: Buffer.alloc(8),
+    done: false,
+  };
   await answerInstallSnapshot(cluster.raft('n3'), chunk);
   const abandoned = t.mock.method(cluster.raft('n3').incomingTransfer!.incoming, 'abandon').mock;
   cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
@@ -152,7 +175,11 @@ test('a compaction that has begun earlier leaves the log alone while a snapshot 
   await cluster.settle();
   let finishFlush = (): void => assert.fail('no compaction has begun');
   const machine = follower.machine!;
-  t.mock.method(machine, 'persist', () => new Promise((resolve) => (finishFlush = () => resolve(machine.state))));
+  t.mock.method(
+    machine,
+    'persist',
+    () => new Promise((resolve) => (finishFlush = () => resolve(machine.state))),
+  );
   await cluster.compact(follower);
   cluster.isolate(follower);
   leader.up.propose(Buffer.from('c'), Infinity, () => {});

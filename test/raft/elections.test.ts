@@ -13,7 +13,9 @@ test('a leader sends a heartbeat to every peer at each interval', async () => {
   await cluster.settle();
   const before = cluster.sent.length;
   await cluster.run(1000);
-  const beats = cluster.sent.slice(before).filter((message) => kindOf(message) === 'heartbeat' && !message.isReply);
+  const beats = cluster.sent
+    .slice(before)
+    .filter((message) => kindOf(message) === 'heartbeat' && !message.isReply);
   for (const peer of ['n2', 'n3']) {
     const count = beats.filter(({ to }) => to === cluster.member(peer)).length;
     assert.ok(count >= 9 && count <= 11, `${count} heartbeats to ${peer} in ten intervals`);
@@ -31,7 +33,10 @@ test('followers need not wait for the election timeout when the process of the l
   await cluster.run(1000);
   assert.equal(cluster.soleLeader(), null); // its machine does not respond
   const { processChecks } = cluster.network;
-  assert.ok(processChecks > 0 && processChecks <= 2 * (1000 / options.heartbeatIntervalMs), String(processChecks));
+  assert.ok(
+    processChecks > 0 && processChecks <= 2 * (1000 / options.heartbeatIntervalMs),
+    String(processChecks),
+  );
   cluster.network.ended.add(leader.id);
   await cluster.run(1000);
   assert.ok(cluster.soleLeader(), cluster.picture());
@@ -47,7 +52,10 @@ for (const preVote of [false, true]) {
     handleAppendEntries(raft, append({ term: 4 }));
     await cluster.drain();
     await cluster.campaign(n1);
-    assert.deepEqual([raft.role, raft.currentTerm], preVote ? ['preCandidate', 4] : ['candidate', 5]);
+    assert.deepEqual(
+      [raft.role, raft.currentTerm],
+      preVote ? ['preCandidate', 4] : ['candidate', 5],
+    );
     onRequestVoteReply(raft, 2n, old, { term: 1, voteGranted: true });
     assert.equal(raft.role, preVote ? 'preCandidate' : 'candidate');
     onRequestVoteReply(raft, 2n, { ...old, term: 5 }, { term: preVote ? 4 : 5, voteGranted: true });

@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { crc32 } from '../../src/lib/crc32.js';
-import { decodeRecords, encodeRecords, makeEntry, RECORD_HEADER_BYTES } from '../../src/raft/entry-codec.js';
+import {
+  decodeRecords,
+  encodeRecords,
+  makeEntry,
+  RECORD_HEADER_BYTES,
+} from '../../src/raft/entry-codec.js';
 import { CorruptRecordError } from '../../src/raft/errors.js';
 
 const anyEntries = fc
@@ -11,7 +16,9 @@ const anyEntries = fc
     term: fc.maxSafeNat(),
     payloads: fc.array(fc.uint8Array({ maxLength: 64 }), { minLength: 1, maxLength: 6 }),
   })
-  .map(({ first, term, payloads }) => payloads.map((payload, position) => makeEntry(first + position, term, payload)));
+  .map(({ first, term, payloads }) =>
+    payloads.map((payload, position) => makeEntry(first + position, term, payload)),
+  );
 
 test('decodes what was encoded', () => {
   fc.assert(
@@ -21,7 +28,9 @@ test('decodes what was encoded', () => {
         decoded.map(({ index, term, payload }) => ({ index, term, payload: [...payload] })),
         entries.map(({ index, term, payload }) => ({ index, term, payload: [...payload] })),
       );
-      for (const [position, { record }] of decoded.entries()) assert.ok(entries[position]?.record.equals(record));
+      for (const [position, { record }] of decoded.entries()) {
+        assert.ok(entries[position]?.record.equals(record));
+      }
     }),
   );
 });
@@ -67,15 +76,24 @@ test('detects truncation within a record', () => {
       const ends = new Set([0]);
       let end = 0;
       for (const { record } of entries) ends.add((end += record.length));
-      if (ends.has(length)) assert.ok(decodeRecords(bytes.subarray(0, length)).length < entries.length);
-      else assert.throws(() => decodeRecords(bytes.subarray(0, length)), CorruptRecordError);
+      if (ends.has(length)) {
+        assert.ok(decodeRecords(bytes.subarray(0, length)).length < entries.length);
+      } else {
+        assert.throws(() => decodeRecords(bytes.subarray(0, length)), CorruptRecordError);
+      }
     }),
   );
 });
 
 test('detects a gap between indexes', () => {
-  const bytes = encodeRecords([makeEntry(7, 1, Buffer.from('a')), makeEntry(9, 1, Buffer.from('b'))]);
-  assert.throws(() => decodeRecords(bytes), new CorruptRecordError('record at byte 25 has index 9, expected 8'));
+  const bytes = encodeRecords([
+    makeEntry(7, 1, Buffer.from('a')),
+    makeEntry(9, 1, Buffer.from('b')),
+  ]);
+  assert.throws(
+    () => decodeRecords(bytes),
+    new CorruptRecordError('record at byte 25 has index 9, expected 8'),
+  );
 });
 
 test('the layout is length, checksum, index, term, payload', () => {

@@ -1,18 +1,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isOneStep } from '../../src/raft/configuration.js';
 import { OverloadedError } from '../../src/raft/errors.js';
 import { MAX_READS_PER_ROUND, ReadRounds } from '../../src/raft/leader-state.js';
+import type { LogIndex } from '../../src/raft/messages.js';
 import {
   MAX_WAITING_BYTES,
   MAX_WAITING_REQUESTS,
   type ProposalOutcome,
   WaitingRequests,
 } from '../../src/raft/waiting-requests.js';
-import type { LogIndex } from '../../src/raft/messages.js';
-import { isOneStep } from '../../src/raft/configuration.js';
 
 function proposal(into: ProposalOutcome[], deadline = Infinity, bytes = 1) {
-  return { payload: Buffer.alloc(bytes), deadline, done: (outcome: ProposalOutcome) => into.push(outcome) };
+  return {
+    payload: Buffer.alloc(bytes),
+    deadline,
+    done: (outcome: ProposalOutcome) => into.push(outcome),
+  };
 }
 
 test('drops expired requests, and keeps the order of the others', () => {
@@ -68,7 +72,9 @@ test('fails reads beyond the limit at once', () => {
 
 test('rejects two changed voters, no voters, and a member in both lists', () => {
   const from = { voters: [1n, 2n, 3n], learners: [] };
-  for (const voters of [[], [1n], [1n, 2n, 4n], [2n, 1n, 3n]]) assert.ok(!isOneStep(from, { voters, learners: [] }));
+  for (const voters of [[], [1n], [1n, 2n, 4n], [2n, 1n, 3n]]) {
+    assert.ok(!isOneStep(from, { voters, learners: [] }));
+  }
   assert.ok(!isOneStep(from, { voters: [1n, 2n, 3n], learners: [3n] }));
   assert.ok(isOneStep(from, { voters: [1n, 2n, 3n, 4n], learners: [] }));
   assert.ok(isOneStep(from, { voters: [1n, 2n], learners: [3n] }));

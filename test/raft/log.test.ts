@@ -27,7 +27,10 @@ function termsOf(log: RaftLog): Term[] {
 
 test('an empty log ends at index 0 in term 0', () => {
   const log = logOf([]);
-  assert.deepEqual([log.firstIndex, log.lastIndex, log.lastTerm, log.termAt(0), log.termAt(1)], [1, 0, 0, 0, null]);
+  assert.deepEqual(
+    [log.firstIndex, log.lastIndex, log.lastTerm, log.termAt(0), log.termAt(1)],
+    [1, 0, 0, 0, null],
+  );
   assert.throws(() => log.at(1), InvariantError);
 });
 
@@ -43,8 +46,9 @@ test('a compacted log knows the term of its marker, but no earlier terms', () =>
 
 test('rejects entries with a gap or a lower term (§5.3)', () => {
   const log = logOf([1, 3]);
-  for (const wrong of [entryOf(2, 3), entryOf(4, 3), entryOf(3, 2)])
+  for (const wrong of [entryOf(2, 3), entryOf(4, 3), entryOf(3, 2)]) {
     assert.throws(() => log.append(wrong), InvariantError);
+  }
   log.append(entryOf(3, 3));
   assert.deepEqual(termsOf(log), [1, 3, 3]);
 });
@@ -67,7 +71,8 @@ test('rejects truncation before the marker, and compaction with another term', (
 });
 
 test('a slice has at least one entry, and respects the maximum size', () => {
-  const log = new RaftLog(marker(0, 0), [entryOf(1, 1, 76), entryOf(2, 1, 76), entryOf(3, 1, 76)]); // 100 bytes each
+  // 100 bytes each.
+  const log = new RaftLog(marker(0, 0), [entryOf(1, 1, 76), entryOf(2, 1, 76), entryOf(3, 1, 76)]);
   assert.deepEqual(
     log.slice(1, 1).map((entry) => entry.index),
     [1],
@@ -97,7 +102,8 @@ test('up-to-date compares the last term, then the last index (§5.4.1)', () => {
   fc.assert(
     fc.property(anyTerms, anyTerms, (mine, theirs) => {
       const [a, b] = [logOf(mine), logOf(theirs)];
-      const expected = b.lastTerm === a.lastTerm ? b.lastIndex >= a.lastIndex : b.lastTerm > a.lastTerm;
+      const expected =
+        b.lastTerm === a.lastTerm ? b.lastIndex >= a.lastIndex : b.lastTerm > a.lastTerm;
       assert.equal(a.isUpToDate(b.lastTerm, b.lastIndex), expected);
       assert.ok(a.isUpToDate(b.lastTerm, b.lastIndex) || b.isUpToDate(a.lastTerm, a.lastIndex));
     }),
@@ -114,7 +120,10 @@ test('the search finds the last common entry of two logs in at most one step per
       let steps = 0;
       while (follower.termAt(prev) === null || follower.termAt(prev) !== leader.termAt(prev)) {
         const hint = follower.lastIndexWithTermAtMost(prev, leader.termAt(prev) ?? 0);
-        const next = leader.lastIndexWithTermAtMost(Math.min(hint, prev - 1), follower.termAt(hint) ?? 0);
+        const next = leader.lastIndexWithTermAtMost(
+          Math.min(hint, prev - 1),
+          follower.termAt(hint) ?? 0,
+        );
         assert.ok(next < prev);
         prev = next;
         steps++;
@@ -154,7 +163,10 @@ test('a log behaves as a list of terms with a beginning', () => {
           log.compact(marker(index, all[index - 1] ?? 0));
         }
         assert.deepEqual(termsOf(log), all.slice(first - 1));
-        assert.deepEqual([log.firstIndex, log.lastIndex, log.lastTerm], [first, all.length, all.at(-1) ?? 0]);
+        assert.deepEqual(
+          [log.firstIndex, log.lastIndex, log.lastTerm],
+          [first, all.length, all.at(-1) ?? 0],
+        );
         assert.equal(log.sizeBytes, 24 * (all.length - first + 1));
       }
     }),

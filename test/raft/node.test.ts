@@ -60,7 +60,9 @@ test('a member that stops ends each waiting request once', async () => {
   const { up } = cluster.member('n1');
   const transfer = up.transferLeadership(2n);
   await cluster.drain();
-  up.propose(Buffer.from('waits for the end of the transfer'), Infinity, (outcome) => outcomes.push(outcome));
+  up.propose(Buffer.from('waits for the end of the transfer'), Infinity, (outcome) =>
+    outcomes.push(outcome),
+  );
   up.readIndex(Infinity, (index) => reads.push(index));
   await cluster.drain();
   assert.deepEqual([outcomes.length, reads.length], [0, 0]);
@@ -79,12 +81,16 @@ test('a member that stops ends each waiting request once', async () => {
 
 test('a member that stops during the installation of a snapshot does not reply to the last chunk', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
-  for (const name of ['n1', 'n2']) cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+  for (const name of ['n1', 'n2']) {
+    cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+  }
   await cluster.start();
   const lagging = cluster.member('n3');
   await cluster.elect(cluster.member('n1'));
   lagging.volume.applying.isHeld = true;
-  await cluster.deliverAll(({ rpc, isReply, to }) => !(rpc === 'installSnapshot' && !isReply && to === lagging));
+  await cluster.deliverAll(
+    ({ rpc, isReply, to }) => !(rpc === 'installSnapshot' && !isReply && to === lagging),
+  );
   const chunk = cluster.network.messages.find(({ rpc }) => rpc === 'installSnapshot');
   assert.ok(chunk);
   await cluster.deliver(chunk);
@@ -105,7 +111,8 @@ test('a follower sends its reads to the next leader without a pause', async () =
   await cluster.drain();
   // The reader learns of term and leader from the same message, and gets no reply from n1.
   await cluster.deliverAll(
-    ({ rpc, to }) => !(rpc === 'readIndex' && to === frozen) && !(rpc === 'requestVote' && to === reader),
+    ({ rpc, to }) =>
+      !(rpc === 'readIndex' && to === frozen) && !(rpc === 'requestVote' && to === reader),
   );
   await transfer;
   assert.deepEqual(reads, [2]);
@@ -123,7 +130,9 @@ test('a member with a failed disk stops without a reply', async () => {
 
 test('two copies of a chunk that arrive in one turn are written once', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
-  for (const name of ['n1', 'n2']) cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+  for (const name of ['n1', 'n2']) {
+    cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+  }
   for (const { volume } of cluster.all) volume.chunkBytes = 20;
   await cluster.start();
   await cluster.elect(cluster.member('n1'));

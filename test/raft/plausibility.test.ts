@@ -36,7 +36,10 @@ test('rejects a leader that removes all other voters at once', async () => {
   const raft = cluster.raft('n1');
   const receiver = new PeerReceiver(raft);
   const send = (...entries: Entry[]) =>
-    receiver.appendEntries({ ...append({ term: 2, prevLogIndex: 1, prevLogTerm: 1, leaderCommit: 9 }), entries });
+    receiver.appendEntries({
+      ...append({ term: 2, prevLogIndex: 1, prevLogTerm: 1, leaderCommit: 9 }),
+      entries,
+    });
   for (const configuration of [
     voters(2n),
     voters(2n, 4n, 5n),
@@ -45,9 +48,15 @@ test('rejects a leader that removes all other voters at once', async () => {
     { voters: [1n, 2n, 3n], learners: [3n] },
   ]) {
     await assert.rejects(send(change(2, 2, configuration)), MalformedMessageError);
-    await assert.rejects(send(makeEntry(2, 2, NO_OP), change(3, 2, configuration)), MalformedMessageError);
+    await assert.rejects(
+      send(makeEntry(2, 2, NO_OP), change(3, 2, configuration)),
+      MalformedMessageError,
+    );
   }
-  assert.deepEqual([raft.log.lastIndex, raft.configuration.voters, raft.failure], [1, [1n, 2n, 3n], null]);
+  assert.deepEqual(
+    [raft.log.lastIndex, raft.configuration.voters, raft.failure],
+    [1, [1n, 2n, 3n], null],
+  );
   // Step by step is how it is done.
   const reply = await send(change(2, 2, voters(1n, 2n)), change(3, 2, voters(2n)));
   assert.equal(reply?.success, true);
@@ -59,8 +68,14 @@ test('rejects an entry whose term is below that of the snapshot before it', asyn
   cluster.drawLog(cluster.member('n1'), [], { index: 3, term: 2 });
   await cluster.start();
   const raft = cluster.raft('n1');
-  const args = { ...append({ term: 3, prevLogIndex: 3, prevLogTerm: 1 }), entries: [makeEntry(4, 1, NO_OP)] };
-  await assert.rejects(new PeerReceiver(raft).appendEntries(args), /entry 4 of term 1 cannot follow one of term 2/);
+  const args = {
+    ...append({ term: 3, prevLogIndex: 3, prevLogTerm: 1 }),
+    entries: [makeEntry(4, 1, NO_OP)],
+  };
+  await assert.rejects(
+    new PeerReceiver(raft).appendEntries(args),
+    /entry 4 of term 1 cannot follow one of term 2/,
+  );
   assert.equal(raft.failure, null);
 });
 
@@ -71,6 +86,9 @@ test('an error of the leader itself during a forwarded request stops it', async 
   const failure = new Error('out of ink');
   leader.onForwardedRequest = () => Promise.reject(failure);
   const { raft, peerHandler } = leader.up;
-  assert.equal(await peerHandler.forwardRequest({ term: raft.currentTerm, originId: 2n, request: undefined }), null);
+  assert.equal(
+    await peerHandler.forwardRequest({ term: raft.currentTerm, originId: 2n, request: undefined }),
+    null,
+  );
   assert.equal(raft.failure, failure);
 });

@@ -15,8 +15,11 @@ async function withSeed(seed: number): Promise<void> {
   try {
     await runRandomSchedule(seed, EVENTS);
   } catch (error) {
-    throw new Error(`seed ${seed}, ${EVENTS} events: ${error instanceof Error ? error.message : String(error)}`, {
-      cause: error,
-    });
+    throw new Error(
+      `seed ${seed}, ${EVENTS} events: ${error instanceof Error ? error.message : String(error)}`,
+      {
+        cause: error,
+      },
+    );
   }
 }

@@ -9,7 +9,10 @@ const folder = join(dirname(fileURLToPath(import.meta.url)), 'scenarios');
 const files = readdirSync(folder)
   .filter((file) => file.endsWith('.txt'))
   .sort();
-/** Set by `npm run scenarios:rewrite`: what is seen becomes what is expected, for a human to read in the diff. */
+/**
+ * Set by `npm run scenarios:rewrite`: what is seen becomes what is expected, for a human to read in
+ * the diff.
+ */
 const isRewriting = process.env['REWRITE_SCENARIOS'] === '1';
 
 for (const file of files) {
@@ -21,8 +24,9 @@ for (const file of files) {
       writeFileSync(path, outcome.text);
       return;
     }
-    for (const { step, expected, seen } of outcome.differences)
+    for (const { step, expected, seen } of outcome.differences) {
       assert.deepEqual(seen, expected, `step ${step} of ${file}`);
+    }
     assert.equal(outcome.text, text, `${file} is not laid out as a rewrite would write it`);
   });
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defaultRaftOptions } from '../../src/raft/options.js';
 import { MAX_READ_ROUNDS } from '../../src/raft/leader-state.js';
+import { defaultRaftOptions } from '../../src/raft/options.js';
 import { Cluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
 
@@ -28,10 +28,16 @@ test('a blocked state machine stops neither replication nor heartbeats nor elect
     await cluster.run(10);
   }
   await cluster.run(200);
-  for (const { name, up } of cluster.all) assert.deepEqual([up.raft.commitIndex, up.raft.lastApplied], [21, 1], name);
+  for (const { name, up } of cluster.all) {
+    assert.deepEqual([up.raft.commitIndex, up.raft.lastApplied], [21, 1], name);
+  }
 
   await cluster.run(10_000);
-  assert.deepEqual([cluster.raft('n1').role, cluster.raft('n1').currentTerm], ['leader', 1], 'heartbeats went on');
+  assert.deepEqual(
+    [cluster.raft('n1').role, cluster.raft('n1').currentTerm],
+    ['leader', 1],
+    'heartbeats went on',
+  );
 
   cluster.crash(cluster.member('n1'));
   await cluster.run(5000);
@@ -57,8 +63,9 @@ test('the applier applies limited batches in order', async () => {
     sizes.push(entries.length);
     return apply(entries);
   };
-  for (let count = 0; count < 2 * maxApplyBatch + 5; count++)
+  for (let count = 0; count < 2 * maxApplyBatch + 5; count++) {
     cluster.member('n1').up.propose(Buffer.from(`c${count}`), Infinity, () => {});
+  }
   await cluster.settle();
   assert.deepEqual(sizes, [maxApplyBatch, maxApplyBatch, 5]);
 });
@@ -74,7 +81,9 @@ test('a peer without replies delays no commit, and receives a limited number of 
     await cluster.deliverAll((message) => !silent(message));
     assert.equal(n1.raft?.commitIndex, count + 2, 'committed by n1 and n2, in no time');
   }
-  const waiting = cluster.network.messages.filter((message) => silent(message) && kindOf(message) === 'append');
+  const waiting = cluster.network.messages.filter(
+    (message) => silent(message) && kindOf(message) === 'append',
+  );
   assert.equal(waiting.length, maxInflightAppends);
 });
 
@@ -124,8 +133,8 @@ test('reads fail at their deadline if no leader confirms them', async () => {
   assert.equal(answer, null);
 });
 
-// A state machine that waits for its disk has applied more entries than consensus knows. The log must not be compacted
-// in between.
+// A state machine that waits for its disk has applied more entries than consensus knows. The log
+// must not be compacted in between.
 test('compaction keeps entries that the state machine is still writing', async () => {
   const cluster = await clusterLedBy('n1', 1);
   const { machine, raft } = cluster.member('n1');

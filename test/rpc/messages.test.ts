@@ -17,7 +17,9 @@ const reference = loadSync(files, { includeDirs: ['proto'], keepCase: true, long
 const random = new SeededRandom(7n);
 
 test('the generated codecs agree with protobufjs on every message type', () => {
-  const types = new Set([...METHODS.values()].flatMap(({ request, response }) => [request, response]));
+  const types = new Set(
+    [...METHODS.values()].flatMap(({ request, response }) => [request, response]),
+  );
   assert.ok(types.size > 100, `${types.size} types`);
   for (const type of types) {
     const definition = reference[type.name] as MessageTypeDefinition<object, object>;
@@ -30,8 +32,9 @@ test('the generated codecs agree with protobufjs on every message type', () => {
       assert.deepEqual(type.encode(decoded as Record<string, unknown>), encoded, type.name);
       for (const field of type.fields().filter(({ message: nested, oneof }) => !nested && !oneof)) {
         const given = message[field.property];
-        if (given !== undefined)
+        if (given !== undefined) {
           assert.deepEqual((decoded as Record<string, unknown>)[field.property], given, field.name);
+        }
       }
     }
   }
@@ -43,7 +46,9 @@ test('integers beyond 2^53 become the nearest safe number', () => {
 });
 
 test('skips unknown fields, including groups, and known ones of another wire type', () => {
-  const unknown = Buffer.from([0xfb, 0x01, 0x08, 0x01, 0xfc, 0x01, 0xf8, 0x01, 0x05, 0x08, 0x01, 0x1a, 0x01, 0x07]);
+  const unknown = Buffer.from([
+    0xfb, 0x01, 0x08, 0x01, 0xfc, 0x01, 0xf8, 0x01, 0x05, 0x08, 0x01, 0x1a, 0x01, 0x07,
+  ]);
   const put = { key: 'k', value: Buffer.from('v') };
   assert.deepEqual(PutRequest.decode(Buffer.concat([unknown, PutRequest.encode(put)])), {
     ...PutRequest.decode(Buffer.alloc(0)),
@@ -60,7 +65,11 @@ const malformed: readonly (readonly [string, readonly number[], RegExp])[] = [
     [0x18, ...Array.from({ length: 10 }, () => 0xff), 0x01],
     /proto: integer overflow/,
   ],
-  ['a varint of more than 64 bits', [0x18, ...Array.from({ length: 9 }, () => 0xff), 0x02], /proto: integer overflow/],
+  [
+    'a varint of more than 64 bits',
+    [0x18, ...Array.from({ length: 9 }, () => 0xff), 0x02],
+    /proto: integer overflow/,
+  ],
   ['a field number beyond 2^29', [0x80, 0x80, 0x80, 0x80, 0x10, 0x01], /illegal tag/],
 ];
 for (const [what, bytes, text] of malformed) {
@@ -84,20 +93,28 @@ test('rejects messages that are nested too deeply', () => {
 
 function delimited(field: number, content: Buffer): Buffer<ArrayBuffer> {
   assert.ok(content.length < 2 ** 14);
-  return Buffer.concat([Buffer.from([field * 8 + 2, (content.length & 0x7f) | 0x80, content.length >> 7]), content]);
+  return Buffer.concat([
+    Buffer.from([field * 8 + 2, (content.length & 0x7f) | 0x80, content.length >> 7]),
+    content,
+  ]);
 }
 
 test('damaged requests either decode or throw a MalformedMessageError, which does not stop a member', () => {
   const manyGroups = Buffer.alloc(1_000_000, 0x7b); // field 15, group begins
   assert.throws(() => RangeRequest.decode(manyGroups), MalformedMessageError);
-  const damaged = fc.property(txnRequest, fc.nat(), fc.uint8Array({ maxLength: 3 }), (txn, at, damage) => {
-    const encoded = TxnRequest.encode(txn);
-    Buffer.from(damage).copy(encoded, at % (encoded.length + 1));
-    try {
-      TxnRequest.decode(encoded);
-    } catch (error) {
-      assert.ok(error instanceof MalformedMessageError, String(error));
-    }
-  });
+  const damaged = fc.property(
+    txnRequest,
+    fc.nat(),
+    fc.uint8Array({ maxLength: 3 }),
+    (txn, at, damage) => {
+      const encoded = TxnRequest.encode(txn);
+      Buffer.from(damage).copy(encoded, at % (encoded.length + 1));
+      try {
+        TxnRequest.decode(encoded);
+      } catch (error) {
+        assert.ok(error instanceof MalformedMessageError, String(error));
+      }
+    },
+  );
   fc.assert(damaged, { numRuns: 500 });
 });

@@ -25,14 +25,23 @@ function randomValue(random: SeededRandom, field: Field, depth: number): unknown
 }
 
 /** A message of this type with random values in most of its fields. */
-export function randomMessage(random: SeededRandom, type: MessageType<unknown>, depth = 0): Record<string, unknown> {
+export function randomMessage(
+  random: SeededRandom,
+  type: MessageType<unknown>,
+  depth = 0,
+): Record<string, unknown> {
   const message: Record<string, unknown> = {};
   for (const field of type.fields()) {
     if (random.below(3) === 0 || (field.message && depth >= MAX_DEPTH)) continue;
-    if (field.oneof) message[field.oneof] = { case: field.property, value: randomValue(random, field, depth) };
-    else if (field.isRepeated)
-      message[field.property] = Array.from({ length: random.below(4) }, () => randomValue(random, field, depth));
-    else message[field.property] = randomValue(random, field, depth);
+    if (field.oneof) {
+      message[field.oneof] = { case: field.property, value: randomValue(random, field, depth) };
+    } else if (field.isRepeated) {
+      message[field.property] = Array.from({ length: random.below(4) }, () =>
+        randomValue(random, field, depth),
+      );
+    } else {
+      message[field.property] = randomValue(random, field, depth);
+    }
   }
   return message;
 }

@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -40,7 +48,10 @@ test('appends JSON lines with time and member to a file that only its owner can 
   second.record({ number: 2 });
   await second.close();
   assert.deepEqual(numbersIn(path), [1, 2]);
-  assert.match(textIn(path), /^\{"time":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z","member":"n1","number":1\}\n/);
+  assert.match(
+    textIn(path),
+    /^\{"time":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z","member":"n1","number":1\}\n/,
+  );
   assert.equal(statSync(path).mode & 0o777, 0o600);
 });
 
@@ -61,7 +72,10 @@ test('rotates a large file and keeps five old ones', async () => {
   for (let number = 0; number < 10; number++) {
     log.record({ number });
     log.record({ number });
-    await until('the next file is open', () => textIn(`${path}.1`).includes(`"number":${number}`) && existsSync(path));
+    await until(
+      'the next file is open',
+      () => textIn(`${path}.1`).includes(`"number":${number}`) && existsSync(path),
+    );
   }
   await log.close();
   const old = [5, 4, 3, 2, 1].flatMap((age) => numbersIn(`${path}.${age}`));
@@ -70,7 +84,11 @@ test('rotates a large file and keeps five old ones', async () => {
 });
 
 test('fails at the start and names the file when it cannot be written', async () => {
-  const options = { path: join(folder, 'no', 'such.log'), member: 'n1', logger: recordingLogger([]) };
+  const options = {
+    path: join(folder, 'no', 'such.log'),
+    member: 'n1',
+    logger: recordingLogger([]),
+  };
   const message = /such\.log: ENOENT.*; name a file that can be written$/;
   await assert.rejects(AuditLog.open(options), { code: 'AUDIT_BAD_FILE', message });
 });

@@ -11,7 +11,12 @@ import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { decodeKeyValue, type StoredKeyValue } from '../../src/kv/wire/key-value.js';
 import { revisionKey } from '../../src/member/etcd-backup.js';
-import { AuthService, KVService, LeaseService, MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  AuthService,
+  KVService,
+  LeaseService,
+  MaintenanceService,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { KeyValue } from '../../src/rpc/generated/mvccpb.js';
 import { BackupLease } from '../../src/rpc/generated/raftkv.store.js';
 import { inspectBackup, restoreBackup } from '../../src/server/restore-backup.js';
@@ -35,11 +40,16 @@ const ofEtcd = gunzipSync(readFileSync(new URL('etcd-3.4-backup.db.gz', import.m
 /** Never compacted. Revisions 2 to 5 are puts, 6 deletes three keys, 7 and 8 are puts. */
 let ofRaftkv: Buffer;
 
-const start = () => startNode({ name: 'alone', dataDir, initialClusterToken: 'new', unsafeNoFsync: true });
+const start = () =>
+  startNode({ name: 'alone', dataDir, initialClusterToken: 'new', unsafeNoFsync: true });
 
 async function backupOf(client: ClusterClient): Promise<Buffer> {
   const blobs: Buffer[] = [];
-  await client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => void blobs.push(Buffer.from(blob)));
+  await client.receive(
+    MaintenanceService.Snapshot,
+    {},
+    ({ blob }) => void blobs.push(Buffer.from(blob)),
+  );
   return Buffer.concat(blobs);
 }
 
@@ -60,7 +70,9 @@ before(async () => {
 async function withRecords(backup: Buffer, change: (buckets: Buckets) => unknown): Promise<Buffer> {
   writeFileSync(file, backup);
   const source = new BboltFile(file);
-  const buckets = Object.fromEntries(BUCKETS.map((name) => [name, [...source.pages(name)].flat()])) as Buckets;
+  const buckets = Object.fromEntries(
+    BUCKETS.map((name) => [name, [...source.pages(name)].flat()]),
+  ) as Buckets;
   source.close();
   change(buckets);
   const written = BUCKETS.map((name) => {
@@ -89,7 +101,11 @@ async function use(client: ClusterClient): Promise<void> {
   for (const { key } of kvs.slice(0, 5)) await client.put(key, 'changed', { prevKv: true });
   const last = (await client.put('last', '')).header.revision;
   assert.equal(last, header.revision + Math.min(5, count) + 1);
-  for await (const { events } of client.watch('\0', { ...ALL, startRevision: oldest, prevKv: true })) {
+  for await (const { events } of client.watch('\0', {
+    ...ALL,
+    startRevision: oldest,
+    prevKv: true,
+  })) {
     if (events.at(-1)?.kv?.modRevision === last) break;
   }
   writeFileSync(file, await backupOf(client));
@@ -97,10 +113,12 @@ async function use(client: ClusterClient): Promise<void> {
   for (const { ID } of (await client.call(LeaseService.LeaseLeases, {})).leases) {
     await client.call(LeaseService.LeaseTimeToLive, { ID, keys: true });
   }
-  for (const name of (await client.call(AuthService.UserList, {})).users)
+  for (const name of (await client.call(AuthService.UserList, {})).users) {
     await client.call(AuthService.UserGet, { name });
-  for (const role of (await client.call(AuthService.RoleList, {})).roles)
+  }
+  for (const role of (await client.call(AuthService.RoleList, {})).roles) {
     await client.call(AuthService.RoleGet, { role });
+  }
   await client.call(AuthService.RoleAdd, { name: 'new' });
   const { revision } = (await client.del('\0', { ...ALL, prevKv: true })).header;
   await client.call(KVService.Compact, { revision, physical: true });
@@ -115,9 +133,19 @@ async function outcome(content: Buffer, bumpRevision = 0): Promise<string> {
     throw error;
   };
   const members = [{ name: 'alone', peerURLs: ['http://localhost:2380'] }];
-  const restore = { backup: file, dataDir, name: 'alone', members, clusterToken: 'new', bumpRevision };
+  const restore = {
+    backup: file,
+    dataDir,
+    name: 'alone',
+    members,
+    clusterToken: 'new',
+    bumpRevision,
+  };
   const status = await inspectBackup(file, { skipHashCheck: true }).then(() => null, reasonOf);
-  const rejection = await restoreBackup({ ...restore, skipHashCheck: true }).then(() => null, reasonOf);
+  const rejection = await restoreBackup({ ...restore, skipHashCheck: true }).then(
+    () => null,
+    reasonOf,
+  );
   if (rejection !== null) {
     assert.notEqual(status, null, `snapshot status accepts what the restore rejects: ${rejection}`);
     assert.deepEqual(readdirSync(home), ['backup.db']);
@@ -144,18 +172,31 @@ const CASES: Record<string, readonly [RegExp, (buckets: Buckets) => unknown]> = 
   'a missing first revision': [/revision 2 .*missing/, ({ key }) => key.splice(0, 1)],
   'a missing revision': [/revision 4 .*missing/, ({ key }) => key.splice(2, 1)],
   'a missing change of a revision': [/revision 6 .*missing/, ({ key }) => key.splice(5, 1)],
-  'a last revision without changes': [/revision 9 .*missing/, ({ key }) => key.push([revisionKey(9), Buffer.of()])],
-  'the same revision twice': [/not in order/, ({ key }) => key.push([revisionKey(2, 0, true), key[0]![1]])],
+  'a last revision without changes': [
+    /revision 9 .*missing/,
+    ({ key }) => key.push([revisionKey(9), Buffer.of()]),
+  ],
+  'the same revision twice': [
+    /not in order/,
+    ({ key }) => key.push([revisionKey(2, 0, true), key[0]![1]]),
+  ],
   'a revision near 2^53': [
     /is above/,
     ({ meta }) => meta.push([Buffer.from('scheduledCompactRev'), revisionKey(2 ** 53 - 1)]),
   ],
-  'a negative create revision': [/inconsistent/, ({ key }) => changeKeyValue(key[0]!, { createRevision: -1 })],
+  'a negative create revision': [
+    /inconsistent/,
+    ({ key }) => changeKeyValue(key[0]!, { createRevision: -1 }),
+  ],
   'an empty key': [/inconsistent/, ({ key }) => changeKeyValue(key.at(-1)!, { key: '' })],
-  'a negative time to live': [/lease 0+7 is inconsistent/, (buckets) => (buckets.lease = lease(7n, -1))],
+  'a negative time to live': [
+    /lease 0+7 is inconsistent/,
+    (buckets) => (buckets.lease = lease(7n, -1)),
+  ],
   'names that are not UTF-8': [
     /not UTF-8/,
-    ({ authRoles }) => authRoles.push([Buffer.of(0xfe), Buffer.of()], [Buffer.of(0xff), Buffer.of()]),
+    ({ authRoles }) =>
+      authRoles.push([Buffer.of(0xfe), Buffer.of()], [Buffer.of(0xff), Buffer.of()]),
   ],
   'authentication without root': [
     /no user root/,
@@ -196,7 +237,9 @@ const NUMBERS = [-(2 ** 53) + 1, -1, 0, 1, 2, 5, 6, 8, 9, 50, 2 ** 32, 2 ** 52 -
 function changeRecords(buckets: Buckets, random: SeededRandom): void {
   const number = () => random.pick(NUMBERS);
   const revision = () => revisionKey(Math.abs(number()), random.below(3), random.chance(0.3));
-  const pairs = random.pick([buckets.key, ...Object.values(buckets)].filter(({ length }) => length > 0));
+  const pairs = random.pick(
+    [buckets.key, ...Object.values(buckets)].filter(({ length }) => length > 0),
+  );
   const change = buckets.key[random.below(Math.min(9, buckets.key.length))]!;
   const field = random.pick(['createRevision', 'modRevision', 'version']);
   const flip = (bytes: Buffer) => {
@@ -206,13 +249,22 @@ function changeRecords(buckets: Buckets, random: SeededRandom): void {
     () => pairs.splice(random.below(pairs.length), 1),
     () => flip(random.pick(pairs)[0]),
     () => flip(random.pick(pairs)[1]),
-    () => (random.pick(pairs)[1] = random.pick([Buffer.of(), random.pick(pairs)[1], number64(2n ** 64n - 1n)])),
+    () =>
+      (random.pick(pairs)[1] = random.pick([
+        Buffer.of(),
+        random.pick(pairs)[1],
+        number64(2n ** 64n - 1n),
+      ])),
     () => (change[0] = revision()),
     () => (change[0] = Buffer.concat([change[0].subarray(0, 17), Buffer.from('t')])),
     () => changeKeyValue(change, { [field]: number() }),
-    () => changeKeyValue(change, { key: random.pick(['', 'a', 'b', '\xff']), lease: BigInt(number()) }),
+    () =>
+      changeKeyValue(change, { key: random.pick(['', 'a', 'b', '\xff']), lease: BigInt(number()) }),
     () => (buckets.lease = lease(random.pick([0n, 7n, 8n]), number())),
-    () => (buckets.meta = [[Buffer.from(random.pick(['scheduledCompactRev', 'finishedCompactRev'])), revision()]]),
+    () =>
+      (buckets.meta = [
+        [Buffer.from(random.pick(['scheduledCompactRev', 'finishedCompactRev'])), revision()],
+      ]),
   ])();
 }
 
@@ -220,7 +272,9 @@ function changeRecords(buckets: Buckets, random: SeededRandom): void {
 function changePage(backup: Buffer, random: SeededRandom): Buffer {
   const content = Buffer.from(backup);
   const ids = Array.from({ length: Math.floor(content.length / PAGE_BYTES) }, (_, id) => id);
-  const id = random.pick(ids.filter((one) => one > 1 && content.readUInt32LE(one * PAGE_BYTES) === one));
+  const id = random.pick(
+    ids.filter((one) => one > 1 && content.readUInt32LE(one * PAGE_BYTES) === one),
+  );
   const value = random.pick([0, 1, 2, id, random.pick(ids), random.below(2 ** 16)]);
   content.writeUInt16LE(value, id * PAGE_BYTES + 8 + 2 * random.below(28));
   return content;

@@ -12,9 +12,11 @@ import { SnapshotStreamError } from '../../src/storage/errors.js';
 import { freePort } from '../cluster/ports.js';
 
 /*
- * The file that `etcdctl snapshot save` of etcd 3.4.23 has written after these commands, with --bcrypt-cost=4:
+ * The file that `etcdctl snapshot save` of etcd 3.4.23 has written after these commands, with
+ * --bcrypt-cost=4:
  *
- *   put a first; put b first; put gone first; del gone; put a second; compact 5 --physical; put leased x --lease=...
+ *   put a first; put b first; put gone first; del gone; put a second
+ *   compact 5 --physical; put leased x --lease=...
  *   txn: put a third, del b
  *   put large, with 10,000 bytes; put many/10 to many/49, with 1,000 bytes each
  *   role grant-permission reader readwrite a b; user add "root:top secret"; user add alice:pässword
@@ -39,10 +41,22 @@ async function restored(content: Buffer, skipHashCheck = false) {
   const dataDir = mkdtempSync(join(home, 'member-'));
   rmSync(dataDir, { recursive: true });
   const members = [{ name: 'alone', peerURLs: ['http://localhost:2380'] }];
-  const restore = { backup: fileWith(content), dataDir, name: 'alone', members, clusterToken: 'new', skipHashCheck };
+  const restore = {
+    backup: fileWith(content),
+    dataDir,
+    name: 'alone',
+    members,
+    clusterToken: 'new',
+    skipHashCheck,
+  };
   assert.equal(await restoreBackup(restore), REVISION);
   const url = `http://127.0.0.1:${await freePort()}`;
-  const node = await startNode({ name: 'alone', dataDir, initialClusterToken: 'new', listenClientUrls: [url] });
+  const node = await startNode({
+    name: 'alone',
+    dataDir,
+    initialClusterToken: 'new',
+    listenClientUrls: [url],
+  });
   await node.ready();
   return node;
 }
@@ -52,7 +66,14 @@ test('a member restored from a backup of etcd has its keys, history, leases, use
   const client = node.client();
   const contentAt = async (revision: number) => {
     const { kvs } = await client.get('\0', { rangeEnd: '\0', revision });
-    return kvs.map((kv) => [String(kv.key), String(kv.value), kv.createRevision, kv.modRevision, kv.version, kv.lease]);
+    return kvs.map((kv) => [
+      String(kv.key),
+      String(kv.value),
+      kv.createRevision,
+      kv.modRevision,
+      kv.version,
+      kv.lease,
+    ]);
   };
   await assert.rejects(contentAt(4), /required revision has been compacted/);
   assert.deepEqual(await contentAt(5), [
@@ -90,35 +111,56 @@ test('a key stays without a lease if its lease does not exist', async () => {
   const changed = Buffer.from(backup);
   // Field 6 of mvccpb.KeyValue, with the lowest bits of the lease.
   const lease = Buffer.of(0x30, Number(LEASE & 0x7fn) | 0x80, Number((LEASE >> 7n) & 0x7fn) | 0x80);
-  for (let at = changed.indexOf(lease); at >= 0; at = changed.indexOf(lease, at)) changed[at + 1]! ^= 1;
+  for (let at = changed.indexOf(lease); at >= 0; at = changed.indexOf(lease, at)) {
+    changed[at + 1]! ^= 1;
+  }
   await using node = await restored(changed, true);
   const { kvs } = await node.client().get('leased');
   assert.deepEqual([String(kvs[0]?.value), kvs[0]?.lease], ['x', 0n]);
-  assert.deepEqual((await node.client().call(LeaseService.LeaseTimeToLive, { ID: LEASE, keys: true })).keys, []);
+  assert.deepEqual(
+    (await node.client().call(LeaseService.LeaseTimeToLive, { ID: LEASE, keys: true })).keys,
+    [],
+  );
 });
 
 test('reports the revision, the number of keys and the hash of etcdutl snapshot status', async () => {
-  assert.deepEqual(await inspectBackup(fileWith(backup)), { hash: 0x6757ab0a, revision: REVISION, totalKey: 43 });
+  assert.deepEqual(await inspectBackup(fileWith(backup)), {
+    hash: 0x6757ab0a,
+    revision: REVISION,
+    totalKey: 43,
+  });
 });
 
 test('accepts a copy of the database only without a check of its hash', async () => {
   const copy = fileWith(backup.subarray(0, -HASH_BYTES));
-  await assert.rejects(inspectBackup(copy), /backup\.db: it has no SHA-256 at its end; add --skip-hash-check/);
+  await assert.rejects(
+    inspectBackup(copy),
+    /backup\.db: it has no SHA-256 at its end; add --skip-hash-check/,
+  );
   assert.equal((await inspectBackup(copy, { skipHashCheck: true })).revision, REVISION);
 });
 
 test('rejects damaged and incomplete backups of etcd, and other files', async () => {
   const flipped = Buffer.from(backup);
   flipped[9_000]! ^= 1;
-  await assert.rejects(inspectBackup(fileWith(flipped)), /its SHA-256 is wrong; take it again, or use another$/);
+  await assert.rejects(
+    inspectBackup(fileWith(flipped)),
+    /its SHA-256 is wrong; take it again, or use another$/,
+  );
   await assert.rejects(inspectBackup(fileWith(backup.subarray(0, -600))), SnapshotStreamError);
   await assert.rejects(
     inspectBackup(fileWith(backup.subarray(0, 16_384)), { skipHashCheck: true }),
     /the bbolt database is damaged: it ends at byte/,
   );
   const other = Buffer.from(backup.toString('latin1').replaceAll('key', 'kez'), 'latin1');
-  await assert.rejects(inspectBackup(fileWith(other), { skipHashCheck: true }), /a bbolt database, but not of etcd/);
-  await assert.rejects(inspectBackup(fileWith(Buffer.alloc(1024 + HASH_BYTES, 'x'))), /this is no backup/);
+  await assert.rejects(
+    inspectBackup(fileWith(other), { skipHashCheck: true }),
+    /a bbolt database, but not of etcd/,
+  );
+  await assert.rejects(
+    inspectBackup(fileWith(Buffer.alloc(1024 + HASH_BYTES, 'x'))),
+    /this is no backup/,
+  );
 });
 
 test('every damaged byte is rejected or harmless, also without the hash', async () => {

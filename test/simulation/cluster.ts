@@ -1,14 +1,14 @@
 import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
+import { crc32 } from '../../src/lib/crc32.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
-import { type MemberOptions, defaultMemberOptions } from '../../src/member/options.js';
+import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
-import { crc32 } from '../../src/lib/crc32.js';
 import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';
 import { unseal } from '../../src/storage/checksums.js';
 import { tableKey } from '../../src/storage/kv-store.js';
 import { SimClock } from '../../src/testing/simulation/clock.js';
-import { SimDisk, isDiskFailure } from '../../src/testing/simulation/disk.js';
+import { isDiskFailure, SimDisk } from '../../src/testing/simulation/disk.js';
 import { Links } from '../../src/testing/simulation/links.js';
 import { Network } from '../../src/testing/simulation/network.js';
 import { Machine } from '../../src/testing/simulation/scheduler.js';
@@ -17,7 +17,7 @@ import { loggerTo } from '../lib/recording-logger.js';
 import { DurableLog } from './durable-log.js';
 import { Invariants } from './invariants.js';
 import type { Simulation } from './simulation.js';
-import { InvariantViolation, assertInvariant } from './violation.js';
+import { assertInvariant, InvariantViolation } from './violation.js';
 
 const CLUSTER_ID = 0xc0ff_ee00_0000_0001n;
 /** Above 2^53, to find code that treats ids as numbers. */
@@ -32,7 +32,12 @@ export const MAX_SUPERVISOR_MS = 3_000;
 /** The states of the members are compared at multiples of this index. */
 const COMPARE_EVERY = 32;
 /** The reasons with which a member on a damaged disk may stop. */
-const DAMAGE_CODES = new Set(['STORAGE_DAMAGE', 'MEMBER_DATA_DAMAGED', 'MEMBER_DATA_LOST', 'MEMBER_DATA_COPIED']);
+const DAMAGE_CODES = new Set([
+  'STORAGE_DAMAGE',
+  'MEMBER_DATA_DAMAGED',
+  'MEMBER_DATA_LOST',
+  'MEMBER_DATA_COPIED',
+]);
 
 /** The machine of one member. */
 export class Host extends Machine {
@@ -57,10 +62,15 @@ export class Host extends Machine {
     volume.observer = this.disk;
   }
 
-  /** The member if it answers clients, perhaps after a pause. A joining member needs the data of the cluster first. */
+  /**
+   * The member if it answers clients, perhaps after a pause. A joining member needs the data of the
+   * cluster first.
+   */
   get serving(): Member | null {
     const { member } = this;
-    return !member || this.isRetired || member.isStopped || member.node.raft.isAwaitingFirstSnapshot ? null : member;
+    return !member || this.isRetired || member.isStopped || member.node.raft.isAwaitingFirstSnapshot
+      ? null
+      : member;
   }
 }
 
@@ -94,8 +104,11 @@ export class Cluster {
     this.#founders = { voters: this.hosts.map(({ id }) => id), learners: [] };
     scheduler.afterEvent = (host) => {
       if (!(host instanceof Host) || host.member === null) return;
-      // Nobody knows the starts of a removed member. Real members reject its connections, but this network delivers its messages.
-      if (!host.isRetired || this.isConfigured(host)) this.invariants.check(host, host.member.node.raft);
+      // Nobody knows the starts of a removed member. Real members reject its connections, but this
+      // network delivers its messages.
+      if (!host.isRetired || this.isConfigured(host)) {
+        this.invariants.check(host, host.member.node.raft);
+      }
     };
   }
 
@@ -137,7 +150,10 @@ export class Cluster {
     this.#freeIndexes.push(host.index);
   }
 
-  /** The member starts with an empty disk, and has to stop because others know it. Its messages are checked against the lost disk. */
+  /**
+   * The member starts with an empty disk, and has to stop because others know it. Its messages are
+   * checked against the lost disk.
+   */
   loseDisk(host: Host): void {
     this.sim.count('lost disk');
     this.crash(host, 'power');
@@ -146,12 +162,17 @@ export class Cluster {
     host.isDamaged = host.isRetired = true;
   }
 
-  /** Whether the disks of all other members know a later start of `host`. Whichever it then reaches with older data, or none, refuses it. */
+  /**
+   * Whether the disks of all other members know a later start of `host`. Whichever it then reaches
+   * with older data, or none, refuses it.
+   */
   knowStartAfter(number: number, host: Host): boolean {
     const key = tableKey('member', encodeMemberKey(host.id));
     return this.hosts.every((other) => {
       if (other === host || other.isRetired) return true;
-      const sealed = other.volume.databases.get(other.disk.kvDatabase)?.synced.get(key.toString('latin1'));
+      const sealed = other.volume.databases
+        .get(other.disk.kvDatabase)
+        ?.synced.get(key.toString('latin1'));
       const value = sealed && unseal(sealed, crc32(key));
       const record = value && StoredMember.decode(value);
       return (record?.start?.number ?? 0) > number;
@@ -207,7 +228,11 @@ export class Cluster {
       throw error;
     }
     const expected = this.#hashes.get(kv.appliedIndex) ?? hash;
-    assertInvariant(hash === expected, 'equal states', () => `${name} has other data at index ${kv.appliedIndex}`);
+    assertInvariant(
+      hash === expected,
+      'equal states',
+      () => `${name} has other data at index ${kv.appliedIndex}`,
+    );
     this.#hashes.set(kv.appliedIndex, hash);
   }
 
@@ -248,7 +273,9 @@ export class Cluster {
       peerClient: this.#network.peerClient(host),
       logger: loggerTo(({ level, fields, message }) => {
         this.sim.count(`log: ${message}`);
-        if (scheduler.tracing) scheduler.note(`${host.name} ${level}: ${message} ${textOf(fields)}`);
+        if (scheduler.tracing) {
+          scheduler.note(`${host.name} ${level}: ${message} ${textOf(fields)}`);
+        }
       }),
       onFailure: (error) => {
         if (host.runs(boot)) this.#onFailure(host, error);
@@ -269,8 +296,11 @@ export class Cluster {
         if (applier.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
         this.invariants.onApply(host, node.raft, applier.lastApplied, entries);
         this.sim.oracle.apply(entries);
-        // The cluster forgets the starts of a removed member. From then on src/transport refuses it, which this network does not.
-        for (const lost of this.hosts) if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
+        // The cluster forgets the starts of a removed member. From then on src/transport refuses
+        // it, which this network does not.
+        for (const lost of this.hosts) {
+          if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
+        }
       } catch (violation) {
         this.sim.scheduler.fail(asError(violation));
       }
@@ -278,15 +308,22 @@ export class Cluster {
     };
   }
 
-  /** A member may stop by itself when its disk fails: then a supervisor restarts it. It stops for good if it was removed or its log is damaged. */
+  /**
+   * A member may stop by itself when its disk fails: then a supervisor restarts it. It stops for
+   * good if it was removed or its log is damaged.
+   */
   #onFailure(host: Host, error: Error): void {
     const { scheduler } = this.sim;
     scheduler.note(`${host.name} fails: ${String(error)}`);
     const code = error instanceof RaftkvError ? error.code : 'failed write';
     if (!isDiskFailure(error) && code !== 'MEMBER_DISK_FULL') {
       const isExpected =
-        code === 'MEMBER_REMOVED' ? !this.isConfigured(host) : host.isDamaged && DAMAGE_CODES.has(code);
-      if (!isExpected) scheduler.fail(new InvariantViolation('unexpected stop', `${host.name}: ${error.stack}`));
+        code === 'MEMBER_REMOVED'
+          ? !this.isConfigured(host)
+          : host.isDamaged && DAMAGE_CODES.has(code);
+      if (!isExpected) {
+        scheduler.fail(new InvariantViolation('unexpected stop', `${host.name}: ${error.stack}`));
+      }
       host.isRetired ||= code !== 'MEMBER_DATA_DAMAGED'; // the next start replaces the key space
     }
     this.sim.count(`stop: ${code}`);

@@ -2,12 +2,15 @@ import { decodeRecords } from '../../src/raft/entry-codec.js';
 import type { HardState, LogIndex, Term } from '../../src/raft/messages.js';
 import { kvDatabase, RAFT_DATABASE } from '../../src/storage/disk.js';
 import { decodeState } from '../../src/storage/raft-store.js';
-import type { SyncedLog } from './invariants.js';
 import type { Batch, Pairs, VolumeObserver } from '../../src/testing/simulation/volume.js';
+import type { SyncedLog } from './invariants.js';
 
 const CHUNK_PREFIX = 'e';
 
-/** What a power cut at this moment would leave of one member's log, term and vote. Updated with each sync. */
+/**
+ * What a power cut at this moment would leave of one member's log, term and vote. Updated with each
+ * sync.
+ */
 export class DurableLog implements VolumeObserver, SyncedLog {
   hardState: HardState = { currentTerm: 0, votedFor: null };
   /** The number of the last start that the member may have published. */

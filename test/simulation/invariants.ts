@@ -1,5 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Configuration, Entry, HardState, LogIndex, MemberId, Term } from '../../src/raft/messages.js';
+import type {
+  Configuration,
+  Entry,
+  HardState,
+  LogIndex,
+  MemberId,
+  Term,
+} from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
@@ -33,8 +40,9 @@ class Seen {
 type Change = { readonly index: LogIndex; readonly configuration: Configuration };
 
 /**
- * Checks the properties of Figure 3 of the Raft paper, and that a member sends nothing that a power cut could take back. The simulator and
- * the tests of consensus alone (test/raft) call it after each event, and with each message.
+ * Checks the properties of Figure 3 of the Raft paper, and that a member sends nothing that a power
+ * cut could take back. The simulator and the tests of consensus alone (test/raft) call it after
+ * each event, and with each message.
  */
 export class Invariants {
   /** Highest commit index of any member so far. */
@@ -46,7 +54,10 @@ export class Invariants {
   readonly leaders = new Map<Term, string>();
   readonly #seen = new WeakMap<Raft, Seen>();
   /** All entries that were ever in a log, by index and term. */
-  readonly #entries = new Map<string, { readonly record: Buffer; readonly previousTerm: Term | null }>();
+  readonly #entries = new Map<
+    string,
+    { readonly record: Buffer; readonly previousTerm: Term | null }
+  >();
   readonly #committed = new Map<LogIndex, { readonly term: Term; readonly inTerm: Term }>();
   /** By voter and term. */
   readonly #votes = new Map<string, MemberId>();
@@ -75,15 +86,27 @@ export class Invariants {
   onApply(member: Observed, raft: Raft, lastApplied: LogIndex, entries: readonly Entry[]): void {
     this.check(member, raft);
     for (const [position, { index, term }] of entries.entries()) {
-      if (index !== lastApplied + position + 1 || this.#committed.get(index)?.term !== term)
-        this.#violate('state machine safety', member, `applies ${index}@${term} after ${lastApplied + position}`);
-      if (!member.disk.holds(index, term)) this.#violate('durability', member, `applies ${index} before it is synced`);
+      if (index !== lastApplied + position + 1 || this.#committed.get(index)?.term !== term) {
+        this.#violate(
+          'state machine safety',
+          member,
+          `applies ${index}@${term} after ${lastApplied + position}`,
+        );
+      }
+      if (!member.disk.holds(index, term)) {
+        this.#violate('durability', member, `applies ${index} before it is synced`);
+      }
     }
   }
 
-  /** Called when a linearizable read gets its index. `atLeast` is the value of `highestCommit` at its start. */
+  /**
+   * Called when a linearizable read gets its index. `atLeast` is the value of `highestCommit` at
+   * its start.
+   */
   onRead(member: Observed, index: LogIndex, atLeast: LogIndex): void {
-    if (index < atLeast) this.#violate('linearizability', member, `reads at ${index}, after ${atLeast} was committed`);
+    if (index < atLeast) {
+      this.#violate('linearizability', member, `reads at ${index}, after ${atLeast} was committed`);
+    }
   }
 
   onRequest(from: Observed, rpc: RpcName, args: object): void {
@@ -99,8 +122,9 @@ export class Invariants {
     } else if (rpc === 'appendEntries') {
       const { args, reply } = call as Rpcs['appendEntries'];
       const last = args.entries.at(-1) ?? { index: args.prevLogIndex, term: args.prevLogTerm };
-      if (from.disk.hardState.currentTerm < reply.term)
+      if (from.disk.hardState.currentTerm < reply.term) {
         this.#violate('durability', from, `sends term ${reply.term} before it is synced`);
+      }
       if (reply.success) this.#onAcknowledged(from, last, args.term);
     } else if (rpc === 'installSnapshot') {
       const { args, reply } = call as Rpcs['installSnapshot'];
@@ -111,18 +135,32 @@ export class Invariants {
   #onVote(voter: Observed, { term, candidateId, preVote }: Rpcs['requestVote']['args']): void {
     if (preVote) return;
     const earlier = this.#votes.get(`${voter.id}/${term}`) ?? candidateId;
-    if (earlier !== candidateId)
-      this.#violate('one vote per term', voter, `voted for ${earlier} and for ${candidateId} in term ${term}`);
+    if (earlier !== candidateId) {
+      this.#violate(
+        'one vote per term',
+        voter,
+        `voted for ${earlier} and for ${candidateId} in term ${term}`,
+      );
+    }
     this.#votes.set(`${voter.id}/${term}`, candidateId);
     const { currentTerm, votedFor } = voter.disk.hardState;
-    if (currentTerm < term || (currentTerm === term && votedFor !== candidateId))
+    if (currentTerm < term || (currentTerm === term && votedFor !== candidateId)) {
       this.#violate('durability', voter, `sends its vote of term ${term} before it is synced`);
+    }
   }
 
-  #onAcknowledged(member: Observed, { index, term }: Pick<Entry, 'index' | 'term'>, leaderTerm: Term): void {
-    if (!member.disk.holds(index, term))
+  #onAcknowledged(
+    member: Observed,
+    { index, term }: Pick<Entry, 'index' | 'term'>,
+    leaderTerm: Term,
+  ): void {
+    if (!member.disk.holds(index, term)) {
       this.#violate('durability', member, `acknowledges ${index}@${term} before it is synced`);
-    this.#acknowledged.set(`${member.id}/${leaderTerm}`, Math.max(index, this.#acknowledgedBy(member.id, leaderTerm)));
+    }
+    this.#acknowledged.set(
+      `${member.id}/${leaderTerm}`,
+      Math.max(index, this.#acknowledgedBy(member.id, leaderTerm)),
+    );
   }
 
   #acknowledgedBy(id: MemberId, leaderTerm: Term): LogIndex {
@@ -135,20 +173,35 @@ export class Invariants {
     seen: Seen,
   ): void {
     const ascending = (names: string, ...values: number[]): void => {
-      if (values.some((value, at) => value < (values[at - 1] ?? 0)))
+      if (values.some((value, at) => value < (values[at - 1] ?? 0))) {
         this.#violate('index order', member, `has ${names}: ${values.join(', ')}`);
+      }
     };
     ascending('terms', seen.term, currentTerm);
     ascending('commit indexes', seen.commitIndex, commitIndex);
     ascending('applied indexes', seen.lastApplied, lastApplied);
-    ascending('compacted, applied, committed, last', log.marker.index, lastApplied, commitIndex, log.lastIndex);
+    ascending(
+      'compacted, applied, committed, last',
+      log.marker.index,
+      lastApplied,
+      commitIndex,
+      log.lastIndex,
+    );
     ascending('saved, saving, last', disk.savedIndex, disk.savingIndex, log.lastIndex);
     const synced = member.disk.hardState;
-    if (synced.currentTerm === currentTerm && synced.votedFor !== null && synced.votedFor !== votedFor)
+    if (
+      synced.currentTerm === currentTerm &&
+      synced.votedFor !== null &&
+      synced.votedFor !== votedFor
+    ) {
       this.#violate('one vote per term', member, `has forgotten its vote of term ${currentTerm}`);
+    }
   }
 
-  /** Compares the entries themselves with those of the previous check: a member may fail to report a truncation. */
+  /**
+   * Compares the entries themselves with those of the previous check: a member may fail to report a
+   * truncation.
+   */
   #checkLog(member: Observed, raft: Raft, { entries, commitIndex, leaderTerm, term }: Seen): void {
     const { log } = raft;
     let kept = Math.max(log.marker.index, Math.min(entries.length - 1, log.lastIndex));
@@ -157,8 +210,12 @@ export class Invariants {
       const text = `truncated its log after ${kept} in term ${term}`;
       if (kept < commitIndex) this.#violate('state machine safety', member, text);
       if (leaderTerm === raft.currentTerm) this.#violate('leader append-only', member, text);
-      if (kept < this.#acknowledgedBy(member.id, raft.currentTerm) && entries[kept + 1]?.term === raft.currentTerm)
+      if (
+        kept < this.#acknowledgedBy(member.id, raft.currentTerm) &&
+        entries[kept + 1]?.term === raft.currentTerm
+      ) {
         this.#violate('durability', member, text);
+      }
     }
     entries.length = kept + 1;
     for (let index = kept + 1; index <= log.lastIndex; index++) {
@@ -167,7 +224,10 @@ export class Invariants {
     }
   }
 
-  /** If entries with equal index and term are equal and follow equal terms, then so are the logs before them. */
+  /**
+   * If entries with equal index and term are equal and follow equal terms, then so are the logs
+   * before them.
+   */
   #onEntry(member: Observed, raft: Raft, { index, term, record, configuration }: Entry): void {
     const previousTerm = raft.log.termAt(index - 1);
     const known = this.#entries.get(`${index}@${term}`);
@@ -179,19 +239,25 @@ export class Invariants {
     }
   }
 
-  /** A leader changes one voter at a time, after it has committed the previous change and an entry of its own term. */
+  /**
+   * A leader changes one voter at a time, after it has committed the previous change and an entry
+   * of its own term.
+   */
   #onChange(leader: Observed, { log, commitIndex, currentTerm }: Raft, change: Change): void {
     this.changes.push(change);
     const before = log.configurationAt(change.index - 1);
     const { voters } = change.configuration;
-    const changed = [...before.voters, ...voters].filter((id) => before.voters.includes(id) !== voters.includes(id));
+    const changed = [...before.voters, ...voters].filter(
+      (id) => before.voters.includes(id) !== voters.includes(id),
+    );
     const isEarly = log.configurationAt(Math.min(commitIndex, change.index - 1)) !== before;
-    if (changed.length > 1 || isEarly || log.termAt(commitIndex) !== currentTerm)
+    if (changed.length > 1 || isEarly || log.termAt(commitIndex) !== currentTerm) {
       this.#violate(
         'configurations',
         leader,
         `changes ${changed.length} voters at ${change.index}, committed is ${commitIndex}`,
       );
+    }
   }
 
   /** The first member that commits an index decides its entry for ever. */
@@ -199,22 +265,41 @@ export class Invariants {
     const { log, commitIndex, currentTerm } = raft;
     const { marker } = log;
     if (marker.index !== seen.markerIndex) {
-      const { configuration } = this.committedChanges.findLast(({ index }) => index <= marker.index) ?? marker;
+      const { configuration } =
+        this.committedChanges.findLast(({ index }) => index <= marker.index) ?? marker;
       const { term } = this.#committed.get(marker.index) ?? marker;
-      if (term !== marker.term || !isDeepStrictEqual(configuration, marker.configuration))
-        this.#violate('state machine safety', member, `has a wrong term or configuration at ${marker.index}`);
+      if (term !== marker.term || !isDeepStrictEqual(configuration, marker.configuration)) {
+        this.#violate(
+          'state machine safety',
+          member,
+          `has a wrong term or configuration at ${marker.index}`,
+        );
+      }
     }
     for (let index = Math.max(seen.commitIndex, marker.index) + 1; index <= commitIndex; index++) {
       const { term, configuration } = log.at(index);
       const known = this.#committed.get(index);
-      if (known && known.term !== term)
-        this.#violate('state machine safety', member, `commits ${index}@${term} instead of ${index}@${known.term}`);
+      if (known && known.term !== term) {
+        this.#violate(
+          'state machine safety',
+          member,
+          `commits ${index}@${term} instead of ${index}@${known.term}`,
+        );
+      }
       if (known) continue;
       this.#committed.set(index, { term, inTerm: currentTerm });
       if (configuration) this.committedChanges.push({ index, configuration });
     }
-    if (commitIndex > Math.max(this.highestCommit, marker.index) && !this.#mayCommit(member, raft, seen))
-      this.#violate('commit rule', member, `commits ${commitIndex}@${log.termAt(commitIndex)} in term ${currentTerm}`);
+    if (
+      commitIndex > Math.max(this.highestCommit, marker.index) &&
+      !this.#mayCommit(member, raft, seen)
+    ) {
+      this.#violate(
+        'commit rule',
+        member,
+        `commits ${commitIndex}@${log.termAt(commitIndex)} in term ${currentTerm}`,
+      );
+    }
     this.highestCommit = Math.max(this.highestCommit, commitIndex);
   }
 
@@ -227,30 +312,56 @@ export class Invariants {
       voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
     // The same event may have appended the next change of the members.
     const configurations = [log.configuration, seen.configuration ?? log.configuration];
-    return term === currentTerm && configurations.some((configuration) => isMajority(configuration, hasEntry));
+    return (
+      term === currentTerm &&
+      configurations.some((configuration) => isMajority(configuration, hasEntry))
+    );
   }
 
-  #checkLeader(member: Observed, { id, currentTerm: term, log, progress, options }: Raft, seen: Seen): void {
+  #checkLeader(
+    member: Observed,
+    { id, currentTerm: term, log, progress, options }: Raft,
+    seen: Seen,
+  ): void {
     for (const [peer, { matchIndex, nextIndex, inflight }] of progress) {
       const isInOrder = matchIndex < nextIndex && nextIndex <= log.lastIndex + 1;
-      if (!isInOrder || inflight < 0 || inflight > options.maxInflightAppends)
+      if (!isInOrder || inflight < 0 || inflight > options.maxInflightAppends) {
         this.#violate(
           'index order',
           member,
           `has match ${matchIndex}, next ${nextIndex}, ${inflight} in flight to ${peer}`,
         );
+      }
     }
     if (seen.leaderTerm === term) return;
     const other = this.leaders.get(term);
-    if (other !== undefined) this.#violate('election safety', member, `and ${other} lead in term ${term}`);
+    if (other !== undefined) {
+      this.#violate('election safety', member, `and ${other} lead in term ${term}`);
+    }
     this.leaders.set(term, member.name);
-    if (!isDeepStrictEqual(member.disk.hardState, { currentTerm: term, votedFor: id }))
+    if (!isDeepStrictEqual(member.disk.hardState, { currentTerm: term, votedFor: id })) {
       this.#violate('durability', member, `leads in term ${term} before its vote is synced`);
-    if (!isMajority(log.configuration, (voter) => voter === id || this.#votes.get(`${voter}/${term}`) === id))
-      this.#violate('election safety', member, `leads in term ${term} without the votes of a majority`);
+    }
+    if (
+      !isMajority(
+        log.configuration,
+        (voter) => voter === id || this.#votes.get(`${voter}/${term}`) === id,
+      )
+    ) {
+      this.#violate(
+        'election safety',
+        member,
+        `leads in term ${term} without the votes of a majority`,
+      );
+    }
     for (const [index, entry] of this.#committed) {
-      if (entry.inTerm < term && index >= log.marker.index && log.termAt(index) !== entry.term)
-        this.#violate('leader completeness', member, `leads in term ${term} without ${index}@${entry.term}`);
+      if (entry.inTerm < term && index >= log.marker.index && log.termAt(index) !== entry.term) {
+        this.#violate(
+          'leader completeness',
+          member,
+          `leads in term ${term} without ${index}@${entry.term}`,
+        );
+      }
     }
   }
 
@@ -259,6 +370,9 @@ export class Invariants {
   }
 }
 
-export function isMajority({ voters }: Configuration, agrees: (voter: MemberId) => boolean): boolean {
+export function isMajority(
+  { voters }: Configuration,
+  agrees: (voter: MemberId) => boolean,
+): boolean {
   return 2 * voters.filter(agrees).length > voters.length;
 }

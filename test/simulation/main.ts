@@ -33,12 +33,19 @@ const { values: options } = parseArgs({
 const { members, membership, 'disk-fault': diskFault } = options;
 
 function profileOf(seed: number): Partial<Profile> {
-  const names = Object.keys(DISK_FAULTS).filter((name) => diskFault === name || diskFault === 'all');
-  if (diskFault && names.length === 0) throw new RangeError(`unknown disk fault "${diskFault}"; see --help`);
+  const names = Object.keys(DISK_FAULTS).filter(
+    (name) => diskFault === name || diskFault === 'all',
+  );
+  if (diskFault && names.length === 0) {
+    throw new RangeError(`unknown disk fault "${diskFault}"; see --help`);
+  }
   return {
     ...(members && { members: Number(members) }),
     ...(membership && { membership: drawMembership(new SeededRandom(BigInt(seed))) }),
-    ...(diskFault && { membership: null, diskFaults: Object.fromEntries(names.map((name) => [name, 3_000])) }),
+    ...(diskFault && {
+      membership: null,
+      diskFaults: Object.fromEntries(names.map((name) => [name, 3_000])),
+    }),
   };
 }
 
@@ -61,11 +68,16 @@ async function main(): Promise<void> {
   };
   process.on('unhandledRejection', onFailure);
   for (; seed < first + seeds && performance.now() < untilMs; seed++) {
-    await runSeed({ seed, counts, profile: profileOf(seed), trace: options.trace ? console.log : undefined }).catch(
-      onFailure,
-    );
+    await runSeed({
+      seed,
+      counts,
+      profile: profileOf(seed),
+      trace: options.trace ? console.log : undefined,
+    }).catch(onFailure);
   }
-  if (!options.trace) for (const [what, times] of [...counts].sort()) console.log(String(times).padStart(9), what);
+  if (!options.trace) {
+    for (const [what, times] of [...counts].sort()) console.log(String(times).padStart(9), what);
+  }
   console.log(`seeds ${first} to ${seed - 1}: ${failures} failed`);
   process.exitCode = failures > 0 ? 1 : 0;
 }

@@ -6,12 +6,18 @@ import { calm, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
 
-/** A known bug, built into the members from outside, so that a check which no longer works is noticed. */
+/**
+ * A known bug, built into the members from outside, so that a check which no longer works is
+ * noticed.
+ */
 interface Mutation {
   /** Continues "a member that". */
   readonly name: string;
   readonly violates: InvariantName;
-  /** Conditions in which at least every third seed shows the bug. Then no change of the code shifts it out of MAX_SEEDS. */
+  /**
+   * Conditions in which at least every third seed shows the bug. Then no change of the code shifts
+   * it out of MAX_SEEDS.
+   */
   readonly profile?: Partial<Profile>;
   readonly mutate: (member: Member) => void;
 }
@@ -19,7 +25,11 @@ interface Mutation {
 const MAX_SEEDS = 30;
 
 /** Replaces a method of one object. `make` gets the original. */
-function override<T extends object, K extends keyof T>(target: T, name: K, make: (original: T[K]) => T[K]): void {
+function override<T extends object, K extends keyof T>(
+  target: T,
+  name: K,
+  make: (original: T[K]) => T[K],
+): void {
   target[name] = make((target[name] as () => unknown).bind(target) as T[K]);
 }
 
@@ -28,7 +38,14 @@ const failingLeaders: Partial<Profile> = {
   network: { ...calm.network, meanDelayMs: 5, loss: 0.05 },
   faults: { 'crash leader': 1_500, 'isolate leader': 1_500 },
 };
-const membership = { thinkMs: 50, minVoters: 3, maxVoters: 5, isStrict: false, maxStartMs: 10, lostDisks: 0 };
+const membership = {
+  thinkMs: 50,
+  minVoters: 3,
+  maxVoters: 5,
+  isStrict: false,
+  maxStartMs: 10,
+  lostDisks: 0,
+};
 
 const mutations: readonly Mutation[] = [
   {
@@ -36,9 +53,12 @@ const mutations: readonly Mutation[] = [
     violates: 'commit rule',
     profile: failingLeaders,
     mutate({ node: { raft } }) {
-      const matched = (id: bigint): number => raft.progress.get(id)?.matchIndex ?? raft.disk.savedIndex;
+      const matched = (id: bigint): number =>
+        raft.progress.get(id)?.matchIndex ?? raft.disk.savedIndex;
       raft.advanceCommitIndex = () => {
-        if (raft.role === 'leader') raft.raiseCommitIndex(quorumReached(raft.configuration.voters, matched));
+        if (raft.role === 'leader') {
+          raft.raiseCommitIndex(quorumReached(raft.configuration.voters, matched));
+        }
       };
     },
   },
@@ -73,7 +93,8 @@ const mutations: readonly Mutation[] = [
       disk: { writeMs: 0.1, syncMs: 500 },
       faultsMs: 60_000,
     },
-    mutate: ({ node }) => Object.defineProperty(node.raft.log, 'configurationIndex', { get: () => 0 }),
+    mutate: ({ node }) =>
+      Object.defineProperty(node.raft.log, 'configurationIndex', { get: () => 0 }),
   },
   {
     name: 'takes part although it has lost its disk',
@@ -92,7 +113,8 @@ const mutations: readonly Mutation[] = [
       override(
         raft.log,
         'isUpToDate',
-        (original) => (term, index) => original(term, index) && (index === 0 || raft.log.lastIndex > 0),
+        (original) => (term, index) =>
+          original(term, index) && (index === 0 || raft.log.lastIndex > 0),
       );
     },
   },
@@ -167,7 +189,10 @@ const mutations: readonly Mutation[] = [
 ];
 
 function dropRenewals(member: Member): void {
-  override(member, 'leaseKeepAlive', (original) => async () => ({ ...(await original(1n)), ttlSeconds: 2 }));
+  override(member, 'leaseKeepAlive', (original) => async () => ({
+    ...(await original(1n)),
+    ttlSeconds: 2,
+  }));
 }
 
 for (const { name, violates, profile, mutate } of mutations) {

@@ -41,13 +41,20 @@ export const FAULTS = {
   'learners ahead'(strike) {
     const { sim, cluster, leader } = strike;
     const holdMs = sim.profile.raft.electionTimeoutMs;
-    cut({ ...strike, holdMs }, (from, to) => from === leader && cluster.configuration.voters.includes(to.id));
+    cut(
+      { ...strike, holdMs },
+      (from, to) => from === leader && cluster.configuration.voters.includes(to.id),
+    );
     sim.scheduler.after(holdMs, 'power failure', () => sim.phase === 'faults' && cutPower(strike));
   },
   /** Two sides that are connected only through the target. */
   bridge(strike) {
     const side = someHosts(strike);
-    cut(strike, (from, to) => side.includes(from) !== side.includes(to) && ![from, to].includes(strike.target));
+    cut(
+      strike,
+      (from, to) =>
+        side.includes(from) !== side.includes(to) && ![from, to].includes(strike.target),
+    );
   },
   'closed ports'(strike) {
     const { closedPorts } = strike.cluster.links;
@@ -58,11 +65,13 @@ export const FAULTS = {
   'clogged links'(strike) {
     const { sim, cluster, random, holdMs } = strike;
     for (const from of someHosts(strike)) {
-      for (const to of someHosts(strike))
+      for (const to of someHosts(strike)) {
         cluster.links.clog(from.index, to.index, sim.scheduler.nowMs + random.real(0, holdMs / 2));
+      }
     }
   },
-  'disk stall': ({ sim, target, holdMs }) => void (target.volume.stalledUntilMs = sim.scheduler.nowMs + holdMs / 2),
+  'disk stall': ({ sim, target, holdMs }) =>
+    void (target.volume.stalledUntilMs = sim.scheduler.nowMs + holdMs / 2),
   'disk failure': ({ target }) => void (target.volume.failNextWrite = true),
   'leadership transfer'({ sim, leader, target, random }) {
     const id = random.chance(0.3) ? undefined : target.id;
@@ -72,7 +81,9 @@ export const FAULTS = {
   'needless snapshot'({ sim, leader, target }) {
     void sim.ask(leader, 0, async ({ node: { raft } }) => {
       const progress = raft.progress.get(target.id);
-      if (raft.stopped || raft.neededSnapshot !== null || !progress || progress.isSendingSnapshot) return;
+      if (raft.stopped || raft.neededSnapshot !== null || !progress || progress.isSendingSnapshot) {
+        return;
+      }
       progress.mode = 'snapshot';
       progress.isSendingSnapshot = true;
       raft.spawn(() => sendSnapshotTo(raft, target.id, progress));
@@ -80,12 +91,17 @@ export const FAULTS = {
   },
 } satisfies Record<string, (strike: Strike) => void>;
 
-/** Faults of a minority of the members, always the same ones. These may stop, if they give a reason. The cluster must lose nothing. */
+/**
+ * Faults of a minority of the members, always the same ones. These may stop, if they give a reason.
+ * The cluster must lose nothing.
+ */
 export const DISK_FAULTS = {
   'write missing in the log'(strike) {
     const { target, random } = strike;
     crash(strike, target);
-    if (target.volume.damage(RAFT_DATABASE, (log) => log.loseWrite(random))) target.isDamaged = true;
+    if (target.volume.damage(RAFT_DATABASE, (log) => log.loseWrite(random))) {
+      target.isDamaged = true;
+    }
   },
   'older copy put back': (strike) => void strike.sim.spawn(putCopyBack(strike)),
   'flipped bit in the log': (strike) => flipBit(strike, RAFT_DATABASE),
@@ -108,7 +124,10 @@ export function startFaults(sim: Simulation): void {
   sim.bootAll();
   // When members change, a minority of the first ones may become the majority of those that remain.
   const hasDiskFaults = minority.length > 0 && profile.membership === null;
-  const intervals: Record<string, number> = { ...profile.faults, ...(hasDiskFaults && profile.diskFaults) };
+  const intervals: Record<string, number> = {
+    ...profile.faults,
+    ...(hasDiskFaults && profile.diskFaults),
+  };
   for (const [name, cause] of Object.entries({ ...FAULTS, ...DISK_FAULTS })) {
     const meanMs = intervals[name];
     if (meanMs === undefined) continue;
@@ -121,16 +140,28 @@ export function startFaults(sim: Simulation): void {
   }
 }
 
-/** Ends all faults, and starts all machines except those that must stay down. Waits until disks and links have worked off their queues. */
+/**
+ * Ends all faults, and starts all machines except those that must stay down. Waits until disks and
+ * links have worked off their queues.
+ */
 export async function heal(sim: Simulation, down: readonly Host[]): Promise<void> {
   const { cluster, profile, scheduler } = sim;
   const { links, hosts } = cluster;
   const { electionTimeoutMs } = profile.raft;
   scheduler.note(`healed, except for ${down.map(({ name }) => name).join() || 'none'}`);
   links.repairAll();
-  // No message and no disk is so slow by chance that the leader changes. Any later election is an error of the members.
-  links.faults = { ...perfectNetwork, meanDelayMs: Math.min(links.faults.meanDelayMs, electionTimeoutMs / 50) };
-  const healthy = { stalledUntilMs: 0, failNextWrite: false, freeBytes: Infinity, longestMs: electionTimeoutMs / 10 };
+  // No message and no disk is so slow by chance that the leader changes. Any later election is an
+  // error of the members.
+  links.faults = {
+    ...perfectNetwork,
+    meanDelayMs: Math.min(links.faults.meanDelayMs, electionTimeoutMs / 50),
+  };
+  const healthy = {
+    stalledUntilMs: 0,
+    failNextWrite: false,
+    freeBytes: Infinity,
+    longestMs: electionTimeoutMs / 10,
+  };
   for (const host of hosts) {
     Object.assign(host.volume, healthy);
     host.isHeldDown = down.includes(host);
@@ -140,10 +171,14 @@ export async function heal(sim: Simulation, down: readonly Host[]): Promise<void
   }
   // Some machines refuse connections, the others are silent.
   for (const host of down) if (sim.random.chance(0.5)) sim.isolate(host);
-  await scheduler.run(Math.max(...links.busyUntilMs, ...hosts.map(({ volume }) => volume.busyUntilMs)));
+  await scheduler.run(
+    Math.max(...links.busyUntilMs, ...hosts.map(({ volume }) => volume.busyUntilMs)),
+  );
 }
 
-/** Ends a fault when its time is over. Faults overlap, so the end of one may end another one too. */
+/**
+ * Ends a fault when its time is over. Faults overlap, so the end of one may end another one too.
+ */
 function later({ sim, holdMs }: Strike, end: () => void): void {
   sim.scheduler.after(holdMs, 'end of a fault', () => sim.phase === 'faults' && end());
 }
@@ -188,7 +223,10 @@ function flipBit({ target, random }: Strike, database: string): void {
   if (target.volume.databases.get(database)?.flipBit(random)) target.isDamaged = true;
 }
 
-/** Waits until all other members know a later start. Before that, the cluster could lose writes: docs/guarantees.md, "Conditions". */
+/**
+ * Waits until all other members know a later start. Before that, the cluster could lose writes:
+ * docs/guarantees.md, "Conditions".
+ */
 async function putCopyBack(strike: Strike): Promise<void> {
   const { sim, cluster, target } = strike;
   const image = target.volume.image();

@@ -11,7 +11,10 @@ const UNCERTAIN_MS = 10_000;
 /** After these errors a change may still take effect. */
 const UNDECIDED = /^MEMBER_(TIMEOUT|STOPPED|LEADER_CHANGED|REMOVED)/;
 
-/** Adds, promotes, removes and replaces members, one change after the other. Starts and stops their machines, often late. */
+/**
+ * Adds, promotes, removes and replaces members, one change after the other. Starts and stops their
+ * machines, often late.
+ */
 export class Operator {
   readonly #random: SeededRandom;
   /** Machines of members that may be added. */
@@ -53,10 +56,15 @@ export class Operator {
       if (!cluster.isConfigured(host)) continue;
       this.#joining.delete(host);
       cluster.hosts.push(host);
-      cluster.bootAfter(phase === 'faults' ? this.#random.logUniform(1, this.profile.maxStartMs) : 0, host);
+      cluster.bootAfter(
+        phase === 'faults' ? this.#random.logUniform(1, this.profile.maxStartMs) : 0,
+        host,
+      );
     }
     for (const host of cluster.hosts) {
-      if (!cluster.isConfigured(host) && (phase !== 'faults' || this.#random.chance(0.2))) cluster.release(host);
+      if (!cluster.isConfigured(host) && (phase !== 'faults' || this.#random.chance(0.2))) {
+        cluster.release(host);
+      }
     }
   }
 
@@ -71,8 +79,10 @@ export class Operator {
     const { voters, learners } = cluster.configuration;
     const { minVoters, maxVoters, lostDisks } = this.profile;
     const random = this.#random;
-    // No other change meanwhile: with one more member that has not started, the others could be too few.
-    const dead = this.#lost ?? cluster.hosts.find((host) => host.isHeldDown && cluster.isConfigured(host));
+    // No other change meanwhile: with one more member that has not started, the others could be too
+    // few.
+    const dead =
+      this.#lost ?? cluster.hosts.find((host) => host.isHeldDown && cluster.isConfigured(host));
     if (dead) return random.chance(0.3) ? { kind: 'remove', id: dead.id } : null;
     const host = (random.chance(0.3) && cluster.leader) || random.pick(cluster.hosts);
     if (random.chance(lostDisks) && this.#mayLoseDisk(host)) {
@@ -83,19 +93,30 @@ export class Operator {
     const peerURLs = [`http://h${random.word()}:2380`];
     const mayVote = voters.length < maxVoters;
     if (random.chance(0.1)) return { kind: 'update', id, peerURLs };
-    if (random.chance(0.3) && learners.length > 0 && mayVote) return { kind: 'promote', id: random.pick(learners) };
-    if (random.chance(0.5) && (learners.includes(id) || voters.length > minVoters)) return { kind: 'remove', id };
+    if (random.chance(0.3) && learners.length > 0 && mayVote) {
+      return { kind: 'promote', id: random.pick(learners) };
+    }
+    if (random.chance(0.5) && (learners.includes(id) || voters.length > minVoters)) {
+      return { kind: 'remove', id };
+    }
     const added = cluster.createHost();
     if (added) this.#joining.add(added);
-    return added && { kind: 'add', id: added.id, peerURLs, isLearner: !mayVote || random.chance(0.6) };
+    return (
+      added && { kind: 'add', id: added.id, peerURLs, isLearner: !mayVote || random.chance(0.6) }
+    );
   }
 
-  /** The others must be a majority, and must know that the member has started, so that whichever it reaches refuses it. */
+  /**
+   * The others must be a majority, and must know that the member has started, so that whichever it
+   * reaches refuses it.
+   */
   #mayLoseDisk(host: Host): boolean {
     const { cluster, scheduler } = this.sim;
     const isCertain = scheduler.nowMs >= this.#uncertainUntilMs;
     const { voters } = cluster.configuration;
-    return isCertain && voters.length >= 3 && voters.includes(host.id) && cluster.knowStartAfter(0, host);
+    return (
+      isCertain && voters.length >= 3 && voters.includes(host.id) && cluster.knowStartAfter(0, host)
+    );
   }
 
   async #request(change: MemberChange): Promise<void> {
@@ -105,7 +126,9 @@ export class Operator {
     const onError = (error: unknown) =>
       error instanceof MemberError && !UNDECIDED.test(error.code) ? 'refused' : null;
     const outcome = host.serving
-      ? await sim.ask(host, TIMEOUT_MS, ({ membership }) => membership.change(change).catch(onError))
+      ? await sim.ask(host, TIMEOUT_MS, ({ membership }) =>
+          membership.change(change).catch(onError),
+        )
       : 'refused';
     if (outcome === null) this.#uncertainUntilMs = sim.scheduler.nowMs + UNCERTAIN_MS;
     else if (outcome !== 'refused') sim.count(`member: ${change.kind}`);

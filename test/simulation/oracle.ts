@@ -20,7 +20,10 @@ const RESPONSES = {
   compact: 'CompactionResponse',
 };
 
-/** With these errors a member promises that the request has no effect and never will (src/member/errors.ts). */
+/**
+ * With these errors a member promises that the request has no effect and never will
+ * (src/member/errors.ts).
+ */
 const REFUSALS = new Set(['MEMBER_LEADER_CHANGED', 'MEMBER_NO_LEADER', 'MEMBER_TOO_MANY_REQUESTS']);
 
 /** Field 1000, of 32 bits. Members ignore it, and it makes each write recognizable in the log. */
@@ -42,8 +45,9 @@ interface Lease {
 }
 
 /**
- * Applies the committed log to a model of etcd, and compares every response with it. This proves linearizability without a search: a write
- * takes effect at its place in the log, and a read at a revision that was the latest one at some moment while the read waited.
+ * Applies the committed log to a model of etcd, and compares every response with it. This proves
+ * linearizability without a search: a write takes effect at its place in the log, and a read at a
+ * revision that was the latest one at some moment while the read waited.
  */
 export class Oracle {
   readonly model = new ReferenceModel();
@@ -67,8 +71,16 @@ export class Oracle {
       const answer = this.#execute(entry, command);
       const write = this.#writes.get(command.request.toString('latin1'));
       if (write === undefined) continue;
-      assertInvariant(write.answer === null, 'exactly once', () => `write #${write.number} is committed twice`);
-      assertInvariant(!write.isRefused, 'exactly once', () => `write #${write.number} is committed after its refusal`);
+      assertInvariant(
+        write.answer === null,
+        'exactly once',
+        () => `write #${write.number} is committed twice`,
+      );
+      assertInvariant(
+        !write.isRefused,
+        'exactly once',
+        () => `write #${write.number} is committed after its refusal`,
+      );
       write.answer = answer;
     }
   }
@@ -77,27 +89,48 @@ export class Oracle {
     const { model } = this;
     const { nowMs } = this.scheduler;
     if (kind === CommandKind.put) return model.put(api.PutRequest.decode(request));
-    if (kind === CommandKind.deleteRange) return model.deleteRange(api.DeleteRangeRequest.decode(request));
+    if (kind === CommandKind.deleteRange) {
+      return model.deleteRange(api.DeleteRangeRequest.decode(request));
+    }
     if (kind === CommandKind.txn) return model.txn(api.TxnRequest.decode(request));
-    if (kind === CommandKind.compact) return model.compact(api.CompactionRequest.decode(request).revision);
-    if (kind === CommandKind.leaseRevoke) return model.leaseRevoke(api.LeaseRevokeRequest.decode(request).ID);
+    if (kind === CommandKind.compact) {
+      return model.compact(api.CompactionRequest.decode(request).revision);
+    }
+    if (kind === CommandKind.leaseRevoke) {
+      return model.leaseRevoke(api.LeaseRevokeRequest.decode(request).ID);
+    }
     if (kind === CommandKind.leaseGrant) {
       const { ID, TTL } = api.LeaseGrantRequest.decode(request);
-      const lease = { grantIndex: index, ttlSeconds: Number(TTL), renewedMs: nowMs, expiredMs: Infinity };
+      const lease = {
+        grantIndex: index,
+        ttlSeconds: Number(TTL),
+        renewedMs: nowMs,
+        expiredMs: Infinity,
+      };
       if (!model.leases.has(ID)) this.#leases.set(ID, lease);
       return model.leaseGrant(ID, BigInt(TTL));
     }
     if (kind !== CommandKind.leaseExpire) return null;
     const expiry = LeaseExpire.decode(request);
     const lease = this.#leases.get(expiry.id);
-    if (!model.leases.has(expiry.id) || lease?.grantIndex !== expiry.grantIndex || expiry.term !== term) return null;
+    if (
+      !model.leases.has(expiry.id) ||
+      lease?.grantIndex !== expiry.grantIndex ||
+      expiry.term !== term
+    ) {
+      return null;
+    }
     lease.expiredMs = nowMs;
     this.#checkLifetime(expiry.id, lease);
     return model.leaseExpire(expiry.id);
   }
 
   /** Sends a write to a member, and checks its response. */
-  async write(member: Member, kind: keyof typeof RESPONSES, request: Buffer): Promise<KvResult | KvError> {
+  async write(
+    member: Member,
+    kind: keyof typeof RESPONSES,
+    request: Buffer,
+  ): Promise<KvResult | KvError> {
     const write: Write = { number: this.#writes.size, isRefused: false, answer: null };
     const bytes = Buffer.concat([request, Buffer.from(NUMBER_TAG), Buffer.alloc(4)]);
     bytes.writeUInt32LE(write.number, bytes.length - 4);
@@ -106,42 +139,80 @@ export class Oracle {
     this.scheduler.note(name);
     try {
       const outcome = await outcomeOf((done) => member.propose(CommandKind[kind], bytes, {}, done));
-      assertAnswer(name, RESPONSES[kind], outcome, write.answer ?? 'no response before it is committed');
+      assertAnswer(
+        name,
+        RESPONSES[kind],
+        outcome,
+        write.answer ?? 'no response before it is committed',
+      );
       return outcome;
     } catch (error) {
       write.isRefused = error instanceof MemberError && REFUSALS.has(error.code);
-      assertInvariant(!write.isRefused || !write.answer, 'exactly once', () => `${name} is refused after its commit`);
+      assertInvariant(
+        !write.isRefused || !write.answer,
+        'exactly once',
+        () => `${name} is refused after its commit`,
+      );
       throw error;
     }
   }
 
   /** Reads one range from a member, or several in a transaction, and checks the response. */
   async read(member: Member, ...requests: Input<api.RangeRequest>[]): Promise<KvResult | KvError> {
-    const ranges = requests.map((request) => api.RangeRequest.decode(api.RangeRequest.encode(request)));
+    const ranges = requests.map((request) =>
+      api.RangeRequest.decode(api.RangeRequest.encode(request)),
+    );
     const [first] = ranges as [api.RangeRequest];
     const { revision: oldest, compactRevision } = first.serializable ? member : this.model;
     const name = `a read at ${member.options.name} that began at revision ${oldest}, ${JSON.stringify(requests)},`;
     const success = ranges.map((value) => ({ request: { case: 'requestRange', value } }) as const);
     const outcome = await outcomeOf((done) => {
-      if (ranges.length === 1) member.range(first, {}, done);
-      else member.txn({ compare: [], success, failure: [] }, api.TxnRequest.encode({ success }), {}, done);
+      if (ranges.length === 1) {
+        member.range(first, {}, done);
+      } else {
+        member.txn(
+          { compare: [], success, failure: [] },
+          api.TxnRequest.encode({ success }),
+          {},
+          done,
+        );
+      }
     });
     if (outcome instanceof KvError) {
       const isCompacted =
-        outcome.code === 'KV_COMPACTED' && first.revision > 0 && first.revision < this.model.compactRevision;
+        outcome.code === 'KV_COMPACTED' &&
+        first.revision > 0 &&
+        first.revision < this.model.compactRevision;
       const isFuture = outcome.code === 'KV_FUTURE_REVISION' && first.revision > oldest;
-      assertInvariant(isCompacted || isFuture, 'linearizability', () => `${name} failed with ${outcome.code}`);
+      assertInvariant(
+        isCompacted || isFuture,
+        'linearizability',
+        () => `${name} failed with ${outcome.code}`,
+      );
       return outcome;
     }
     const { revision } = outcome;
     const at = first.revision || revision;
-    const isRecent = oldest <= revision && revision <= this.model.revision && compactRevision <= at && at <= revision;
-    assertInvariant(isRecent, 'linearizability', () => `${name} was answered at revision ${revision}`);
+    const isRecent =
+      oldest <= revision &&
+      revision <= this.model.revision &&
+      compactRevision <= at &&
+      at <= revision;
+    assertInvariant(
+      isRecent,
+      'linearizability',
+      () => `${name} was answered at revision ${revision}`,
+    );
     if (ranges.length === 1) {
       assertAnswer(name, 'RangeResponse', outcome, { revision, message: this.#rangeAt(at, first) });
     } else {
-      const responses = ranges.map((one) => ({ response_range: { header: { revision }, ...this.#rangeAt(at, one) } }));
-      assertAnswer(name, 'TxnResponse', outcome, { revision, message: { succeeded: true, responses } });
+      const responses = ranges.map((one) => ({
+        response_range: { header: { revision }, ...this.#rangeAt(at, one) },
+      }));
+      assertAnswer(name, 'TxnResponse', outcome, {
+        revision,
+        message: { succeeded: true, responses },
+      });
     }
     return outcome;
   }
@@ -165,7 +236,11 @@ export class Oracle {
   #checkLifetime(id: bigint, { ttlSeconds, renewedMs, expiredMs }: Lease): void {
     const livedMs = expiredMs - renewedMs;
     const isOver = livedMs * this.fastestRate >= ttlSeconds * 1000 - 1e-6;
-    assertInvariant(isOver, 'leases', () => `lease ${id} of ${ttlSeconds} s expired after ${livedMs} ms`);
+    assertInvariant(
+      isOver,
+      'leases',
+      () => `lease ${id} of ${ttlSeconds} s expired after ${livedMs} ms`,
+    );
   }
 }
 
@@ -177,7 +252,12 @@ function outcomeOf(call: Parameters<typeof promised<KvResult>>[0]): Promise<KvRe
   });
 }
 
-function assertAnswer(name: string, type: string, outcome: KvResult | KvError, answer: Answer): void {
+function assertAnswer(
+  name: string,
+  type: string,
+  outcome: KvResult | KvError,
+  answer: Answer,
+): void {
   const isRight =
     outcome instanceof KvError
       ? outcome.code === answer
@@ -186,7 +266,9 @@ function assertAnswer(name: string, type: string, outcome: KvResult | KvError, a
         isEncoded(type, answer.message, outcome.body);
   assertInvariant(isRight, 'linearizability', () => {
     const actual =
-      outcome instanceof KvError ? outcome.code : [outcome.revision, root.lookupType(type).decode(outcome.body)];
+      outcome instanceof KvError
+        ? outcome.code
+        : [outcome.revision, root.lookupType(type).decode(outcome.body)];
     return `${name} was answered with ${JSON.stringify(actual)}, expected ${JSON.stringify(answer)}`;
   });
 }

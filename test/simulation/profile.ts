@@ -5,7 +5,10 @@ import { type NetworkFaults, perfectNetwork } from '../../src/testing/simulation
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { DISK_FAULTS, FAULTS } from './nemesis.js';
 
-/** Everything that is drawn once for a simulation. Each seed draws a mixture of its own (swarm testing). */
+/**
+ * Everything that is drawn once for a simulation. Each seed draws a mixture of its own (swarm
+ * testing).
+ */
 export interface Profile {
   readonly members: number;
   readonly raft: RaftOptions;
@@ -40,7 +43,9 @@ export interface MembershipProfile {
   readonly thinkMs: number;
   readonly minVoters: number;
   readonly maxVoters: number;
-  /** etcd's strict reconfig check: members refuse changes that could cost the cluster its majority. */
+  /**
+   * etcd's strict reconfig check: members refuse changes that could cost the cluster its majority.
+   */
   readonly isStrict: boolean;
   /** Longest time between the addition of a member and its first start. */
   readonly maxStartMs: number;
@@ -66,7 +71,11 @@ export function drawProfile(random: SeededRandom): Profile {
       snapshotCount: whole(1, 1_000),
       snapshotCatchupEntries: random.pick([0, whole(1, 500)]),
       // With small limits, short runs take rare paths.
-      ...someOf({ maxAppendBytes: whole(1, 2_000), maxInflightAppends: whole(1, 16), maxApplyBatch: whole(1, 100) }),
+      ...someOf({
+        maxAppendBytes: whole(1, 2_000),
+        maxInflightAppends: whole(1, 16),
+        maxApplyBatch: whole(1, 100),
+      }),
       ...someOf({ maxLogBytes: 16 * 1024, maxUncommittedBytes: whole(200, 20_000) }, 0.25),
     },
     tuning: someOf({

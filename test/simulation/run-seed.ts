@@ -13,13 +13,23 @@ import { assertInvariant } from './violation.js';
 
 /** The model reads all history for each request, so the faults end after this many. */
 const MAX_REQUESTS = 1_200;
-/** A connected majority must elect a leader within this many election timeouts. Votes may be split several times. */
+/**
+ * A connected majority must elect a leader within this many election timeouts. Votes may be split
+ * several times.
+ */
 const LEADER_WITHIN_TIMEOUTS = 20;
 const QUIET_TIMEOUTS = 10;
-/** The longest TTL on a slow clock, the extension by a new leader, and the time to propose the expiry twice. */
+/**
+ * The longest TTL on a slow clock, the extension by a new leader, and the time to propose the
+ * expiry twice.
+ */
 const LEASES_END_WITHIN_MS = 15_000;
 
-/** Runs one seed: safety under faults, then progress of a bare majority, then progress of all. @throws InvariantViolation */
+/**
+ * Runs one seed: safety under faults, then progress of a bare majority, then progress of all.
+ *
+ * @throws InvariantViolation
+ */
 export async function runSeed(options: SimulationOptions): Promise<void> {
   const sim = new Simulation(options);
   const { profile, cluster, scheduler, oracle } = sim;
@@ -49,20 +59,32 @@ export async function runSeed(options: SimulationOptions): Promise<void> {
   await heal(sim, []);
   await sim.finish('the end of all clients', clients, 120_000);
   await sim.settle();
-  await sim.until('the end of all leases', () => oracle.model.leases.size === 0, LEASES_END_WITHIN_MS);
-  for (const host of sim.members) await sim.finish(`a write and a read at ${host.name}`, writeAndRead(sim, host));
-  await sim.until('all events at every watcher', () => watchers.every(({ hasReceivedAll }) => hasReceivedAll));
+  await sim.until(
+    'the end of all leases',
+    () => oracle.model.leases.size === 0,
+    LEASES_END_WITHIN_MS,
+  );
+  for (const host of sim.members) {
+    await sim.finish(`a write and a read at ${host.name}`, writeAndRead(sim, host));
+  }
+  await sim.until('all events at every watcher', () =>
+    watchers.every(({ hasReceivedAll }) => hasReceivedAll),
+  );
   const { leaders } = cluster.invariants;
   const elections = leaders.size;
   await sim.pass(QUIET_TIMEOUTS * profile.raft.electionTimeoutMs);
   const isQuiet = leaders.size === elections || cluster.hosts.some(({ isDamaged }) => isDamaged);
   assertInvariant(isQuiet, 'progress', () => 'a healthy cluster elected a new leader');
   await sim.settle();
-  const sizes = (): Set<unknown> => new Set(sim.members.map(({ member }) => member?.applier.kv.bytes));
+  const sizes = (): Set<unknown> =>
+    new Set(sim.members.map(({ member }) => member?.applier.kv.bytes));
   await sim.until('the same compacted history on all members', () => sizes().size === 1);
 }
 
-/** Whether `hosts` are a majority of the committed configuration, and of every later one that may be in force. */
+/**
+ * Whether `hosts` are a majority of the committed configuration, and of every later one that may be
+ * in force.
+ */
 function areMajority({ cluster }: Simulation, hosts: readonly Host[]): boolean {
   const { changes, committedChanges } = cluster.invariants;
   const open = changes.filter(({ index }) => index > (committedChanges.at(-1)?.index ?? 0));
@@ -71,7 +93,10 @@ function areMajority({ cluster }: Simulation, hosts: readonly Host[]): boolean {
   );
 }
 
-/** Damaged members, and as many others as a majority can do without. Members that have never started are not among them. */
+/**
+ * Damaged members, and as many others as a majority can do without. Members that have never started
+ * are not among them.
+ */
 function dispensableHosts(sim: Simulation): Host[] {
   const { hosts } = sim.cluster;
   let alive = hosts.filter(({ isDamaged, isRetired }) => !isDamaged && !isRetired);
@@ -82,15 +107,30 @@ function dispensableHosts(sim: Simulation): Host[] {
   return hosts.filter((host) => !alive.includes(host));
 }
 
-/** The promise of docs/guarantees.md: a majority that runs and is connected elects a leader, and each of its members serves. */
+/**
+ * The promise of docs/guarantees.md: a majority that runs and is connected elects a leader, and
+ * each of its members serves.
+ */
 async function checkMajority(sim: Simulation): Promise<void> {
   const { cluster, profile } = sim;
   // A change of members that was requested earlier may still take the majority away.
   const until = (what: string, holds: () => boolean, limitMs?: number): Promise<void> =>
-    sim.until(`${what} of a bare majority`, () => holds() || !areMajority(sim, sim.members), limitMs);
+    sim.until(
+      `${what} of a bare majority`,
+      () => holds() || !areMajority(sim, sim.members),
+      limitMs,
+    );
   cluster.links.closedPorts.add(sim.random.pick(cluster.hosts).index);
-  await until('the start', () => sim.members.every(({ member }) => member?.isStopped === false), 2 * MAX_SUPERVISOR_MS);
-  await until('a leader', () => cluster.leader !== null, LEADER_WITHIN_TIMEOUTS * profile.raft.electionTimeoutMs);
+  await until(
+    'the start',
+    () => sim.members.every(({ member }) => member?.isStopped === false),
+    2 * MAX_SUPERVISOR_MS,
+  );
+  await until(
+    'a leader',
+    () => cluster.leader !== null,
+    LEADER_WITHIN_TIMEOUTS * profile.raft.electionTimeoutMs,
+  );
   const waiting = new Set(sim.members);
   for (const host of waiting) void writeAndRead(sim, host).then(() => waiting.delete(host));
   await until('a write and a read at each member', () => waiting.size === 0, 30_000);

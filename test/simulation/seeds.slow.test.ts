@@ -21,8 +21,9 @@ const EXPECTED = [
 
 test(`${SEEDS} seeds with random faults violate no invariant`, async (t) => {
   const counts = new Map<string, number>();
-  for (let seed = 1; seed <= SEEDS; seed++)
+  for (let seed = 1; seed <= SEEDS; seed++) {
     await t.test(`npm run sim -- --seed ${seed}`, () => runSeed({ seed, counts }));
+  }
   assert.deepEqual(
     EXPECTED.filter((what) => (counts.get(what) ?? 0) < 10),
     [],

@@ -10,7 +10,11 @@ for (let seed = 1001; seed <= 1003; seed++) {
 test('a seed decides everything that happens', async () => {
   const hashOfTrace = async (): Promise<string> => {
     const hash = createHash('sha256');
-    await runSeed({ seed: 11, profile: { members: 3, faultsMs: 3_000 }, trace: (line) => hash.update(line) });
+    await runSeed({
+      seed: 11,
+      profile: { members: 3, faultsMs: 3_000 },
+      trace: (line) => hash.update(line),
+    });
     return hash.digest('hex');
   };
   assert.equal(await hashOfTrace(), await hashOfTrace());

@@ -37,7 +37,10 @@ test('a former leader rejects the proposals that its successor replaced (§5.3)'
 test('writes that were sent to a crashed leader are committed by the next one', async () => {
   const { sim, cluster, leader, followers } = await start();
   cluster.crash(leader, 'power');
-  await sim.finish('the puts', Promise.all(followers.map((host) => sim.propose(host, host.name, 'red'))));
+  await sim.finish(
+    'the puts',
+    Promise.all(followers.map((host) => sim.propose(host, host.name, 'red'))),
+  );
 });
 
 test('acknowledged writes survive a power cut of all members', async () => {
@@ -77,7 +80,11 @@ test('two members that restart while the machine of the third is silent elect a 
   sim.isolate(leader);
   for (const host of followers) cluster.crash(host, 'power');
   sim.bootAll();
-  await sim.until('a leader', () => followers.some(({ member }) => member?.isLeader), 2 * electionTimeoutMs);
+  await sim.until(
+    'a leader',
+    () => followers.some(({ member }) => member?.isLeader),
+    2 * electionTimeoutMs,
+  );
 });
 
 test('after a power failure of all, a learner with a longer log than the voters does not delay the election', async () => {
@@ -94,24 +101,35 @@ test('after a power failure of all, a learner with a longer log than the voters 
 });
 
 test('values that need several election timeouts on a link cost no leader and no write', async () => {
-  const { sim, cluster, leader, follower } = await start({ network: { ...calm.network, bytesPerMs: 100 } });
+  const { sim, cluster, leader, follower } = await start({
+    network: { ...calm.network, bytesPerMs: 100 },
+  });
   const { term } = sim.member(leader);
   cluster.crash(follower, 'kill');
   for (let count = 0; count < 5; count++) await sim.put(leader, 'large', 'x'.repeat(100_000));
   cluster.boot(follower);
-  await sim.until('entries that are sent once', () => follower.member?.revision === sim.oracle.model.revision, 7_000);
+  await sim.until(
+    'entries that are sent once',
+    () => follower.member?.revision === sim.oracle.model.revision,
+    7_000,
+  );
   assert.equal(sim.member(follower).term, term);
 });
 
 test('a member with a full disk raises no alarm while another voter restarts', async () => {
-  const { sim, cluster, leader, followers } = await start({ raft: { ...calm.raft, electionTimeoutMs: 1_000 } });
+  const { sim, cluster, leader, followers } = await start({
+    raft: { ...calm.raft, electionTimeoutMs: 1_000 },
+  });
   const [full, restarting] = followers;
   cluster.crash(restarting, 'kill');
   full.volume.freeBytes = 4_000;
   await sim.pass(5_000);
   await sim.put(leader, 'color', 'red');
   cluster.boot(restarting);
-  await sim.until('the stop of the member that is not needed any more', () => full.status === 'down');
+  await sim.until(
+    'the stop of the member that is not needed any more',
+    () => full.status === 'down',
+  );
 });
 
 test('a member stops when a snapshot shows that it is too old for its cluster', async () => {

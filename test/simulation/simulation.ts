@@ -22,7 +22,10 @@ export interface SimulationOptions {
   readonly counts?: Map<string, number>;
 }
 
-/** A simulated cluster, controlled by a seed. Tests drive it step by step; `runSeed` runs it with random clients and faults. */
+/**
+ * A simulated cluster, controlled by a seed. Tests drive it step by step; `runSeed` runs it with
+ * random clients and faults.
+ */
 export class Simulation {
   readonly random: SeededRandom;
   readonly scheduler: Scheduler;
@@ -37,7 +40,10 @@ export class Simulation {
     const { seed, trace } = options;
     this.random = new SeededRandom(BigInt(seed));
     this.profile = { ...drawProfile(this.random.fork('profile')), ...options.profile };
-    this.scheduler = new Scheduler({ random: this.random.fork('scheduler'), ...(trace && { trace }) });
+    this.scheduler = new Scheduler({
+      random: this.random.fork('scheduler'),
+      ...(trace && { trace }),
+    });
     this.oracle = new Oracle(this.scheduler, 1 + this.profile.clockDrift);
     this.cluster = new Cluster(this);
   }
@@ -69,7 +75,12 @@ export class Simulation {
   }
 
   /** Causes a fault again and again, until the first phase ends. */
-  repeat(name: string, meanMs: number, cause: (random: SeededRandom) => void, random = this.random.fork(name)): void {
+  repeat(
+    name: string,
+    meanMs: number,
+    cause: (random: SeededRandom) => void,
+    random = this.random.fork(name),
+  ): void {
     this.scheduler.after(random.exponential(meanMs), name, () => {
       if (this.phase !== 'faults') return;
       this.count(`fault: ${name}`);
@@ -78,7 +89,10 @@ export class Simulation {
     });
   }
 
-  /** Runs `call` in the process on `host`. Resolves to null if no member serves there, or it cannot answer in time. */
+  /**
+   * Runs `call` in the process on `host`. Resolves to null if no member serves there, or it cannot
+   * answer in time.
+   */
   ask<T>(host: Host, timeoutMs: number, call: (member: Member) => Promise<T>): Promise<T | null> {
     return new Promise((resolve) => {
       const member = host.serving;
@@ -117,12 +131,17 @@ export class Simulation {
     for (const host of this.members) this.cluster.boot(host);
   }
 
-  /** Starts all members and waits for a leader that has committed an entry in its term, other than `except`. */
+  /**
+   * Starts all members and waits for a leader that has committed an entry in its term, other than
+   * `except`.
+   */
   async electAny({ except }: { readonly except?: Host } = {}): Promise<Host> {
     this.bootAll();
     await this.until('a leader', () => {
       const { leader } = this.cluster;
-      return leader !== null && leader !== except && this.member(leader).node.raft.hasCommittedInTerm();
+      return (
+        leader !== null && leader !== except && this.member(leader).node.raft.hasCommittedInTerm()
+      );
     });
     return this.cluster.leader as Host;
   }
@@ -142,7 +161,11 @@ export class Simulation {
 
   /** Starts a put. The test may look at its outcome later. */
   propose(host: Host, key: string, value: string): Promise<unknown> {
-    const written = this.oracle.write(this.member(host), 'put', PutRequest.encode({ key, value: Buffer.from(value) }));
+    const written = this.oracle.write(
+      this.member(host),
+      'put',
+      PutRequest.encode({ key, value: Buffer.from(value) }),
+    );
     written.catch(() => undefined);
     return written;
   }
@@ -155,7 +178,10 @@ export class Simulation {
   async settle(): Promise<void> {
     const isEqual = ({ serving }: Host): boolean => {
       const raft = serving?.node.raft;
-      return raft?.lastApplied === this.cluster.invariants.highestCommit && raft.log.lastIndex === raft.lastApplied;
+      return (
+        raft?.lastApplied === this.cluster.invariants.highestCommit &&
+        raft.log.lastIndex === raft.lastApplied
+      );
     };
     await this.until('equal members', () => this.members.every(isEqual), 120_000);
     for (const host of this.members) this.cluster.compareState(host);

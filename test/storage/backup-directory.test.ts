@@ -34,10 +34,16 @@ test('a backup that fails half way leaves nothing, and what an earlier process l
   }
   await assert.rejects(directory.write(broken(), 8), /EIO/);
   assert.deepEqual(readdirSync(path), []);
-  writeFileSync(join(path, 'n1-c00000000000000ab.part'), 'a longer rest of what a killed process had begun');
+  writeFileSync(
+    join(path, 'n1-c00000000000000ab.part'),
+    'a longer rest of what a killed process had begun',
+  );
   await directory.write(pieces('new'), 3);
   await directory.keep({ time: NOON, revision: 1 });
-  assert.equal(readFileSync(join(path, 'n1-20260102T120000Z-c00000000000000ab-r1.db'), 'utf8'), 'new');
+  assert.equal(
+    readFileSync(join(path, 'n1-20260102T120000Z-c00000000000000ab-r1.db'), 'utf8'),
+    'new',
+  );
 });
 
 test('where there is no room nothing is written', async (t) => {

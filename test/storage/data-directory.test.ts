@@ -19,7 +19,9 @@ test('creates a data directory and its parents for the owner only', async (t) =>
 test('only one member of a process gets a directory, by any path', async (t) => {
   const path = await temporaryDirectory(t);
   await symlink(path, join(path, 'link'));
-  const starts = await Promise.allSettled([path, path, join(path, 'link')].map((name) => openDataDirectory(name)));
+  const starts = await Promise.allSettled(
+    [path, path, join(path, 'link')].map((name) => openDataDirectory(name)),
+  );
   const granted = starts.filter((start) => start.status === 'fulfilled');
   assert.equal(granted.length, 1);
   await assert.rejects(openDataDirectory(path), /is in use by another member in this process/);

@@ -44,7 +44,11 @@ export async function temporaryDisk(t: TestContext): Promise<RecordingDisk> {
 }
 
 /** Replaces a closed database with one that has received only these batches. */
-export async function rewrite(disk: Disk, name: string, batches: RecordingDisk['batches']): Promise<void> {
+export async function rewrite(
+  disk: Disk,
+  name: string,
+  batches: RecordingDisk['batches'],
+): Promise<void> {
   await disk.remove(name);
   const database = await disk.open(name, { create: true });
   await database.write(batches.flat());
@@ -57,7 +61,10 @@ export function flipped(bytes: Buffer, position: number): Buffer {
   return copy;
 }
 
-/** Changes the files with this ending in place, as a failing disk does. `change` returns whether it has changed one. */
+/**
+ * Changes the files with this ending in place, as a failing disk does. `change` returns whether it
+ * has changed one.
+ */
 function changeFiles(database: string, ending: string, change: (content: Buffer) => boolean): void {
   let changed = 0;
   for (const name of readdirSync(database).filter((file) => file.endsWith(ending))) {
@@ -83,7 +90,10 @@ export function changeInWriteAheadLog(database: string, value: string): void {
   changeFiles(database, '.log', (content) => flipIn(content, value));
 }
 
-/** Zeroes 8 bytes of the first Bloom filter of each table. Then a scan finds its first records, and a lookup does not. */
+/**
+ * Zeroes 8 bytes of the first Bloom filter of each table. Then a scan finds its first records, and
+ * a lookup does not.
+ */
 export function zeroFirstFilter(database: string): void {
   const name = 'filter.leveldb.BuiltinBloomFilter2';
   changeFiles(database, '.ldb', (table) => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { removeGarbage } from '../../src/storage/garbage.js';
 import { LevelDisk, openDataDirectory } from '../../src/storage/level-disk.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';

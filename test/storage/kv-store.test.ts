@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import type { KvStore, KvWrite, Table } from '../../src/kv/ports.js';
 import { encodeRevision } from '../../src/kv/revision-chunks.js';
 import { DamageError, SnapshotStreamError } from '../../src/storage/errors.js';
-import { KvStoreOnDisk, TABLES, tableKey } from '../../src/storage/kv-store.js';
+import { KvStoreOnDisk, tableKey, TABLES } from '../../src/storage/kv-store.js';
 import { snapshotChunks, SnapshotWriter } from '../../src/storage/snapshot.js';
 import { flipped, rewrite, temporaryDisk } from './fixtures.js';
 
@@ -41,7 +41,9 @@ async function sample(t: TestContext) {
 async function contentOf(store: Pick<KvStore, 'scan'>): Promise<string[]> {
   const found: string[] = [];
   for (const table of TABLES) {
-    for await (const page of store.scan(table)) found.push(...page.map((pair) => `${table} ${pair.join()}`));
+    for await (const page of store.scan(table)) {
+      found.push(...page.map((pair) => `${table} ${pair.join()}`));
+    }
   }
   return found;
 }
@@ -115,7 +117,10 @@ test('a snapshot is accepted only with all its chunks unchanged, and replaces an
   };
   for (const [position, chunk] of chunks.entries()) {
     await assert.rejects(receive(chunks.toSpliced(position, 1)), SnapshotStreamError);
-    await assert.rejects(receive(chunks.with(position, flipped(chunk, chunk.length - 5))), SnapshotStreamError);
+    await assert.rejects(
+      receive(chunks.with(position, flipped(chunk, chunk.length - 5))),
+      SnapshotStreamError,
+    );
   }
   assert.equal(await disk.exists('next'), false);
   await receive(chunks);

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { Level } from 'level';
 import type { KvWrite } from '../../src/kv/ports.js';
 import { encodeRevision } from '../../src/kv/revision-chunks.js';
 import { StorageError } from '../../src/raft/errors.js';
+import { DamageError } from '../../src/storage/errors.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { LevelDatabase, storageFailure } from '../../src/storage/level-database.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { put, temporaryDirectory } from './fixtures.js';
-import { DamageError } from '../../src/storage/errors.js';
 
 const MIB = 1024 * 1024;
 
@@ -32,7 +32,10 @@ test('once a write has failed all later ones do, with the first error', async (t
   });
   const writes = [1, 2].map((number) => database.write([put('a', String(number))]));
   await Promise.all(writes.map((write) => assert.rejects(write, StorageError)));
-  await assert.rejects(database.write([put('a', '3')]), /cannot be written: IO error: no space left on device/);
+  await assert.rejects(
+    database.write([put('a', '3')]),
+    /cannot be written: IO error: no space left on device/,
+  );
   assert.equal(database.get(Buffer.from('a')), undefined);
   assert.equal(makeBatch.callCount(), 1, 'nothing was tried again');
 });
@@ -46,14 +49,19 @@ test('syncs the name of a new file, also if the directory has the same time as a
   const syncs = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, 'sync').mock;
   t.mock.timers.enable({ apis: ['Date'], now: 1_000_000 });
   const syncsOfWrite = async (newFile?: string) => {
-    if (newFile) await writeFile(join(path, newFile), '').then(() => utimes(path, new Date(), new Date()));
+    if (newFile) {
+      await writeFile(join(path, newFile), '').then(() => utimes(path, new Date(), new Date()));
+    }
     syncs.resetCalls();
     await database.write([put('a', '1')]);
     return syncs.callCount();
   };
   assert.deepEqual([await syncsOfWrite('first'), await syncsOfWrite('in the same tick')], [1, 1]);
   t.mock.timers.tick(1_000);
-  assert.deepEqual([await syncsOfWrite(), await syncsOfWrite(), await syncsOfWrite('later')], [1, 0, 1]);
+  assert.deepEqual(
+    [await syncsOfWrite(), await syncsOfWrite(), await syncsOfWrite('later')],
+    [1, 0, 1],
+  );
 });
 
 test('space is given back with little room to spare, also during reads, and nothing else is lost', async (t) => {
@@ -62,7 +70,11 @@ test('space is given back with little room to spare, also during reads, and noth
   const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
   const value = Buffer.alloc(MIB / 10);
   const change = (main: number, to: Buffer | null): KvWrite => {
-    return { table: 'revision', key: Buffer.concat([encodeRevision(main, 0), Buffer.of(1)]), value: to };
+    return {
+      table: 'revision',
+      key: Buffer.concat([encodeRevision(main, 0), Buffer.of(1)]),
+      value: to,
+    };
   };
   const isKept = (main: number) => main % 3 !== 0;
   const mains = Array.from({ length: 2_000 }, (_, main) => main);
@@ -84,8 +96,12 @@ test('space is given back with little room to spare, also during reads, and noth
   };
   const compaction = compactAll().finally(() => (isDone = true));
   for (let count = 0; !isDone; count++) {
-    for (let main = 1; main < mains.length; main += 30) assert.ok(store.get('revision', change(main, null).key));
-    await store.write([{ table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) }]);
+    for (let main = 1; main < mains.length; main += 30) {
+      assert.ok(store.get('revision', change(main, null).key));
+    }
+    await store.write([
+      { table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) },
+    ]);
     most = Math.max(most, await directory.disk.sizeOf('some'));
   }
   await compaction;
@@ -93,7 +109,9 @@ test('space is given back with little room to spare, also during reads, and noth
   assert.ok(after < 0.75 * before, `${after} of ${before} bytes are left`);
   assert.ok(most - before < 64 * MIB, `${most - before} bytes more were needed`);
   t.diagnostic(`${most - before} bytes more were needed`);
-  for (let page = await pages.next(); !page.done; page = await pages.next()) found += page.value.length;
+  for (let page = await pages.next(); !page.done; page = await pages.next()) {
+    found += page.value.length;
+  }
   assert.equal(found, mains.filter(isKept).length);
   await view.close();
   await store.close();

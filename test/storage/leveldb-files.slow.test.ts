@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { RaftkvError } from '../../src/lib/errors.js';
 import { type Logger, silentLogger } from '../../src/lib/logger.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
@@ -12,16 +20,26 @@ import { flipped, log, MARKER_0, temporaryDirectory, temporaryDisk } from './fix
 
 /** Every so many bytes of a file are damaged, one at a time. */
 const STRIDE = 5;
-const SAVED = { hardState: { currentTerm: 4, votedFor: 3n }, snapshot: MARKER_0, entries: log(1, 1, 4) };
+const SAVED = {
+  hardState: { currentTerm: 4, votedFor: 3n },
+  snapshot: MARKER_0,
+  entries: log(1, 1, 4),
+};
 
-/** A data directory whose log went through a restart, so that some of it is in a table and some in a write-ahead log. */
+/**
+ * A data directory whose log went through a restart, so that some of it is in a table and some in a
+ * write-ahead log.
+ */
 async function writtenDirectory(t: TestContext): Promise<string> {
   const disk = await temporaryDisk(t);
   await RaftStoreOnDisk.create(disk, MARKER_0, []);
   for (const first of [1, 3]) {
     const store = await RaftStoreOnDisk.open(disk);
     await store.load();
-    await store.save({ hardState: { currentTerm: first + 1, votedFor: 3n }, entries: log(first, 1, 1) });
+    await store.save({
+      hardState: { currentTerm: first + 1, votedFor: 3n },
+      entries: log(first, 1, 1),
+    });
     await store.save({ entries: log(first + 1, 1, 1) });
     await store.close();
   }
@@ -39,7 +57,10 @@ for (const kind of ['.log', '.ldb', 'MANIFEST']) {
     const name = readdirSync(join(path, 'raft')).findLast((file) => file.includes(kind))!;
     const bytes = readFileSync(join(path, 'raft', name));
     const positions = [...bytes.keys()].filter((position) => position % STRIDE === 0);
-    for (const damaged of [null, ...positions.flatMap((at) => [flipped(bytes, at), bytes.subarray(0, at)])]) {
+    for (const damaged of [
+      null,
+      ...positions.flatMap((at) => [flipped(bytes, at), bytes.subarray(0, at)]),
+    ]) {
       rmSync(copy, { recursive: true });
       cpSync(path, copy, { recursive: true });
       if (damaged === null) rmSync(join(copy, 'raft', name));
@@ -61,9 +82,15 @@ test('uses the newest complete MANIFEST, whatever CURRENT says, but no older one
   assert.deepEqual(await load(path), SAVED);
 });
 
-/** A data directory after a crash: each payload is one write, and `log.json` knows of none of them. */
+/**
+ * A data directory after a crash: each payload is one write, and `log.json` knows of none of them.
+ */
 async function crashed(t: TestContext, payloads: readonly Buffer[]) {
-  const [disk, image, copy] = [await temporaryDisk(t), await temporaryDirectory(t), await temporaryDirectory(t)];
+  const [disk, image, copy] = [
+    await temporaryDisk(t),
+    await temporaryDirectory(t),
+    await temporaryDirectory(t),
+  ];
   await RaftStoreOnDisk.create(disk, MARKER_0, []);
   const store = await RaftStoreOnDisk.open(disk);
   await store.load();
@@ -88,10 +115,16 @@ async function crashed(t: TestContext, payloads: readonly Buffer[]) {
     const { entries } = await load(copy, { ...silentLogger, warn: () => warnings++ });
     return { entries: entries.length, warnings };
   };
-  return { bytes: readFileSync(join(image, file)), offsets, startWith, damagedFile: join(copy, file) };
+  return {
+    bytes: readFileSync(join(image, file)),
+    offsets,
+    startWith,
+    damagedFile: join(copy, file),
+  };
 }
 
-const zeroed = (bytes: Buffer, start: number, end: number) => Buffer.from(bytes).fill(0, start, end);
+const zeroed = (bytes: Buffer, start: number, end: number) =>
+  Buffer.from(bytes).fill(0, start, end);
 const BLOCK_BYTES = 32 * 1024;
 
 test('after a crash, damage before the last write is an error, and the file stays', async (t) => {
@@ -104,7 +137,10 @@ test('after a crash, damage before the last write is an error, and the file stay
   const damaged: Buffer[] = [zeroed(bytes, first, last), zeroed(bytes, 0, second)];
   for (let at = second; at < last; at++) damaged.push(flipped(bytes, at));
   for (const content of damaged) {
-    await assert.rejects(startWith(content), { code: 'STORAGE_DAMAGE', message: /acknowledged writes would be lost/ });
+    await assert.rejects(startWith(content), {
+      code: 'STORAGE_DAMAGE',
+      message: /acknowledged writes would be lost/,
+    });
     assert.deepEqual(readFileSync(damagedFile), content);
   }
 });
@@ -115,7 +151,10 @@ test('finds the write after a damaged one wherever a block ends', async (t) => {
     const size = 20_000 + BLOCK_BYTES - small.length + beyond;
     const { bytes, offsets, startWith } = await crashed(t, [Buffer.alloc(size), Buffer.alloc(1)]);
     assert.deepEqual(await startWith(bytes), { entries: 2, warnings: 0 });
-    await assert.rejects(startWith(flipped(bytes, offsets[0]! + 100)), /acknowledged writes would be lost/);
+    await assert.rejects(
+      startWith(flipped(bytes, offsets[0]! + 100)),
+      /acknowledged writes would be lost/,
+    );
     assert.deepEqual(await startWith(flipped(bytes, offsets[1]! + 8)), { entries: 1, warnings: 1 });
   }
 });
@@ -128,11 +167,15 @@ test('discards an incomplete last write with a warning, even if it contains anot
   const large = Buffer.concat([Buffer.alloc(2 * BLOCK_BYTES, 1), other.bytes]);
   const { bytes, offsets, startWith } = await crashed(t, [Buffer.alloc(20), large]);
   const last = offsets[1]!;
-  const cutOff = [last + 3, last + 100, BLOCK_BYTES, bytes.length - 1].map((end) => bytes.subarray(0, end));
+  const cutOff = [last + 3, last + 100, BLOCK_BYTES, bytes.length - 1].map((end) =>
+    bytes.subarray(0, end),
+  );
   const torn = [
     zeroed(bytes, last, 512),
     zeroed(bytes, last, bytes.length),
     zeroed(bytes, BLOCK_BYTES, 2 * BLOCK_BYTES),
   ];
-  for (const content of [...cutOff, ...torn]) assert.deepEqual(await startWith(content), { entries: 1, warnings: 1 });
+  for (const content of [...cutOff, ...torn]) {
+    assert.deepEqual(await startWith(content), { entries: 1, warnings: 1 });
+  }
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import { writeJsonFile } from '../../src/storage/checksums.js';
 import type { Disk } from '../../src/storage/disk.js';
@@ -24,7 +24,10 @@ const open = (disk: Disk) => openMemberDisk({ ...IDS, initialMembers }, disk);
 async function memberWith(t: TestContext, applied: number) {
   const disk = await temporaryDisk(t);
   const member = await open(disk);
-  await member.raftStore.save({ hardState: { currentTerm: 3, votedFor: null }, entries: log(1, 2, 10) });
+  await member.raftStore.save({
+    hardState: { currentTerm: 3, votedFor: null },
+    entries: log(1, 2, 10),
+  });
   for (let index = 1; index <= applied; index++) member.keySpace.kv.applyNoop(index, 2);
   await member.keySpace.kv.flush();
   return { disk, ...member };
@@ -35,9 +38,21 @@ const refusals: readonly (readonly [string, (disk: Disk) => Promise<void>, RegEx
   ['with an empty log', (disk) => rewrite(disk, 'raft', []), /term and vote is missing/],
   ['without log.json', (disk) => disk.remove('log.json'), /log.json: the file is missing/],
   ['without member.json', (disk) => disk.remove('member.json'), /member.json: the file is missing/],
-  ['of another format', (disk) => writeJsonFile(disk, 'member.json', { format: 17 }), /has format 17/],
-  ['of another member', (disk) => writeMemberMarker(disk, { ...IDS, memberId: 2n, created: true }), /to member 0+2 /],
-  ['of another cluster', (disk) => writeMemberMarker(disk, { ...IDS, clusterId: 2n, created: true }), /cluster 0+2,/],
+  [
+    'of another format',
+    (disk) => writeJsonFile(disk, 'member.json', { format: 17 }),
+    /has format 17/,
+  ],
+  [
+    'of another member',
+    (disk) => writeMemberMarker(disk, { ...IDS, memberId: 2n, created: true }),
+    /to member 0+2 /,
+  ],
+  [
+    'of another cluster',
+    (disk) => writeMemberMarker(disk, { ...IDS, clusterId: 2n, created: true }),
+    /cluster 0+2,/,
+  ],
 ];
 
 for (const [what, change, message] of refusals) {
@@ -54,7 +69,9 @@ for (const [what, change, message] of refusals) {
 test('never uses or removes the log of another data directory', async (t) => {
   const [one, other] = [await memberWith(t, 6), await memberWith(t, 6)];
   await Promise.all([one.close(), other.close()]);
-  await assert.rejects(open(new LevelDisk(one.disk.path, other.disk.path)), { code: 'STORAGE_LOG_ELSEWHERE' });
+  await assert.rejects(open(new LevelDisk(one.disk.path, other.disk.path)), {
+    code: 'STORAGE_LOG_ELSEWHERE',
+  });
   const fresh = new LevelDisk(await temporaryDirectory(t), other.disk.path);
   await assert.rejects(open(fresh), /raft contains data/);
   await writeMemberMarker(fresh, { ...IDS, created: false });
@@ -72,25 +89,37 @@ test('begins again after an interrupted creation', async (t) => {
 
 test('detects any changed byte of member.json', async (t) => {
   const disk = await temporaryDisk(t);
-  const marker = { ...IDS, created: true, forced: { formerClusterId: 5n, stage: 'begun' } } as const;
+  const marker = {
+    ...IDS,
+    created: true,
+    forced: { formerClusterId: 5n, stage: 'begun' },
+  } as const;
   await writeMemberMarker(disk, marker);
   assert.deepEqual(await readMemberMarker(disk), marker);
   const bytes = (await disk.readFile('member.json'))!;
   for (const position of bytes.keys()) {
-    await assert.rejects(readMemberMarker({ path: '', readFile: async () => flipped(bytes, position) }), DamageError);
+    await assert.rejects(
+      readMemberMarker({ path: '', readFile: async () => flipped(bytes, position) }),
+      DamageError,
+    );
   }
 });
 
 test('refuses a log that ends before the last applied entry', async (t) => {
   const member = await memberWith(t, 11);
   await member.close();
-  await assert.rejects(open(member.disk), /through 11, but the log ends with 10: saved entries are gone/);
+  await assert.rejects(
+    open(member.disk),
+    /through 11, but the log ends with 10: saved entries are gone/,
+  );
 });
 
 for (const how of ['missing', 'empty', 'older than the log']) {
   test(`a member whose key space is ${how} serves no reads, and knows its peers`, async (t) => {
     const member = await memberWith(t, 3);
-    if (how === 'older than the log') await member.raftStore.compact({ index: 4, term: 2, configuration });
+    if (how === 'older than the log') {
+      await member.raftStore.compact({ index: 4, term: 2, configuration });
+    }
     await member.close();
     if (how === 'missing') await member.disk.remove('kv-0');
     if (how === 'empty') await rewrite(member.disk, 'kv-0', []);
@@ -118,7 +147,9 @@ for (const [step, applied, database] of [
     const [leader, member] = [await memberWith(t, 20), await memberWith(t, 6)];
     const snapshot = await leader.keySpace.openSnapshot(() => configuration);
     const incoming = await member.keySpace.receiveSnapshot(snapshot.marker);
-    for (let chunk = await snapshot.nextChunk(); chunk; chunk = await snapshot.nextChunk()) await incoming.write(chunk);
+    for (let chunk = await snapshot.nextChunk(); chunk; chunk = await snapshot.nextChunk()) {
+      await incoming.write(chunk);
+    }
     await incoming.finish();
     if (step !== 'received') await member.raftStore.install(snapshot.marker, false);
     // A defragmentation of the old database ends without an error.

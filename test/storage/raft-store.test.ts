@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { StorageError } from '../../src/raft/errors.js';
 import type { Loaded } from '../../src/raft/ports.js';
@@ -30,11 +30,15 @@ test('concurrent changes share a write', async (t) => {
   const { disk, store } = await newStore(t);
   await store.save({ hardState: TERM_9 });
   disk.batches.length = 0;
-  const saves = Array.from({ length: 100 }, (_, number) => store.save({ entries: log(number + 1, 1, 1) }));
+  const saves = Array.from({ length: 100 }, (_, number) =>
+    store.save({ entries: log(number + 1, 1, 1) }),
+  );
   await Promise.resolve();
   await Promise.resolve();
   assert.equal(disk.batches.length, 1);
-  for (let number = 100; number < 200; number++) saves.push(store.save({ entries: log(number + 1, 1, 1) }));
+  for (let number = 100; number < 200; number++) {
+    saves.push(store.save({ entries: log(number + 1, 1, 1) }));
+  }
   await Promise.all(saves);
   assert.equal(disk.batches.length, 2);
   assert.deepEqual(
@@ -58,12 +62,20 @@ test('does not write entries that a later change of the same write replaces', as
 
 test('a large save is split into chunks of at most 1 MiB, in one batch', async (t) => {
   const { disk, store } = await newStore(t);
-  const entries = [...log(1, 1, 30, 100_000), makeEntry(31, 1, Buffer.alloc(3_000_000, 1)), ...log(32, 1, 2)];
+  const entries = [
+    ...log(1, 1, 30, 100_000),
+    makeEntry(31, 1, Buffer.alloc(3_000_000, 1)),
+    ...log(32, 1, 2),
+  ];
   await store.save({ hardState: TERM_9, entries });
   assert.equal(disk.batches.length, 1);
   const sizes = disk.batches[0]!.filter(isChunk).map(({ value }) => value!.length);
   assert.equal(sizes.length, 5);
-  assert.equal(sizes.filter((size) => size > 1024 * 1024).length, 1, 'only the one entry that is larger by itself');
+  assert.equal(
+    sizes.filter((size) => size > 1024 * 1024).length,
+    1,
+    'only the one entry that is larger by itself',
+  );
   await store.close();
   assert.deepEqual((await reloaded(disk)).entries, entries);
 });
@@ -77,7 +89,9 @@ test('a write has at most 8 MiB', async (t) => {
     ),
   );
   assert.deepEqual(
-    disk.batches.map((operations) => operations.filter(isChunk).map(({ key }) => Number(key.readBigUInt64BE(1)))),
+    disk.batches.map((operations) =>
+      operations.filter(isChunk).map(({ key }) => Number(key.readBigUInt64BE(1))),
+    ),
     [[1, 2], [3, 4], [5]],
   );
   await store.close();
@@ -120,8 +134,14 @@ test('rejects a change that does not continue the log', async (t) => {
   await store.compact(marker(2, 1));
   disk.batches.length = 0;
   await assert.rejects(store.save({ entries: log(5, 1, 1) }), /entry 5 leaves a gap after 3/);
-  await assert.rejects(store.save({ entries: log(2, 1, 1) }), /entry 2 is in the snapshot through 2/);
-  await assert.rejects(store.save({ hardState: { currentTerm: 8, votedFor: 1n } }), /term 8 is saved after term 9/);
+  await assert.rejects(
+    store.save({ entries: log(2, 1, 1) }),
+    /entry 2 is in the snapshot through 2/,
+  );
+  await assert.rejects(
+    store.save({ hardState: { currentTerm: 8, votedFor: 1n } }),
+    /term 8 is saved after term 9/,
+  );
   await assert.rejects(store.save({ entries: log(4, 10, 1) }), /entry 4 has term 10/);
   await assert.rejects(store.compact(marker(1, 1)), /the log begins at 2/);
   await assert.rejects(store.compact(marker(9, 1)), /the log ends with 3/);
@@ -156,7 +176,10 @@ for (const [what, save] of Object.entries(promises)) {
     t.mock.method(disk, 'writeFile', async () => {});
     await store.close();
     await rewrite(disk, 'raft', [...creation, ...disk.batches.slice(0, -1)]);
-    await assert.rejects(reloaded(disk), /raft: it ends with write 1, expected at least 2; .*docs\/operating.md/);
+    await assert.rejects(
+      reloaded(disk),
+      /raft: it ends with write 1, expected at least 2; .*docs\/operating.md/,
+    );
   });
 }
 

@@ -3,11 +3,11 @@ import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import type { Entry, SnapshotMarker } from '../../src/raft/messages.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { MARKER_0, log, marker } from './fixtures.js';
 import { SimDisk } from '../../src/testing/simulation/disk.js';
-import { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { Volume } from '../../src/testing/simulation/volume.js';
+import { log, marker, MARKER_0 } from './fixtures.js';
 
 /** A machine whose disk takes virtual time. */
 function simulatedMachine(seed: bigint) {
@@ -69,7 +69,9 @@ test('a power cut at any moment leaves what was acknowledged, and nothing but a 
       cutPower();
       const again = await run(() => RaftStoreOnDisk.open(boot()));
       const { hardState, snapshot, entries } = await run(() => again.load());
-      const kept = history.findLastIndex((each) => isDeepStrictEqual(each, { ...hardState, begin: snapshot, entries }));
+      const kept = history.findLastIndex((each) =>
+        isDeepStrictEqual(each, { ...hardState, begin: snapshot, entries }),
+      );
       assert.ok(
         kept >= acknowledged,
         `seed ${seed}: found state ${kept} of ${history.length - 1}, acknowledged ${acknowledged}`,
@@ -85,12 +87,18 @@ test('a power cut at any moment leaves what was acknowledged, and nothing but a 
 });
 
 /** A random change that raft could ask for. */
-function change(model: Model, random: SeededRandom): { ask: (store: RaftStoreOnDisk) => Promise<void>; next: Model } {
+function change(
+  model: Model,
+  random: SeededRandom,
+): { ask: (store: RaftStoreOnDisk) => Promise<void>; next: Model } {
   const { begin, entries, currentTerm } = model;
   const lastIndex = begin.index + entries.length;
   switch (random.below(6)) {
     case 0: {
-      const hardState = { currentTerm: currentTerm + 1, votedFor: random.pick([null, 0xffff_ffff_ffff_fff0n]) };
+      const hardState = {
+        currentTerm: currentTerm + 1,
+        votedFor: random.pick([null, 0xffff_ffff_ffff_fff0n]),
+      };
       return { ask: (store) => store.save({ hardState }), next: { ...model, ...hardState } };
     }
     case 1: {
@@ -103,7 +111,11 @@ function change(model: Model, random: SeededRandom): { ask: (store: RaftStoreOnD
       const index = begin.index + random.below(entries.length + 5);
       const keeps = index <= lastIndex && random.chance(0.5);
       const moved = marker(index, currentTerm);
-      const next = { ...model, begin: moved, entries: keeps ? entries.slice(index - begin.index) : [] };
+      const next = {
+        ...model,
+        begin: moved,
+        entries: keeps ? entries.slice(index - begin.index) : [],
+      };
       return { ask: (store) => store.install(moved, keeps), next };
     }
     default: {

@@ -13,8 +13,8 @@ import { VirtualClock } from '../raft/support/virtual-clock.js';
 import { temporaryDisk } from './fixtures.js';
 
 /*
- * A write is committed when it is on the disks of a majority. So a leader first sends it to its peers, and a peer first writes it to its
- * disk. Everything else can be done while the disks work.
+ * A write is committed when it is on the disks of a majority. So a leader first sends it to its
+ * peers, and a peer first writes it to its disk. Everything else can be done while the disks work.
  */
 
 test('a leader sends entries to its peers before it writes them to its own disk', async (t) => {

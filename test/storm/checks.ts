@@ -23,12 +23,19 @@ const AT_REST = new Map([
 
 /** The space of compacted revisions comes back without a defragmentation. */
 export async function checkFiles(member: Member, verdict: Verdict): Promise<void> {
-  await verdict.eventually('files stay within their limit', `${member.name} returns space`, async () => {
-    if (!member.isOnDuty) return;
-    const inUse = (await member.metrics()).get('etcd_mvcc_db_total_size_in_use_in_bytes') ?? NaN;
-    const { fileBytes } = member;
-    assert.ok(fileBytes <= 2 * inUse + SPARE_FILE_BYTES, `${mib(fileBytes)} of files for ${mib(inUse)} in use`);
-  });
+  await verdict.eventually(
+    'files stay within their limit',
+    `${member.name} returns space`,
+    async () => {
+      if (!member.isOnDuty) return;
+      const inUse = (await member.metrics()).get('etcd_mvcc_db_total_size_in_use_in_bytes') ?? NaN;
+      const { fileBytes } = member;
+      assert.ok(
+        fileBytes <= 2 * inUse + SPARE_FILE_BYTES,
+        `${mib(fileBytes)} of files for ${mib(inUse)} in use`,
+      );
+    },
+  );
 }
 
 export async function checkNoAlarm(honest: HonestClient, verdict: Verdict): Promise<void> {
@@ -40,36 +47,52 @@ export async function checkNoAlarm(honest: HonestClient, verdict: Verdict): Prom
 
 /** The clients that are connected hold no more than the account allows. */
 export async function checkAccountLimit(member: Member, verdict: Verdict): Promise<void> {
-  await verdict.eventually('memory stays within its limit', `the account of ${member.name}`, async () => {
-    if (!member.isOnDuty) return;
-    const metrics = await member.metrics();
-    const bytes = metrics.get(CLIENT_MEMORY) ?? 0;
-    const limit = metrics.get(CLIENT_MEMORY_LIMIT) ?? Infinity;
-    assert.ok(bytes <= limit, `clients hold ${mib(bytes)}, more than ${mib(limit)}`);
-  });
+  await verdict.eventually(
+    'memory stays within its limit',
+    `the account of ${member.name}`,
+    async () => {
+      if (!member.isOnDuty) return;
+      const metrics = await member.metrics();
+      const bytes = metrics.get(CLIENT_MEMORY) ?? 0;
+      const limit = metrics.get(CLIENT_MEMORY_LIMIT) ?? Infinity;
+      assert.ok(bytes <= limit, `clients hold ${mib(bytes)}, more than ${mib(limit)}`);
+    },
+  );
 }
 
 /** Called when no client is connected. Returns the gauges that the member does not publish. */
 export function checkAtRest(member: Member, verdict: Verdict): Promise<string[]> {
-  return verdict.eventually('every account returns to zero', `${member.name} comes to rest`, async () => {
-    const metrics = await member.metrics();
-    for (const [name, highest] of AT_REST) {
-      const value = metrics.get(name) ?? 0;
-      assert.ok(value >= 0 && value <= highest, `${name} is ${value}`);
-    }
-    return [...AT_REST.keys()].filter((name) => !metrics.has(name));
-  });
+  return verdict.eventually(
+    'every account returns to zero',
+    `${member.name} comes to rest`,
+    async () => {
+      const metrics = await member.metrics();
+      for (const [name, highest] of AT_REST) {
+        const value = metrics.get(name) ?? 0;
+        assert.ok(value >= 0 && value <= highest, `${name} is ${value}`);
+      }
+      return [...AT_REST.keys()].filter((name) => !metrics.has(name));
+    },
+  );
 }
 
 /** Waits until all members have the same term and one of them leads. */
-export function leadership(members: readonly Member[], verdict: Verdict): Promise<{ leader: Member; term: number }> {
-  return verdict.eventually('the honest client is served', 'the members agree on a leader', async () => {
-    const all = await Promise.all(members.map((member) => member.metrics()));
-    const terms = all.map((metrics) => metrics.get('raftkv_raft_term') ?? NaN);
-    const leader = members[all.findIndex((metrics) => metrics.get('etcd_server_is_leader') === 1)];
-    const term = Math.max(...terms);
-    assert.ok(leader, 'no member leads');
-    assert.ok(Math.min(...terms) === term, `the terms are ${terms.join(', ')}`);
-    return { leader, term };
-  });
+export function leadership(
+  members: readonly Member[],
+  verdict: Verdict,
+): Promise<{ leader: Member; term: number }> {
+  return verdict.eventually(
+    'the honest client is served',
+    'the members agree on a leader',
+    async () => {
+      const all = await Promise.all(members.map((member) => member.metrics()));
+      const terms = all.map((metrics) => metrics.get('raftkv_raft_term') ?? NaN);
+      const leader =
+        members[all.findIndex((metrics) => metrics.get('etcd_server_is_leader') === 1)];
+      const term = Math.max(...terms);
+      assert.ok(leader, 'no member leads');
+      assert.ok(Math.min(...terms) === term, `the terms are ${terms.join(', ')}`);
+      return { leader, term };
+    },
+  );
 }

@@ -37,7 +37,9 @@ else await main();
 async function main(): Promise<void> {
   const program = options.program === undefined ? undefined : resolve(options.program);
   if (!existsSync(join(program ?? '.', 'dist', 'program'))) {
-    throw new Error(`raftkv is not built in ${program ?? 'this folder'}: run \`npm run build\` there`);
+    throw new Error(
+      `raftkv is not built in ${program ?? 'this folder'}: run \`npm run build\` there`,
+    );
   }
   const first = integerOf('seed') ?? randomInt(2 ** 32);
   const count = integerOf('seeds') ?? (options.seed === undefined ? 10 : 1);
@@ -50,7 +52,9 @@ async function main(): Promise<void> {
     const startedMs = performance.now();
     const { violations, troubles, notes } = await runStorm(plan, { program, maxTurnMs });
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-    console.log(`  ${violations.length > 0 ? 'FAILED' : 'passed'} in ${seconds} s; ${notes.join('; ')}`);
+    console.log(
+      `  ${violations.length > 0 ? 'FAILED' : 'passed'} in ${seconds} s; ${notes.join('; ')}`,
+    );
     if (violations.length === 0) continue;
     failed.push(seed);
     for (const violation of violations) console.log(`  VIOLATED ${violation}`);
@@ -66,11 +70,18 @@ async function main(): Promise<void> {
 function integerOf(name: 'seed' | 'seeds' | 'max-turn-ms'): number | undefined {
   const given = options[name];
   if (given === undefined) return undefined;
-  if (!/^\d+$/.test(given)) throw new RangeError(`--${name} is "${given}", expected a whole number`);
+  if (!/^\d+$/.test(given)) {
+    throw new RangeError(`--${name} is "${given}", expected a whole number`);
+  }
   return Number(given);
 }
 
 function commandOf(seed: number): string {
-  const kept = (['only', 'program', 'max-turn-ms'] as const).filter((name) => options[name] !== undefined);
-  return [`npm run storm -- --seed ${seed}`, ...kept.map((name) => `--${name} ${options[name]}`)].join(' ');
+  const kept = (['only', 'program', 'max-turn-ms'] as const).filter(
+    (name) => options[name] !== undefined,
+  );
+  return [
+    `npm run storm -- --seed ${seed}`,
+    ...kept.map((name) => `--${name} ${options[name]}`),
+  ].join(' ');
 }

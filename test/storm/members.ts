@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { kvDatabase } from '../../src/storage/disk.js';
@@ -61,14 +61,22 @@ export class Member {
       .filter((folder) => existsSync(folder))
       .flatMap((folder) => readdirSync(folder).map((file) => join(folder, file)));
     if (files.length === 0) throw new Error(`found no files in ${folders.join(' or ')}`);
-    return files.reduce((sum, file) => sum + (statSync(file, { throwIfNoEntry: false })?.size ?? 0), 0);
+    return files.reduce(
+      (sum, file) => sum + (statSync(file, { throwIfNoEntry: false })?.size ?? 0),
+      0,
+    );
   }
 
   async start(extraArgs: readonly string[] = []): Promise<void> {
     // As in the image and the systemd unit, but with a small heap.
     const heap = `--max-old-space-size=${HEAP_MIB} --max-semi-space-size=8`;
     const nodeOptions = `NODE_OPTIONS=${heap} --require ${JSON.stringify(PROBE)}`;
-    this.process.start(extraArgs, ['env', 'MALLOC_ARENA_MAX=1', nodeOptions, `STORM_TURNS=${this.#turnsFile}`]);
+    this.process.start(extraArgs, [
+      'env',
+      'MALLOC_ARENA_MAX=1',
+      nodeOptions,
+      `STORM_TURNS=${this.#turnsFile}`,
+    ]);
     this.#isStarted = true;
     await this.#becomeReady();
   }
@@ -111,7 +119,9 @@ export class Member {
       this.verdict.abort('memory stays within its limit', evidence);
     }
     if (!this.isOnDuty) return;
-    for (const [, cpuMs, realMs] of readFileSync(this.#turnsFile, 'latin1').matchAll(/(\d+) (\d+)\n/g)) {
+    for (const [, cpuMs, realMs] of readFileSync(this.#turnsFile, 'latin1').matchAll(
+      /(\d+) (\d+)\n/g,
+    )) {
       this.longestTurnMs = Math.max(this.longestTurnMs, Number(cpuMs));
       this.longestPauseMs = Math.max(this.longestPauseMs, Number(realMs));
     }
@@ -119,7 +129,9 @@ export class Member {
 
   async #becomeReady(): Promise<void> {
     const what = `${this.name} becomes ready`;
-    await this.verdict.eventually('the honest client is served', what, () => httpAt(this.port, '/readyz'));
+    await this.verdict.eventually('the honest client is served', what, () =>
+      httpAt(this.port, '/readyz'),
+    );
     // Loading the program and being frozen are long turns, which no client causes.
     writeFileSync(this.#turnsFile, '');
     this.isOnDuty = true;
@@ -129,7 +141,10 @@ export class Member {
 /** Starts a new cluster without waiting a whole election timeout for its first leader. */
 export async function startAll(members: readonly Member[]): Promise<void> {
   const [first, ...others] = members as [Member, ...Member[]];
-  await Promise.all([first.start(['--election-timeout=1000']), ...others.map((member) => member.start())]);
+  await Promise.all([
+    first.start(['--election-timeout=1000']),
+    ...others.map((member) => member.start()),
+  ]);
   // The others replace a leader at once if its port refuses connections.
   await first.kill();
   await first.start();
@@ -141,7 +156,11 @@ export interface Members {
 }
 
 /** Prepares three members without starting them. @param program the folder of a built raftkv */
-export async function prepareMembers(program: string, tokens: Tokens, verdict: Verdict): Promise<Members> {
+export async function prepareMembers(
+  program: string,
+  tokens: Tokens,
+  verdict: Verdict,
+): Promise<Members> {
   const peerPorts: number[] = [];
   const cluster = await Cluster.prepare({
     program: 'raftkv',

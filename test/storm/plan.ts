@@ -38,7 +38,9 @@ export function planOf(seed: number, only: readonly string[] = []): Plan {
     const lacksUsers = tokens === 'none' && wave.some(({ needsUsers }) => needsUsers);
     return { seed, tokens: lacksUsers ? 'jwt' : tokens, waves: [wave] };
   }
-  let unused = random.shuffle(TROUBLES).filter(({ needsUsers }) => !needsUsers || tokens !== 'none');
+  let unused = random
+    .shuffle(TROUBLES)
+    .filter(({ needsUsers }) => !needsUsers || tokens !== 'none');
   const waves: Trouble[][] = [];
   while (waves.length < WAVES) {
     const size = random.between(2, MAX_TROUBLES_AT_ONCE);

@@ -42,7 +42,12 @@ export async function callOn(
 }
 
 /** Makes one gRPC call on a new connection. */
-export async function callAt(port: number, method: Method, fields: Fields, token = ''): Promise<Decoded> {
+export async function callAt(
+  port: number,
+  method: Method,
+  fields: Fields,
+  token = '',
+): Promise<Decoded> {
   const connection = await GrpcConnection.open(HOST, port);
   try {
     return await callOn(connection, method, fields, token);
@@ -52,7 +57,12 @@ export async function callAt(port: number, method: Method, fields: Fields, token
 }
 
 /** Sends an HTTP request on a new connection: a POST if it has a body. */
-export function sendHttp(port: number, path: string, body: object | null, token: string): ClientRequest {
+export function sendHttp(
+  port: number,
+  path: string,
+  body: object | null,
+  token: string,
+): ClientRequest {
   const headers = token === '' ? {} : { authorization: token };
   const method = body === null ? 'GET' : 'POST';
   const request = httpRequest({ host: HOST, port, path, method, headers, agent: false });
@@ -73,7 +83,12 @@ export async function responseTo(request: ClientRequest): Promise<IncomingMessag
 }
 
 /** Makes one HTTP request and returns the body of its response. */
-export async function httpAt(port: number, path: string, body: object | null = null, token = ''): Promise<string> {
+export async function httpAt(
+  port: number,
+  path: string,
+  body: object | null = null,
+  token = '',
+): Promise<string> {
   const request = sendHttp(port, path, body, token);
   request.setTimeout(ATTEMPT_MS, () => request.destroy(new Error('no response')));
   return text(await responseTo(request));

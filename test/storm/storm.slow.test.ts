@@ -29,6 +29,15 @@ test('a cluster serves while strangers trouble both ports', options, () =>
   ]),
 );
 
-test('a cluster serves while clients flood it, stall and do not read, and a follower is killed', options, () =>
-  assertSurvives(['half-messages', 'unread-replies', 'write-flood', 'frame-flood', 'follower-killed']),
+test(
+  'a cluster serves while clients flood it, stall and do not read, and a follower is killed',
+  options,
+  () =>
+    assertSurvives([
+      'half-messages',
+      'unread-replies',
+      'write-flood',
+      'frame-flood',
+      'follower-killed',
+    ]),
 );

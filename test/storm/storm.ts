@@ -33,7 +33,11 @@ export interface Outcome {
 /** Runs a storm on a new cluster. Rejects only if the storm itself has a mistake. */
 export async function runStorm(plan: Plan, options: StormOptions = {}): Promise<Outcome> {
   const verdict = new Verdict();
-  const { members, destroy } = await prepareMembers(options.program ?? OWN_PROGRAM, plan.tokens, verdict);
+  const { members, destroy } = await prepareMembers(
+    options.program ?? OWN_PROGRAM,
+    plan.tokens,
+    verdict,
+  );
   const storm = new Storm(plan, options, members, verdict);
   try {
     await Promise.race([verdict.ended, storm.run()]);
@@ -59,13 +63,17 @@ class Storm {
     private readonly verdict: Verdict,
   ) {
     this.#honest = new HonestClient(members, this.#ledger, verdict);
-    if (members.some(({ disk }) => disk === null)) this.#unchecked.add('small disks, which need root');
+    if (members.some(({ disk }) => disk === null)) {
+      this.#unchecked.add('small disks, which need root');
+    }
   }
 
   get outcome(): Outcome {
     const { served, repeated } = this.#honest.counts;
     return {
-      violations: [...this.verdict.violations].map(([assertion, evidence]) => `${assertion}: ${evidence}`),
+      violations: [...this.verdict.violations].map(
+        ([assertion, evidence]) => `${assertion}: ${evidence}`,
+      ),
       troubles: this.#begun.map(({ title, scene }) => [title, ...scene.parameters].join(' ')),
       notes: [
         `${served} honest requests, ${repeated} repeated`,
@@ -129,8 +137,11 @@ class Storm {
   /** A pause of a member is a fault too. If its own work is the cause, its turn is too long. */
   #onElection(evidence: string): void {
     const pauseMs = Math.max(...this.members.map((member) => member.longestPauseMs));
-    if (pauseMs < ELECTION_TIMEOUT_MS / 2) this.verdict.report('no term changes without a fault', evidence);
-    else this.#unchecked.add(`the election in ${evidence}, after a pause of ${pauseMs} ms`);
+    if (pauseMs < ELECTION_TIMEOUT_MS / 2) {
+      this.verdict.report('no term changes without a fault', evidence);
+    } else {
+      this.#unchecked.add(`the election in ${evidence}, after a pause of ${pauseMs} ms`);
+    }
   }
 
   /** Checks the cluster after the last wave. */
@@ -145,8 +156,11 @@ class Storm {
     for (const member of members) {
       for (const gauge of await checkAtRest(member, verdict)) {
         // Another build may be older than the gauge.
-        if (this.options.program !== undefined) this.#unchecked.add(gauge);
-        else verdict.report('every account returns to zero', `${member.name} has no gauge ${gauge}`);
+        if (this.options.program !== undefined) {
+          this.#unchecked.add(gauge);
+        } else {
+          verdict.report('every account returns to zero', `${member.name} has no gauge ${gauge}`);
+        }
       }
     }
     this.#checkMembers('the end');

@@ -87,7 +87,9 @@ export class Scene {
     };
     const { verdict } = this.stage;
     const what = `connecting to ${this.target.name}`;
-    return Promise.all(times(count, () => verdict.eventually('the honest client is served', what, open)));
+    return Promise.all(
+      times(count, () => verdict.eventually('the honest client is served', what, open)),
+    );
   }
 
   /** Opens a connection to the target and sends these bytes. It reads nothing until `resume`. */
@@ -116,7 +118,9 @@ export class Scene {
 
   /** Waits a while for the member to take what was sent. */
   async waitUntilSent(sockets: readonly Socket[]): Promise<void> {
-    await this.waitFor(sockets.map((socket) => new Promise((resolve) => socket.write('', resolve))));
+    await this.waitFor(
+      sockets.map((socket) => new Promise((resolve) => socket.write('', resolve))),
+    );
   }
 
   /** Registers what ends a fault after the wave. */

@@ -1,6 +1,6 @@
-// Loaded into each member of a storm. Appends a line for each long turn of the event loop to the file
-// STORM_TURNS: the CPU time of the main thread between two calls of a timer, and the real time. The
-// first does not include the time in which the member waits for a busy machine.
+// Loaded into each member of a storm. Appends a line for each long turn of the event loop to the
+// file STORM_TURNS: the CPU time of the main thread between two calls of a timer, and the real
+// time. The first does not include the time in which the member waits for a busy machine.
 'use strict';
 const { appendFileSync, readFileSync } = require('node:fs');
 const { performance } = require('node:perf_hooks');

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RaftkvError } from '../../src/lib/errors.js';
-import { testCluster, type TestCluster } from '../../src/testing/index.js';
+import { type TestCluster, testCluster } from '../../src/testing/index.js';
 
 /** The leader, and the others. */
 function sides(cluster: TestCluster): { leader: string; others: [string, string] } {
@@ -45,7 +45,11 @@ async function eventfulRun(seed: number): Promise<string[]> {
 }
 
 test('the same seed gives the same run to the microsecond, another seed a different one', async () => {
-  const [first, again, other] = [await eventfulRun(42), await eventfulRun(42), await eventfulRun(43)];
+  const [first, again, other] = [
+    await eventfulRun(42),
+    await eventfulRun(42),
+    await eventfulRun(43),
+  ];
   assert.ok(first.length > 1000);
   assert.equal(
     first.findIndex((line, position) => line !== again[position]),
@@ -84,7 +88,10 @@ test('only a majority can write, and all members have the same data after the pa
   cluster.heal();
   await cluster.settle();
   for (const name of cluster.members) {
-    assert.equal((await cluster.run(cluster.coordinator(name).get('key')))?.value, 'of the majority');
+    assert.equal(
+      (await cluster.run(cluster.coordinator(name).get('key')))?.value,
+      'of the majority',
+    );
   }
 });
 
@@ -99,7 +106,10 @@ test('a disconnected lock holder is warned before another client gets the lock',
     let warnedAt = NaN;
     held.signal.addEventListener('abort', () => (warnedAt = cluster.now));
     const lock = await cluster.run(next);
-    assert.ok(warnedAt < cluster.now, `seed ${seed}: warned at ${warnedAt}, taken at ${cluster.now}`);
+    assert.ok(
+      warnedAt < cluster.now,
+      `seed ${seed}: warned at ${warnedAt}, taken at ${cluster.now}`,
+    );
     assert.ok(lock.token > held.token);
   }
 });
@@ -112,9 +122,15 @@ test('acknowledged writes survive a crash of all members, and running calls fail
   const waiting = cluster.client(leader).put('key', 'perhaps');
   await cluster.advance(0.1); // it is on its way, and not on any disk
   for (const name of cluster.members) cluster.crash(name);
-  await assert.rejects(waiting, { code: 'CLIENT_UNAVAILABLE', message: 'the member has crashed', maybeApplied: true });
+  await assert.rejects(waiting, {
+    code: 'CLIENT_UNAVAILABLE',
+    message: 'the member has crashed',
+    maybeApplied: true,
+  });
   assert.equal(cluster.leader(), undefined);
-  await assert.rejects(cluster.run(cluster.client(leader).get('key')), { code: 'CLIENT_UNREACHABLE' });
+  await assert.rejects(cluster.run(cluster.client(leader).get('key')), {
+    code: 'CLIENT_UNREACHABLE',
+  });
   for (const name of cluster.members) cluster.restart(name);
   await cluster.settle();
   const entry = await cluster.run(coordinator.get('key'));
@@ -122,7 +138,10 @@ test('acknowledged writes survive a crash of all members, and running calls fail
 });
 
 test('with message loss, a successful write was applied, and a failed one may have been', async () => {
-  await using cluster = await testCluster({ seed: 5, network: { loss: 0.05, duplication: 0.1, meanDelayMs: 20 } });
+  await using cluster = await testCluster({
+    seed: 5,
+    network: { loss: 0.05, duplication: 0.1, meanDelayMs: 20 },
+  });
   const coordinator = cluster.coordinator();
   let [done, perhaps] = [0, 0];
   for (let number = 0; number < 40; number++) {
@@ -137,7 +156,10 @@ test('with message loss, a successful write was applied, and a failed one may ha
   }
   const count = Number((await cluster.run(coordinator.get('count', { timeoutMs: 60_000 })))?.value);
   assert.ok(done > 0);
-  assert.ok(count >= done && count <= done + perhaps, `${count} counted, ${done} acknowledged, ${perhaps} unknown`);
+  assert.ok(
+    count >= done && count <= done + perhaps,
+    `${count} counted, ${done} acknowledged, ${perhaps} unknown`,
+  );
 });
 
 test('five members tolerate two failures, and a single member works alone', async () => {
@@ -161,7 +183,9 @@ test('invalid calls are rejected with a clear message', async () => {
   const passing = cluster.advance(100);
   await assert.rejects(cluster.advance(100), bad(/time is passing already/));
   await passing;
-  await assert.rejects(cluster.run(new Promise(() => undefined), { limitMs: 100 }), { code: 'TESTING_TOO_LONG' });
+  await assert.rejects(cluster.run(new Promise(() => undefined), { limitMs: 100 }), {
+    code: 'TESTING_TOO_LONG',
+  });
   await assert.rejects(
     cluster.until(() => false, { limitMs: 100 }),
     { code: 'TESTING_TOO_LONG' },

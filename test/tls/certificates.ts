@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { derInteger, derTime } from '../../src/tls/der.js';
 import {
   ALGORITHM,
+  type CertificateRequest,
+  type MadeCertificate,
   makeCertificate,
   nameDer,
   pem,
   sequence,
   signed,
-  type CertificateRequest,
-  type MadeCertificate,
 } from '../../src/tls/make-certificate.js';
 
 const DAY_MS = 86_400_000;
@@ -50,7 +50,10 @@ export class Authority {
   }
 
   /** Creates a certificate. The same name replaces, and so renews, an earlier one. */
-  issue(file: string, request: Partial<CertificateRequest> & { readonly commonName?: string } = {}): Pair {
+  issue(
+    file: string,
+    request: Partial<CertificateRequest> & { readonly commonName?: string } = {},
+  ): Pair {
     const now = Date.now();
     const { commonName, ...rest } = request;
     const made = makeCertificate({
@@ -68,7 +71,9 @@ export class Authority {
   /** Creates a revocation list with these serial numbers. */
   revoke(file: string, serials: readonly string[], form: 'pem' | 'der' = 'pem'): string {
     const now = Date.now();
-    const entries = serials.map((serial) => sequence(derInteger(Buffer.from(serial, 'hex')), derTime(now)));
+    const entries = serials.map((serial) =>
+      sequence(derInteger(Buffer.from(serial, 'hex')), derTime(now)),
+    );
     const parts = [
       derInteger(Buffer.from([1])),
       ALGORITHM,
@@ -77,7 +82,10 @@ export class Authority {
       derTime(now + DAY_MS),
     ];
     // Without an entry there is no list of them (RFC 5280, 5.1.2.6).
-    const list = signed(sequence(...parts, ...(entries.length > 0 ? [sequence(...entries)] : [])), this.#made.key);
+    const list = signed(
+      sequence(...parts, ...(entries.length > 0 ? [sequence(...entries)] : [])),
+      this.#made.key,
+    );
     return this.write(file, form === 'pem' ? pem('X509 CRL', list) : list);
   }
 

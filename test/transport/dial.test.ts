@@ -18,7 +18,11 @@ test('the first of two addresses may take long to connect', async (t) => {
   const { port } = server.address() as AddressInfo;
   // Nobody listens at the second address.
   const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
-  const lookup = (_host: string, _options: object, found: (error: null, all: object) => void): void => {
+  const lookup = (
+    _host: string,
+    _options: object,
+    found: (error: null, all: object) => void,
+  ): void => {
     setImmediate(() => {
       found(null, addresses);
       // The connection is open in the meantime, as far as the operating system is concerned.

@@ -14,7 +14,7 @@ import {
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { introductionTo } from '../../src/transport/introduction.js';
-import { encodeArgs, type RpcName, responseOf } from '../../src/transport/messages.js';
+import { encodeArgs, responseOf, type RpcName } from '../../src/transport/messages.js';
 import { ANY_START, CLUSTER, FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 
@@ -28,11 +28,17 @@ const asIs = (bytes: Buffer): Buffer => bytes;
 
 const introductionOf = (from: bigint, to: bigint): Buffer =>
   PeerMessage.encode({
-    introduction: introductionTo(to, true, { clusterId: CLUSTER, memberId: from, starts: ANY_START }),
+    introduction: introductionTo(to, true, {
+      clusterId: CLUSTER,
+      memberId: from,
+      starts: ANY_START,
+    }),
   });
 
 /** A stream of grpc-js to the peer port of a member. */
-async function callMember(t: TestContext): Promise<{ stream: ClientDuplexStream<Buffer, Buffer>; member: TestMember }> {
+async function callMember(
+  t: TestContext,
+): Promise<{ stream: ClientDuplexStream<Buffer, Buffer>; member: TestMember }> {
   const member = new TestMember(t, PEER);
   const url = await member.listen(knowing(ME));
   const client = new Client(url.slice('http://'.length), credentials.createInsecure());
@@ -49,14 +55,23 @@ test('grpc-js calls the peer port', options, async (t) => {
   const next = async () => PeerMessage.decode(((await messages.next()).value as [Buffer])[0]);
   stream.write(introductionOf(ME, PEER));
   assert.equal((await next()).introduction?.fromId, PEER);
-  const args = { ...sampleArgs(ME).appendEntries, entries: [makeEntry(42, 7, Buffer.alloc(12 << 20, 1))] };
+  const args = {
+    ...sampleArgs(ME).appendEntries,
+    entries: [makeEntry(42, 7, Buffer.alloc(12 << 20, 1))],
+  };
   stream.write(encodeArgs('appendEntries', args, 1));
-  assert.deepEqual((await next()).response, responseOf('appendEntries', sampleReplies.appendEntries));
+  assert.deepEqual(
+    (await next()).response,
+    responseOf('appendEntries', sampleReplies.appendEntries),
+  );
   assert.deepEqual(member.handler.asked[0]?.args, args);
   const laterKind = Buffer.from([0xc2, 0x02, 3, 1, 2, 3]); // field 40
   stream.write(Buffer.concat([PeerMessage.encode({ number: 2 }), laterKind]));
   const { number, response } = await next();
-  assert.deepEqual({ number, response }, { number: 2, response: { case: 'failure', value: UNKNOWN } });
+  assert.deepEqual(
+    { number, response },
+    { number: 2, response: { case: 'failure', value: UNKNOWN } },
+  );
 });
 
 const UNKNOWN = 'this version does not know the request';
@@ -83,7 +98,10 @@ test('ends a stream that breaks the rules, and says why', options, async (t) => 
 test('a member calls a peer port that grpc-js serves', options, async (t) => {
   const handler = new FakeHandler();
   const server = new Server({ 'grpc.max_receive_message_length': -1 });
-  const onMessage = async (stream: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer): Promise<void> => {
+  const onMessage = async (
+    stream: ServerDuplexStream<Buffer, Buffer>,
+    bytes: Buffer,
+  ): Promise<void> => {
     const { number, introduction, request } = PeerMessage.decode(bytes);
     if (introduction) return void stream.write(introductionOf(PEER, ME));
     const name = request?.case as RpcName;
@@ -91,7 +109,9 @@ test('a member calls a peer port that grpc-js serves', options, async (t) => {
     stream.write(PeerMessage.encode({ number, response: responseOf(name, reply as never) }));
   };
   const onStream = (stream: ServerDuplexStream<Buffer, Buffer>): unknown =>
-    stream.on('error', () => undefined).on('data', (bytes: Buffer) => void onMessage(stream, bytes));
+    stream
+      .on('error', () => undefined)
+      .on('data', (bytes: Buffer) => void onMessage(stream, bytes));
   server.register(RaftService.Stream.path, onStream, asIs, asIs, 'bidi');
   t.after(() => server.forceShutdown());
   const port = await new Promise<number>((resolve, reject) => {
@@ -102,7 +122,10 @@ test('a member calls a peer port that grpc-js serves', options, async (t) => {
   const me = new TestMember(t, ME);
   me.transport.setPeers([{ id: PEER, peerURLs: [`http://127.0.0.1:${port}`] }]);
   const args = sampleArgs(ME);
-  assert.deepEqual(await me.transport.requestVote(PEER, args.requestVote), sampleReplies.requestVote);
+  assert.deepEqual(
+    await me.transport.requestVote(PEER, args.requestVote),
+    sampleReplies.requestVote,
+  );
   // More than the flow control windows of the server.
   const chunk = { ...args.installSnapshot, data: Buffer.alloc(12 << 20, 1) };
   assert.deepEqual(await me.transport.installSnapshot(PEER, chunk), sampleReplies.installSnapshot);

@@ -1,7 +1,10 @@
 import { once } from 'node:events';
-import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
-/** A TCP link in front of a peer that can swallow everything without closing anything, as a cut cable does. */
+/**
+ * A TCP link in front of a peer that can swallow everything without closing anything, as a cut
+ * cable does.
+ */
 export class LossyProxy {
   isCut = false;
   readonly #server = createServer((socket) => this.#onConnection(socket));

@@ -1,7 +1,11 @@
 import type { TestContext } from 'node:test';
 import type { PeerCallHandler, PeerHandler, StartCheck } from '../../src/raft/ports.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
-import { type PeerServer, type PeerServerOptions, startPeerServer } from '../../src/transport/server.js';
+import {
+  type PeerServer,
+  type PeerServerOptions,
+  startPeerServer,
+} from '../../src/transport/server.js';
 import { GrpcTransport, type GrpcTransportOptions } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { sampleReplies } from './messages.js';
@@ -63,7 +67,10 @@ export class TestMember {
   ) {
     this.handler = handler;
     this.transport = new GrpcTransport({
-      ...{ clusterId: CLUSTER, memberId: id, starts: ANY_START, logger: recordingLogger(this.lines) },
+      clusterId: CLUSTER,
+      memberId: id,
+      starts: ANY_START,
+      logger: recordingLogger(this.lines),
       ...options,
     });
     t.after(() => this.transport.close());
@@ -73,8 +80,11 @@ export class TestMember {
   /** Opens the peer port. Resolves to its URL. */
   async listen(options: Partial<PeerServerOptions> = {}): Promise<string> {
     const server = await startPeerServer(this.transport, {
-      ...{ listenUrls: ['http://127.0.0.1:0'], handler: this.handler, isRemoved: () => false },
-      ...{ members: () => new Map(), currentMembers: () => Promise.resolve(null) },
+      listenUrls: ['http://127.0.0.1:0'],
+      handler: this.handler,
+      isRemoved: () => false,
+      members: () => new Map(),
+      currentMembers: () => Promise.resolve(null),
       ...options,
     });
     this.#server = server;
@@ -94,9 +104,17 @@ export class TestMember {
   }
 
   /** Sends a request of any kind. */
-  ask<N extends RpcName>(peer: bigint, name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+  ask<N extends RpcName>(
+    peer: bigint,
+    name: N,
+    args: Rpcs[N]['args'],
+  ): Promise<Rpcs[N]['reply'] | null> {
     type Methods = {
-      [M in RpcName]: (peer: bigint, args: Rpcs[M]['args'], timeoutMs: number) => Promise<Rpcs[M]['reply'] | null>;
+      [M in RpcName]: (
+        peer: bigint,
+        args: Rpcs[M]['args'],
+        timeoutMs: number,
+      ) => Promise<Rpcs[M]['reply'] | null>;
     };
     const methods: Methods = this.transport;
     return methods[name](peer, args, LONG_MS);

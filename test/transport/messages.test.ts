@@ -19,10 +19,16 @@ test('AppendEntries, encoded by hand, is what the generated codec reads and writ
   fc.assert(
     fc.property(appendEntriesArgs, (args) => {
       const { entries, ...rest } = args;
-      const request = { case: 'appendEntries', value: { ...rest, records: encodeRecords(entries) } } as const;
+      const request = {
+        case: 'appendEntries',
+        value: { ...rest, records: encodeRecords(entries) },
+      } as const;
       const expected = { number: 7, request, response: undefined, introduction: undefined };
       assert.deepEqual(PeerMessage.decode(encodeArgs('appendEntries', args, 7)), expected);
-      assert.deepEqual(decodeArgs('appendEntries', PeerMessage.encode({ number: 7, request })), args);
+      assert.deepEqual(
+        decodeArgs('appendEntries', PeerMessage.encode({ number: 7, request })),
+        args,
+      );
     }),
   );
 });
@@ -51,8 +57,14 @@ function resent<N extends RpcName>(name: N, change: object): () => Rpcs[N]['args
 }
 
 test('rejects entries that do not continue the log they claim to continue', () => {
-  assert.throws(resent('appendEntries', { prevLogIndex: 40 }), malformed(/begin at index 42, expected 41/));
-  assert.throws(resent('appendEntries', { prevLogTerm: 7 }), malformed(/entry 42 has term 6, expected at least 7/));
+  assert.throws(
+    resent('appendEntries', { prevLogIndex: 40 }),
+    malformed(/begin at index 42, expected 41/),
+  );
+  assert.throws(
+    resent('appendEntries', { prevLogTerm: 7 }),
+    malformed(/entry 42 has term 6, expected at least 7/),
+  );
   assert.throws(resent('appendEntries', { term: 6 }), malformed(/term 7, above the leader's 6/));
   const gap = [makeEntry(42, 6, Buffer.alloc(1)), makeEntry(44, 6, Buffer.alloc(1))];
   assert.throws(resent('appendEntries', { entries: gap }), malformed(/index 44, expected 43/));

@@ -13,10 +13,16 @@ const uint53 = fc.maxSafeNat();
 const id = fc.bigInt({ min: 1n, max: 2n ** 64n - 1n });
 const content = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes));
 
-const LEASE_REQUEST = { case: 'leaseTimes', value: { leases: [{ id: 7n, isRenewal: true }] } } as const;
+const LEASE_REQUEST = {
+  case: 'leaseTimes',
+  value: { leases: [{ id: 7n, isRenewal: true }] },
+} as const;
 const HASH_REQUEST = { case: 'hash', value: { revision: 5 } } as const;
 
-/** A leader's message: entries that continue prevLogIndex, in terms that never fall nor pass the leader's. */
+/**
+ * A leader's message: entries that continue prevLogIndex, in terms that never fall nor pass the
+ * leader's.
+ */
 export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = record({
   leaderId: id,
   prevLogIndex: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 10 }),
@@ -61,7 +67,11 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
     installSnapshot: {
       term: 7,
       leaderId: from,
-      snapshot: { index: 30, term: 5, configuration: { voters: [1n, 2n, 2n ** 64n - 1n], learners: [] } },
+      snapshot: {
+        index: 30,
+        term: 5,
+        configuration: { voters: [1n, 2n, 2n ** 64n - 1n], learners: [] },
+      },
       transferId: 3,
       offset: 1 << 20,
       data: Buffer.from('a piece'),

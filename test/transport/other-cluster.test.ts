@@ -5,8 +5,14 @@ import { otherClusterError } from '../../src/server/identity.js';
 import { OtherMemberError } from '../../src/storage/errors.js';
 import { TestMember } from './member.js';
 
-/** A member of three that knows no leader. At the addresses of the others is a member of another cluster. */
-async function askingOtherCluster(t: TestContext, onAsked: (member: { leaderId: bigint | null }) => void) {
+/**
+ * A member of three that knows no leader. At the addresses of the others is a member of another
+ * cluster.
+ */
+async function askingOtherCluster(
+  t: TestContext,
+  onAsked: (member: { leaderId: bigint | null }) => void,
+) {
   const member = { leaderId: null as bigint | null };
   const record = (id: bigint, peerURLs: readonly string[]) => ({
     id,

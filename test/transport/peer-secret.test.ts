@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { after, test, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
@@ -17,7 +17,9 @@ const ME = 0x8e9en;
 const authority = new Authority();
 after(() => authority.remove());
 const secretOf = (...secrets: string[]): PeerSecret => ({
-  secrets: secrets.map((text) => Buffer.from(text.padEnd(32, '.'))) as unknown as PeerSecret['secrets'],
+  secrets: secrets.map((text) =>
+    Buffer.from(text.padEnd(32, '.')),
+  ) as unknown as PeerSecret['secrets'],
   isOptional: false,
 });
 const optional = (secret: PeerSecret): PeerSecret => ({ ...secret, isOptional: true });
@@ -31,7 +33,13 @@ async function listen(t: TestContext, secret: PeerSecret | null, tls: PortTls | 
     listenUrls: [`${tls ? 'https' : 'http'}://127.0.0.1:0`],
     tls: tls?.server ?? null,
     ...knowing(ME),
-    describeCluster: () => ({ clusterId: CLUSTER, members: [], removedIds: [], memberId: PEER, commandVersion: 1 }),
+    describeCluster: () => ({
+      clusterId: CLUSTER,
+      members: [],
+      removedIds: [],
+      memberId: PEER,
+      commandVersion: 1,
+    }),
   });
   return { url, handler: member.handler, reasons: () => member.reasons };
 }
@@ -84,7 +92,9 @@ test('an optional secret is introduced member by member', async (t) => {
   assert.ok((await call(t, during.url, {})).isAccepted);
   assert.ok((await call(t, before.url, { secret: optional(one) })).isAccepted);
   for (const { url } of [during, afterwards]) {
-    for (const secret of [one, optional(one)]) assert.ok((await call(t, url, { secret })).isAccepted);
+    for (const secret of [one, optional(one)]) {
+      assert.ok((await call(t, url, { secret })).isAccepted);
+    }
   }
   assert.equal((await call(t, during.url, { secret: two })).isAccepted, false);
 });
@@ -123,7 +133,8 @@ async function relay(t: TestContext, target: string) {
   return { sent, port: (server.address() as AddressInfo).port };
 }
 
-const closed = (socket: Socket) => new Promise<void>((resolve) => socket.once('close', () => resolve()));
+const closed = (socket: Socket) =>
+  new Promise<void>((resolve) => socket.once('close', () => resolve()));
 
 test('a recorded answer is useless, and the secret is never sent', async (t) => {
   const { url, handler } = await listen(t, one);
@@ -177,11 +188,24 @@ test('a connection that only describes the cluster permits no other call', async
 
 test('with --peer-auto-tls the secret also detects somebody between two members', async (t) => {
   const plan = {
-    ...{ cert: null, key: null, clientCert: null, clientKey: null, ca: null, crl: null, isAuto: true },
-    ...{ autoValidityYears: 1, requiresClientCertificate: false, checksOrigin: true, rules: DEFAULT_RULES },
+    cert: null,
+    key: null,
+    clientCert: null,
+    clientKey: null,
+    ca: null,
+    crl: null,
+    isAuto: true,
+    autoValidityYears: 1,
+    requiresClientCertificate: false,
+    checksOrigin: true,
+    rules: DEFAULT_RULES,
     allowed: { commonNames: [], hostnames: [] },
   };
-  const tls = await openTls(plan, { dataDir: authority.folder, port: 'peer', hosts: ['127.0.0.1'] }, silentLogger);
+  const tls = await openTls(
+    plan,
+    { dataDir: authority.folder, port: 'peer', hosts: ['127.0.0.1'] },
+    silentLogger,
+  );
   const { url, handler, reasons } = await listen(t, one, tls);
   assert.ok((await call(t, url, { tls: tls.client, secret: one })).isAccepted);
   assert.equal((await call(t, url, { tls: tls.client })).isAccepted, false);
@@ -191,7 +215,11 @@ test('with --peer-auto-tls the secret also detects somebody between two members'
   const { cert, key } = authority.issue('between');
   const options = { cert: readFileSync(cert), key: readFileSync(key) };
   const server = createTlsServer({ ...options, ALPNProtocols: ['h2'] }, (caller) => {
-    const listener = connectTls({ port: Number(new URL(url).port), rejectUnauthorized: false, ALPNProtocols: ['h2'] });
+    const listener = connectTls({
+      port: Number(new URL(url).port),
+      rejectUnauthorized: false,
+      ALPNProtocols: ['h2'],
+    });
     caller.pipe(listener).pipe(caller);
     caller.on('error', () => undefined).on('close', () => listener.destroy());
     listener.on('error', () => undefined).on('close', () => caller.destroy());
@@ -201,5 +229,7 @@ test('with --peer-auto-tls the secret also detects somebody between two members'
   const between = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
   assert.equal((await call(t, between, { tls: tls.client, secret: one })).isAccepted, false);
   assert.equal(handler.asked.length, before);
-  assert.ok(reasons().includes('it uses another secret; give all members the same --peer-secret-file'));
+  assert.ok(
+    reasons().includes('it uses another secret; give all members the same --peer-secret-file'),
+  );
 });

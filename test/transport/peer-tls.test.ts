@@ -3,15 +3,15 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
-import { connect as connectTls, TLSSocket } from 'node:tls';
 import { after, test, type TestContext } from 'node:test';
+import { connect as connectTls, TLSSocket } from 'node:tls';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
-import { Authority, type Pair } from '../tls/certificates.js';
 import { recordingLogger } from '../lib/recording-logger.js';
+import { Authority, type Pair } from '../tls/certificates.js';
+import { until } from '../until.js';
 import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
-import { until } from '../until.js';
 
 const ALICE = 0x8e9en;
 const BOB = 0xfd42n;
@@ -35,7 +35,10 @@ after(() => {
 
 const file = (path: string | null) => (path === null ? null : { option: '--peer-file', path });
 
-function planOf(pair: Pair, change: Partial<TlsPlan> & { readonly trusted?: string | null } = {}): TlsPlan {
+function planOf(
+  pair: Pair,
+  change: Partial<TlsPlan> & { readonly trusted?: string | null } = {},
+): TlsPlan {
   const { trusted = authority.ca, ...rest } = change;
   return {
     cert: file(pair.cert),
@@ -97,7 +100,8 @@ test('accepts a member with its own certificate, and checks it once for each con
   assert.deepEqual([reasons(), checks()], [[], 2]);
 });
 
-const issue = (name: string, change: Parameters<Authority['issue']>[1], by = authority) => by.issue(name, change);
+const issue = (name: string, change: Parameters<Authority['issue']>[1], by = authority) =>
+  by.issue(name, change);
 const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'of another authority',
@@ -114,8 +118,16 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
     () => issue('early', { commonName: 'member', from: Date.now() + 3_600_000 }),
     /^its certificate is not valid yet$/,
   ],
-  ['of another name', () => issue('named', { commonName: 'client' }), /\(client\) is none of those allowed$/],
-  ['without a name', () => issue('nameless', {}), /without a common name\) is none of those allowed$/],
+  [
+    'of another name',
+    () => issue('named', { commonName: 'client' }),
+    /\(client\) is none of those allowed$/,
+  ],
+  [
+    'without a name',
+    () => issue('nameless', {}),
+    /without a common name\) is none of those allowed$/,
+  ],
   [
     'for another place',
     () => issue('away', { commonName: 'member', hosts: ['10.9.8.7'] }),
@@ -152,9 +164,15 @@ test('does not connect to a peer whose certificate is in one of its lists, also 
   const { url, handler } = await peerPort(t);
   const crl = authority.revoke('outgoing.crl', []);
   const pair = issue('caller', { commonName: 'member', hosts: ['127.0.0.1'] });
-  const plan = { ...planOf(server, { crl: file(crl) }), clientCert: file(pair.cert), clientKey: file(pair.key) };
+  const plan = {
+    ...planOf(server, { crl: file(crl) }),
+    clientCert: file(pair.cert),
+    clientKey: file(pair.key),
+  };
   const { client: tls } = await openTls(plan, own, recordingLogger([]));
-  const lists = [['01'], [server.serial]].map((serials) => readFileSync(authority.revoke('part.crl', serials)));
+  const lists = [['01'], [server.serial]].map((serials) =>
+    readFileSync(authority.revoke('part.crl', serials)),
+  );
   authority.write('outgoing.crl', Buffer.concat(lists));
   writeFileSync(pair.key, 'half a key');
   const member = new TestMember(t, ALICE, { tls });
@@ -181,13 +199,18 @@ test('rejects callers without a certificate or without TLS', async (t) => {
 
 test('closes a connection whose certificate is not known any more after the handshake', async (t) => {
   const { url, handler } = await peerPort(t, { checksOrigin: false });
-  const original = Object.getOwnPropertyDescriptor(TLSSocket.prototype, 'getPeerCertificate')?.value as () => unknown;
+  const original = Object.getOwnPropertyDescriptor(TLSSocket.prototype, 'getPeerCertificate')
+    ?.value as () => unknown;
   // What Node returns for a socket that is closed, and for one that is being closed.
   for (const certificate of [null, {}]) {
-    const { mock } = t.mock.method(TLSSocket.prototype, 'getPeerCertificate', function (this: TLSSocket) {
-      const isServer = this.localPort === Number(new URL(url).port);
-      return isServer ? certificate : original.call(this);
-    });
+    const { mock } = t.mock.method(
+      TLSSocket.prototype,
+      'getPeerCertificate',
+      function (this: TLSSocket) {
+        const isServer = this.localPort === Number(new URL(url).port);
+        return isServer ? certificate : original.call(this);
+      },
+    );
     assert.equal(await ask(t, url, good), false);
     mock.restore();
   }
@@ -209,14 +232,24 @@ const impostors: readonly (readonly [string, () => Pair, bigint, RegExp])[] = [
     BOB,
     /^not member fd42: its certificate names DNS:www\.example, IP Address:127\.0\.0\.1, expected bob\.members\.example; give it/,
   ],
-  ['of another member', () => good, BOB, /names IP Address:127\.0\.0\.1, expected bob\.members\.example; give it/],
+  [
+    'of another member',
+    () => good,
+    BOB,
+    /names IP Address:127\.0\.0\.1, expected bob\.members\.example; give it/,
+  ],
   [
     'that names the member and is only valid for clients',
     () => issue('client-only', { hosts: ['127.0.0.1'], usages: ['client'] }),
     ALICE,
     /^not member 8e9e: its certificate is only valid for clients, expected the extended key usage serverAuth; give it/,
   ],
-  ['of a member with an unknown id', () => good, 77n, /^member 4d does not belong to this cluster$/],
+  [
+    'of a member with an unknown id',
+    () => good,
+    77n,
+    /^member 4d does not belong to this cluster$/,
+  ],
 ];
 for (const [what, make, from, expected] of impostors) {
   test(`the certificate ${what} does not permit any call as a member`, async (t) => {
@@ -238,14 +271,21 @@ test('accepts renewed certificates, one certificate for all members, and wildcar
     ['wild', [...hosts, '*.members.example'], BOB],
   ];
   for (const [name, names, from] of cases) {
-    assert.ok(await ask(t, url, authority.issue(name, { commonName: 'member', hosts: names }), from), name);
+    assert.ok(
+      await ask(t, url, authority.issue(name, { commonName: 'member', hosts: names }), from),
+      name,
+    );
   }
 });
 
 test('a list of allowed names replaces the comparison with the peer URLs', async (t) => {
   const { url, reasons } = await peerPort(t, LISTED);
   assert.equal(await ask(t, url, good, BOB), true, reasons().join());
-  const clientOnly = authority.issue('listed', { commonName: 'member', hosts: [], usages: ['client'] });
+  const clientOnly = authority.issue('listed', {
+    commonName: 'member',
+    hosts: [],
+    usages: ['client'],
+  });
   assert.equal(await ask(t, url, clientOnly, BOB), true);
   assert.equal(await ask(t, url, good, 77n), false);
 });
@@ -261,7 +301,11 @@ test('two members work together if only one of them has TLS', async (t) => {
   const { client: tls } = await openTls(planOf(good), own, recordingLogger([]));
   const secure = new TestMember(t, PEER, { tls });
   const { server: serverTls } = await openTls(planOf(server), own, recordingLogger([]));
-  const secureUrl = await secure.listen({ listenUrls: ['https://127.0.0.1:0'], tls: serverTls, ...knowing(ALICE) });
+  const secureUrl = await secure.listen({
+    listenUrls: ['https://127.0.0.1:0'],
+    tls: serverTls,
+    ...knowing(ALICE),
+  });
   const plain = new TestMember(t, ALICE);
   const plainUrl = await plain.listen(knowing(PEER));
   secure.transport.setPeers([{ id: ALICE, peerURLs: [plainUrl] }]);
@@ -284,7 +328,12 @@ for (const scheme of ['http', 'https']) {
     const { server: serverTls } = await openTls(planOf(server), own, recordingLogger([]));
     const peer = new TestMember(t, PEER);
     const listenUrls = [`${scheme}://127.0.0.1:0`];
-    const url = await peer.listen({ listenUrls, tls: serverTls, maxConnections: 4, members: () => URLS });
+    const url = await peer.listen({
+      listenUrls,
+      tls: serverTls,
+      maxConnections: 4,
+      members: () => URLS,
+    });
     const { client: tls } = await openTls(planOf(good), own, recordingLogger([]));
     const member = new TestMember(t, ALICE, { tls });
     member.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
@@ -293,7 +342,9 @@ for (const scheme of ['http', 'https']) {
     assert.ok((await call()) && (await append()));
 
     let closed = 0;
-    const silent = Array.from({ length: 10 }, () => connect(Number(new URL(url).port), '127.0.0.1'));
+    const silent = Array.from({ length: 10 }, () =>
+      connect(Number(new URL(url).port), '127.0.0.1'),
+    );
     t.after(() => silent.forEach((socket) => socket.destroy()));
     for (const socket of silent) {
       socket
@@ -301,7 +352,8 @@ for (const scheme of ['http', 'https']) {
         .on('error', () => undefined)
         .on('close', () => closed++);
     }
-    await until('the silent connections are closed', () => closed === 8); // two are left beside those of the member
+    // Two are left beside those of the member.
+    await until('the silent connections are closed', () => closed === 8);
     assert.ok((await call()) && (await append()));
     assert.deepEqual(
       member.lines.filter(({ message }) => message === 'peer is unreachable'),
@@ -312,11 +364,18 @@ for (const scheme of ['http', 'https']) {
 
 test('at the limit, a new connection replaces one that does not finish its TLS handshake', async (t) => {
   const { server: tls } = await openTls(planOf(server), own, recordingLogger([]));
-  const url = await new TestMember(t, PEER).listen({ listenUrls: ['https://127.0.0.1:0'], tls, maxConnections: 1 });
+  const url = await new TestMember(t, PEER).listen({
+    listenUrls: ['https://127.0.0.1:0'],
+    tls,
+    maxConnections: 1,
+  });
   const open = () => connect(Number(new URL(url).port), '127.0.0.1').on('error', () => undefined);
   const stalled = open();
   // This client receives nothing, so it sends only its first message.
-  const oneWay = new Duplex({ read() {}, write: (chunk: Buffer, _encoding, done) => void stalled.write(chunk, done) });
+  const oneWay = new Duplex({
+    read() {},
+    write: (chunk: Buffer, _encoding, done) => void stalled.write(chunk, done),
+  });
   const client = connectTls({ socket: oneWay });
   t.after(() => client.destroy());
   await once(stalled, 'data');

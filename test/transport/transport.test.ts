@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { Start, StartCheck } from '../../src/raft/ports.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
+import type { Start, StartCheck } from '../../src/raft/ports.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
+import { until } from '../until.js';
 import { ANY_START, FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
-import { until } from '../until.js';
 
 const ME = 0x8e9e_05c5_2164_694dn;
 
@@ -21,7 +21,10 @@ async function pair(t: TestContext, handler = new FakeHandler()) {
 test('requests of both members use the connection that one of them can open', async (t) => {
   const { me, peer } = await pair(t);
   const args = { mine: sampleArgs(ME), theirs: sampleArgs(PEER) };
-  await until('the peer replies', async () => (await me.ask(PEER, 'readIndex', args.mine.readIndex)) !== null);
+  await until(
+    'the peer replies',
+    async () => (await me.ask(PEER, 'readIndex', args.mine.readIndex)) !== null,
+  );
   me.handler.asked.length = peer.handler.asked.length = 0;
   for (const name of RPC_NAMES) {
     assert.deepEqual(await me.ask(PEER, name, args.mine[name]), sampleReplies[name]);
@@ -42,7 +45,10 @@ test('a reply counts however late it is, and in any order', async (t) => {
   const terms = Array.from({ length: 200 }, (_, position) => position + 1);
   const calls = terms.map((term) => me.transport.readIndex(PEER, { term, originId: ME }));
   await until('the requests have arrived', () => held.length === terms.length);
-  assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'others do not wait for it');
+  assert.ok(
+    await me.transport.requestVote(PEER, sampleArgs(ME).requestVote),
+    'others do not wait for it',
+  );
   for (const answer of held.reverse()) answer();
   assert.deepEqual(
     (await Promise.all(calls)).map((reply) => reply?.readIndex),
@@ -64,8 +70,15 @@ test('resolves to null when the peer does not reply or fails', async (t) => {
     peer.lines.flatMap(({ level, message }) => (level === 'info' ? [] : [`${level} ${message}`])),
     ['error request from a peer failed'],
   );
-  assert.ok(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), 'the connection stays open');
-  assert.equal(await me.transport.readIndex(99n, sampleArgs(ME).readIndex), null, 'an unknown peer');
+  assert.ok(
+    await me.transport.requestVote(PEER, sampleArgs(ME).requestVote),
+    'the connection stays open',
+  );
+  assert.equal(
+    await me.transport.readIndex(99n, sampleArgs(ME).readIndex),
+    null,
+    'an unknown peer',
+  );
 });
 
 test('rejects a caller of another cluster, one that looks for another member, and strangers', async (t) => {
@@ -73,7 +86,11 @@ test('rejects a caller of another cluster, one that looks for another member, an
   const url = await peer.listen(knowing(ME));
   const cases = [
     [new TestMember(t, ME, { clusterId: 8n }), PEER, 'cluster ID mismatch'],
-    [new TestMember(t, ME), 5n, 'this is member fd422379fda50e48, member 8e9e05c52164694d looks for 5'],
+    [
+      new TestMember(t, ME),
+      5n,
+      'this is member fd422379fda50e48, member 8e9e05c52164694d looks for 5',
+    ],
     [new TestMember(t, 6n), PEER, 'member 6 does not belong to this cluster'],
   ] as const;
   for (const [caller, to, reason] of cases) {
@@ -119,11 +136,10 @@ test('members exchange their starts when a connection opens, and each can refuse
       return !refusing.includes(name);
     },
   });
-  const [first, second, other] = [1, 2, 3].map((number) => ({ number, id: BigInt(10 * number) })) as [
-    Start,
-    Start,
-    Start,
-  ];
+  const [first, second, other] = [1, 2, 3].map((number) => ({
+    number,
+    id: BigInt(10 * number),
+  })) as [Start, Start, Start];
   const refusing: string[] = [];
   for (const refuses of ['', 'me', 'peer']) {
     refusing.splice(0, 1, refuses);
@@ -156,7 +172,9 @@ test('accepts a leader that was added while this member was behind, once a peer 
   };
   const peer = new TestMember(t, PEER);
   const me = new TestMember(t, ME);
-  me.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen({ ...knowing(3n), currentMembers })] }]);
+  me.transport.setPeers([
+    { id: PEER, peerURLs: [await peer.listen({ ...knowing(3n), currentMembers })] },
+  ]);
   const append = () => me.transport.appendEntries(PEER, sampleArgs(ME).appendEntries);
   assert.equal(await append(), null);
   assert.ok(questions > 0);
@@ -177,7 +195,9 @@ test('connects again when the peer has restarted, and finds its working address'
   await restarted.listen({ listenUrls: [url], ...knowing(ME) });
   await until('the peer replies', async () => (await ask()) !== null);
   assert.equal(await me.transport.isDown(PEER), false);
-  me.transport.setPeers([{ id: PEER, peerURLs: ['http://127.0.0.1:99999', 'http://127.0.0.1:1', url] }]);
+  me.transport.setPeers([
+    { id: PEER, peerURLs: ['http://127.0.0.1:99999', 'http://127.0.0.1:1', url] },
+  ]);
   await until('the peer replies', async () => (await ask()) !== null);
   me.transport.setPeers([]);
   assert.equal(await ask(), null);
@@ -194,7 +214,9 @@ test('a peer whose port is closed is not down while it is connected', async (t) 
     'the peer replies',
     async () => (await peer.transport.readIndex(ME, sampleArgs(PEER).readIndex)) !== null,
   );
-  await until('the reason is logged', () => peer.reasons.some((reason) => reason.includes('ECONNREFUSED')));
+  await until('the reason is logged', () =>
+    peer.reasons.some((reason) => reason.includes('ECONNREFUSED')),
+  );
   assert.equal(await peer.transport.isDown(ME), false);
   await me.stop();
   await until('the peer counts as down', async () => await peer.transport.isDown(ME));
@@ -202,7 +224,10 @@ test('a peer whose port is closed is not down while it is connected', async (t) 
 
 test('open requests resolve to null when either member stops', async (t) => {
   for (const isPeer of [true, false]) {
-    const { me, peer } = await pair(t, new FakeHandler({ readIndex: () => new Promise(() => undefined) }));
+    const { me, peer } = await pair(
+      t,
+      new FakeHandler({ readIndex: () => new Promise(() => undefined) }),
+    );
     const open = me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
     await until('the requests have arrived', () => peer.handler.asked.length > 0);
     await (isPeer ? peer : me).stop();
@@ -214,8 +239,13 @@ test('sends a large batch, and no more than may be in flight', async (t) => {
   const held = new FakeHandler({ appendEntries: () => new Promise(() => undefined) });
   const { me, peer } = await pair(t, held);
   const sizeBytes = 12 << 20;
-  const args = { ...sampleArgs(ME).appendEntries, entries: [makeEntry(42, 7, Buffer.alloc(sizeBytes, 1))] };
-  for (let sent = 0; sent + sizeBytes < MAX_OPEN_BYTES; sent += sizeBytes) void me.transport.appendEntries(PEER, args);
+  const args = {
+    ...sampleArgs(ME).appendEntries,
+    entries: [makeEntry(42, 7, Buffer.alloc(sizeBytes, 1))],
+  };
+  for (let sent = 0; sent + sizeBytes < MAX_OPEN_BYTES; sent += sizeBytes) {
+    void me.transport.appendEntries(PEER, args);
+  }
   await until('the requests have arrived', () => peer.handler.asked.length > 0);
   assert.deepEqual(peer.handler.asked[0]?.args, args);
   assert.equal(await me.transport.appendEntries(PEER, args), null);

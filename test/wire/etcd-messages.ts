@@ -18,7 +18,9 @@ export interface Method {
 }
 
 /** The methods of a service. Their names begin with a small letter. */
-function service<Names extends string>(name: string): { readonly [Name in Uncapitalize<Names>]: Method } {
+function service<Names extends string>(
+  name: string,
+): { readonly [Name in Uncapitalize<Names>]: Method } {
   const methods = root.lookupService(name).methodsArray.map((method): [string, Method] => [
     `${method.name.charAt(0).toLowerCase()}${method.name.slice(1)}`,
     {
@@ -50,7 +52,12 @@ export const recipes = {
 const users = service<keyof typeof api.AuthService>('etcdserverpb.Auth');
 
 /** The methods that administer users and roles. */
-export const auth = { ...users, enable: users.authEnable, disable: users.authDisable, status: users.authStatus };
+export const auth = {
+  ...users,
+  enable: users.authEnable,
+  disable: users.authDisable,
+  status: users.authStatus,
+};
 
 const typesIn = (name: string): [string, MessageType][] =>
   (root.lookup(name) as protobuf.Namespace).nestedArray.flatMap((one) =>
@@ -58,6 +65,7 @@ const typesIn = (name: string): [string, MessageType][] =>
   );
 
 /** All messages, by name. */
-export const messages = Object.fromEntries([...typesIn('etcdserverpb'), ...typesIn('mvccpb')]) as Readonly<
-  Record<keyof typeof api | keyof typeof mvcc, MessageType>
->;
+export const messages = Object.fromEntries([
+  ...typesIn('etcdserverpb'),
+  ...typesIn('mvccpb'),
+]) as Readonly<Record<keyof typeof api | keyof typeof mvcc, MessageType>>;

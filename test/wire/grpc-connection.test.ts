@@ -2,7 +2,14 @@ import assert from 'node:assert/strict';
 import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { after, before, test } from 'node:test';
-import { CONNECTION_LOST, GrpcConnection, STREAM_RESET, framed, messagesOf, type Reply } from './grpc-connection.js';
+import {
+  CONNECTION_LOST,
+  framed,
+  GrpcConnection,
+  messagesOf,
+  type Reply,
+  STREAM_RESET,
+} from './grpc-connection.js';
 
 // The other end is Node's own HTTP/2 server, which shares no code with the client under test.
 
@@ -24,13 +31,22 @@ before(async () => {
     stream.on('end', () => {
       const body = Buffer.concat(parts);
       const path = headers[':path'];
-      if (path === '/echo') reply(stream, body, { 'grpc-status': '0' });
-      else if (path === '/metadata') reply(stream, Buffer.from(String(headers['token'])), { 'grpc-status': '0' });
-      else if (path === '/reset') stream.close(7);
-      else if (path === '/plain') stream.respond({ ':status': 503 }, { endStream: true });
-      else if (path === '/destroy') stream.session?.destroy();
-      else {
-        const trailers = { ':status': 200, 'grpc-status': '5', 'grpc-message': `caf%C3%A9 ${String(path)} ~{|}^` };
+      if (path === '/echo') {
+        reply(stream, body, { 'grpc-status': '0' });
+      } else if (path === '/metadata') {
+        reply(stream, Buffer.from(String(headers['token'])), { 'grpc-status': '0' });
+      } else if (path === '/reset') {
+        stream.close(7);
+      } else if (path === '/plain') {
+        stream.respond({ ':status': 503 }, { endStream: true });
+      } else if (path === '/destroy') {
+        stream.session?.destroy();
+      } else {
+        const trailers = {
+          ':status': 200,
+          'grpc-status': '5',
+          'grpc-message': `caf%C3%A9 ${String(path)} ~{|}^`,
+        };
         stream.respond(trailers, { endStream: true });
       }
     });
@@ -59,7 +75,9 @@ test('sends a message larger than the window in parts, without blocking other ca
     ...Array.from({ length: 50 }, (_, i) => connection.call('/echo', Buffer.from(String(i)))),
   ]);
   assert.ok(replies[0] !== undefined && replies[0].body.subarray(5).equals(large));
-  for (let i = 0; i < 50; i++) assert.deepEqual(replies[i + 1]?.body, framed(Buffer.from(String(i))));
+  for (let i = 0; i < 50; i++) {
+    assert.deepEqual(replies[i + 1]?.body, framed(Buffer.from(String(i))));
+  }
 });
 
 test('decodes the percent-encoded error message', async () => {

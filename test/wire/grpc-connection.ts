@@ -32,7 +32,9 @@ const MAX_WINDOW = 2 ** 31 - 1;
 const DEFAULT_WINDOW = 65_535;
 /** How much may come in on a connection before the server is given new room. */
 const REFILL_BYTES = 2 ** 29;
-/** Output is gathered in blocks of this size, and each turn of the event loop writes what there is. */
+/**
+ * Output is gathered in blocks of this size, and each turn of the event loop writes what there is.
+ */
 const OUTPUT_BLOCK_BYTES = 65_536;
 /** A frame must fit into a block, whatever the server allows. */
 const MAX_FRAME_BYTES = 32_768;
@@ -69,9 +71,9 @@ export function messagesOf(body: Buffer): Buffer[] {
 }
 
 /**
- * One HTTP/2 connection that makes gRPC calls: plain text, requests of one message, replies as a whole. Made for load
- * generators: bytes in, bytes out, no object per frame, one socket write per turn of the event loop. With @grpc/grpc-js, a benchmark
- * would measure its client.
+ * One HTTP/2 connection that makes gRPC calls: plain text, requests of one message, replies as a
+ * whole. Made for load generators: bytes in, bytes out, no object per frame, one socket write per
+ * turn of the event loop. With @grpc/grpc-js, a benchmark would measure its client.
  */
 export class GrpcConnection {
   readonly #socket: Socket;
@@ -147,7 +149,14 @@ export class GrpcConnection {
     }
     const id = this.#nextStreamId;
     this.#nextStreamId += 2;
-    const call: Call = { done, headers: null, parts: [], sendWindow: this.#peerInitialWindow, unsent: body, staysOpen };
+    const call: Call = {
+      done,
+      headers: null,
+      parts: [],
+      sendWindow: this.#peerInitialWindow,
+      unsent: body,
+      staysOpen,
+    };
     this.#calls.set(id, call);
     this.#frame(Frame.HEADERS, Flag.END_HEADERS, id, this.#encoder.callHeaders(path, metadata));
     this.#sendBody(id, call);
@@ -162,7 +171,11 @@ export class GrpcConnection {
   ): Promise<Reply> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
-        resolve({ status: CONNECTION_LOST, message: `no reply within ${timeoutMs} ms`, body: NOTHING });
+        resolve({
+          status: CONNECTION_LOST,
+          message: `no reply within ${timeoutMs} ms`,
+          body: NOTHING,
+        });
       }, timeoutMs);
       this.start(
         path,
@@ -257,7 +270,9 @@ export class GrpcConnection {
     this.#outputStart = this.#outputEnd;
   }
 
-  /** The socket keeps what it was given until it is sent, so a block is filled once and never again. */
+  /**
+   * The socket keeps what it was given until it is sent, so a block is filled once and never again.
+   */
   #newBlock(): void {
     this.#flush();
     this.#output = Buffer.allocUnsafe(OUTPUT_BLOCK_BYTES);
@@ -281,7 +296,12 @@ export class GrpcConnection {
       const end = at + FRAME_HEADER_BYTES + length;
       if (end > input.length) break;
       const streamId = input.readUInt32BE(at + 5) & 0x7fffffff;
-      this.#onFrame(input[at + 3] ?? 0, input[at + 4] ?? 0, streamId, input.subarray(at + FRAME_HEADER_BYTES, end));
+      this.#onFrame(
+        input[at + 3] ?? 0,
+        input[at + 4] ?? 0,
+        streamId,
+        input.subarray(at + FRAME_HEADER_BYTES, end),
+      );
       at = end;
     }
     this.#input = at === input.length ? NOTHING : input.subarray(at);
@@ -293,7 +313,9 @@ export class GrpcConnection {
         this.#onDataFrame(flags, streamId, payload);
         break;
       case Frame.HEADERS:
-        this.#headerBlock = withoutPadding(flags, payload).subarray((flags & Flag.PRIORITY) !== 0 ? 5 : 0);
+        this.#headerBlock = withoutPadding(flags, payload).subarray(
+          (flags & Flag.PRIORITY) !== 0 ? 5 : 0,
+        );
         this.#headerFlags = flags;
         if ((flags & Flag.END_HEADERS) !== 0) this.#onHeaders(streamId);
         break;
@@ -331,7 +353,9 @@ export class GrpcConnection {
     if (call === undefined) return;
     const data = withoutPadding(flags, payload);
     call.parts.push(data);
-    if ((flags & Flag.END_STREAM) !== 0) this.#finish(streamId, STREAM_RESET, 'reply ended without trailers');
+    if ((flags & Flag.END_STREAM) !== 0) {
+      this.#finish(streamId, STREAM_RESET, 'reply ended without trailers');
+    }
   }
 
   #onHeaders(streamId: number): void {
@@ -343,23 +367,35 @@ export class GrpcConnection {
       return;
     }
     const status = headers.get('grpc-status');
-    if (status !== undefined) this.#finish(streamId, Number(status), percentDecoded(headers.get('grpc-message') ?? ''));
-    else
-      this.#finish(streamId, STREAM_RESET, `reply without grpc-status, HTTP status ${headers.get(':status') ?? '?'}`);
+    if (status !== undefined) {
+      this.#finish(streamId, Number(status), percentDecoded(headers.get('grpc-message') ?? ''));
+    } else {
+      this.#finish(
+        streamId,
+        STREAM_RESET,
+        `reply without grpc-status, HTTP status ${headers.get(':status') ?? '?'}`,
+      );
+    }
   }
 
   #finish(streamId: number, status: number, message: string): void {
     const call = this.#calls.get(streamId);
     if (call === undefined) return;
     this.#calls.delete(streamId);
-    call.done({ status, message, body: call.parts.length === 1 ? call.parts[0]! : Buffer.concat(call.parts) });
+    call.done({
+      status,
+      message,
+      body: call.parts.length === 1 ? call.parts[0]! : Buffer.concat(call.parts),
+    });
   }
 
   #onSettings(payload: Buffer): void {
     for (let at = 0; at + 6 <= payload.length; at += 6) {
       const value = payload.readUInt32BE(at + 2);
       const setting = payload.readUInt16BE(at);
-      if (setting === Setting.MAX_FRAME_SIZE) this.#maxFrameBytes = Math.min(value, MAX_FRAME_BYTES);
+      if (setting === Setting.MAX_FRAME_SIZE) {
+        this.#maxFrameBytes = Math.min(value, MAX_FRAME_BYTES);
+      }
       if (setting !== Setting.INITIAL_WINDOW_SIZE) continue;
       for (const call of this.#calls.values()) call.sendWindow += value - this.#peerInitialWindow;
       this.#peerInitialWindow = value;
@@ -369,8 +405,9 @@ export class GrpcConnection {
   }
 
   #onWindowUpdate(streamId: number, bytes: number): void {
-    if (streamId === 0) this.#sendWindow += bytes;
-    else {
+    if (streamId === 0) {
+      this.#sendWindow += bytes;
+    } else {
       const call = this.#calls.get(streamId);
       if (call !== undefined) call.sendWindow += bytes;
     }
@@ -386,6 +423,8 @@ function withoutPadding(flags: number, payload: Buffer): Buffer {
 /** grpc-message is UTF-8 with the bytes that HTTP does not carry as %XX. */
 function percentDecoded(text: string): string {
   if (!text.includes('%')) return text;
-  const bytes = text.replace(/%([0-9a-fA-F]{2})/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)));
+  const bytes = text.replace(/%([0-9a-fA-F]{2})/g, (_, hex: string) =>
+    String.fromCharCode(parseInt(hex, 16)),
+  );
   return Buffer.from(bytes, 'latin1').toString('utf8');
 }

@@ -9,7 +9,10 @@ import {
   STATIC_TABLE,
 } from '../../src/http2/hpack.js';
 
-/* The header blocks of the load generator. They repeat, so both directions remember them, and a call costs a few bytes. */
+/*
+ * The header blocks of the load generator. They repeat, so both directions remember them, and a
+ * call costs a few bytes.
+ */
 
 /** Decodes the header blocks of one connection, in the order they came. */
 export class HeaderDecoder {
@@ -24,7 +27,9 @@ export class HeaderDecoder {
     const { generation } = this.#decoder;
     const fields = this.#decoder.decode(block, 0, block.length);
     const headers = new Map<string, string>();
-    for (let at = 0; at < fields.length; at += 2) headers.set(fields[at] as string, fields[at + 1] as string);
+    for (let at = 0; at < fields.length; at += 2) {
+      headers.set(fields[at] as string, fields[at + 1] as string);
+    }
     if (generation !== this.#decoder.generation) this.#memo.clear();
     else if (memoKey !== '') this.#memo.set(memoKey, headers);
     return headers;
@@ -46,7 +51,10 @@ export class HeaderEncoder {
     this.#authority = authority;
   }
 
-  /** The header block of a call to `path`, such as `/etcdserverpb.KV/Put`, with `metadata` in lower case. */
+  /**
+   * The header block of a call to `path`, such as `/etcdserverpb.KV/Put`, with `metadata` in lower
+   * case.
+   */
   callHeaders(path: string, metadata: readonly (readonly [string, string])[] = []): Buffer {
     const known = metadata.length === 0 ? this.#memo.get(path) : undefined;
     if (known !== undefined) return known;
@@ -69,7 +77,9 @@ export class HeaderEncoder {
   #header(name: string, value: string): Buffer {
     const key = `${name} ${value}`;
     const place = this.#inserted.get(key);
-    if (place !== undefined) return integer(0x80, 7, STATIC_TABLE.length + this.#inserted.size - place);
+    if (place !== undefined) {
+      return integer(0x80, 7, STATIC_TABLE.length + this.#inserted.size - place);
+    }
     // The server's table must never evict: then a place, once taken, stays right.
     const fits = this.#insertedSize + fieldBytes(name, value) <= DEFAULT_TABLE_BYTES;
     if (!fits) return literalField(NOT_INDEXED, name, value);

@@ -1,4 +1,4 @@
-import { Server, ServerCredentials, type handleUnaryCall } from '@grpc/grpc-js';
+import { type handleUnaryCall, Server, ServerCredentials } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
 
 /** The part of the OpenTelemetry protocol that describes spans. */
@@ -85,8 +85,10 @@ export class OtlpReceiver {
       { Export: onExport },
     );
     receiver.port = await new Promise<number>((resolve, reject) => {
-      receiver.#server.bindAsync(`127.0.0.1:${port}`, ServerCredentials.createInsecure(), (error, bound) =>
-        error ? reject(error) : resolve(bound),
+      receiver.#server.bindAsync(
+        `127.0.0.1:${port}`,
+        ServerCredentials.createInsecure(),
+        (error, bound) => (error ? reject(error) : resolve(bound)),
       );
     });
     return receiver;

@@ -1,7 +1,11 @@
-/** Encodes and decodes messages with protobufjs: a test that read the wire with the codecs of the product would share their mistakes. */
+/**
+ * Encodes and decodes messages with protobufjs: a test that read the wire with the codecs of the
+ * product would share their mistakes.
+ */
 import protobuf from 'protobufjs';
 
-export type FieldValue = Uint8Array | string | boolean | number | bigint | Fields | readonly FieldValue[];
+export type FieldValue =
+  Uint8Array | string | boolean | number | bigint | Fields | readonly FieldValue[];
 export interface Fields {
   readonly [name: string]: FieldValue | undefined;
 }
@@ -19,7 +23,9 @@ const isLong = ({ type }: protobuf.Field): boolean => type.endsWith('64');
 
 function sentValue(field: protobuf.Field, value: FieldValue): unknown {
   if (Array.isArray(value)) return value.map((one: FieldValue) => sentValue(field, one));
-  if (field.resolvedType instanceof protobuf.Type) return sentFields(field.resolvedType, value as Fields);
+  if (field.resolvedType instanceof protobuf.Type) {
+    return sentFields(field.resolvedType, value as Fields);
+  }
   if (field.type === 'bytes') return Buffer.from(value as string | Uint8Array);
   if (typeof value !== 'bigint') return value;
   return isLong(field)
@@ -44,7 +50,9 @@ export function encode(type: MessageType, fields: Fields): Buffer {
 
 function receivedValue(field: protobuf.Field, value: unknown): DecodedValue {
   if (Array.isArray(value)) return value.map((one) => receivedValue(field, one));
-  if (field.resolvedType instanceof protobuf.Type) return receivedFields(field.resolvedType, value as object);
+  if (field.resolvedType instanceof protobuf.Type) {
+    return receivedFields(field.resolvedType, value as object);
+  }
   if (!isLong(field)) return typeof value === 'number' ? BigInt(value) : (value as DecodedValue);
   const { low, high } = value as { readonly low: number; readonly high: number };
   const bits = (BigInt(high) << 32n) | BigInt(low >>> 0);
@@ -53,7 +61,10 @@ function receivedValue(field: protobuf.Field, value: unknown): DecodedValue {
 
 function receivedFields(type: MessageType, message: object): Decoded {
   return Object.fromEntries(
-    Object.entries(message).map(([name, value]) => [name, receivedValue(type.fields[name] as protobuf.Field, value)]),
+    Object.entries(message).map(([name, value]) => [
+      name,
+      receivedValue(type.fields[name] as protobuf.Field, value),
+    ]),
   );
 }
 

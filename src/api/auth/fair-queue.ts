@@ -114,10 +114,17 @@ export class FairQueue {
     remove(this.#rotation, path);
   }
 
-  /** Puts the connection into the groups of its next job. It keeps its place if they stay the same. */
+  /**
+   * Puts the connection into the groups of its next job. It keeps its place if they stay the same.
+   */
   #place(connection: Connection, next: Job): void {
     const { address, path: before } = connection;
-    const path = [withoutPort(address), this.#failed.has(address) ? 'failed' : 'other', next.group, address];
+    const path = [
+      withoutPort(address),
+      this.#failed.has(address) ? 'failed' : 'other',
+      next.group,
+      address,
+    ];
     if (path.every((key, level) => key === before[level])) return;
     connection.path = path;
     this.#connections.set(address, connection);
@@ -131,8 +138,13 @@ function firstIn(rotation: Rotation): Connection | undefined {
   return first instanceof Map ? firstIn(first) : first;
 }
 
-function insert(rotation: Rotation, [key = '', ...rest]: readonly string[], connection: Connection): void {
-  const child = rotation.get(key) ?? (rest.length === 0 ? connection : new Map<string, Connection>());
+function insert(
+  rotation: Rotation,
+  [key = '', ...rest]: readonly string[],
+  connection: Connection,
+): void {
+  const child =
+    rotation.get(key) ?? (rest.length === 0 ? connection : new Map<string, Connection>());
   rotation.set(key, child);
   if (child instanceof Map) insert(child, rest, connection);
 }

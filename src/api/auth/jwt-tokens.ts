@@ -17,7 +17,10 @@ export interface JwtTokenOptions {
   readonly signing: KeyObject | null;
   readonly verifying: KeyObject;
   readonly ttlMs: number;
-  /** Milliseconds since 1970. Tokens expire by the wall clock, because all members have to agree on it. */
+  /**
+   * Milliseconds since 1970. Tokens expire by the wall clock, because all members have to agree on
+   * it.
+   */
   readonly now?: () => number;
 }
 
@@ -31,13 +34,17 @@ interface Known {
 }
 
 /**
- * etcd's JSON Web Tokens. They contain the user, the auth revision at which the password was verified, and the expiry. Every member with
- * the key can verify them. They cannot be revoked, but after a change of users or roles they no longer give access to keys
+ * etcd's JSON Web Tokens. They contain the user, the auth revision at which the password was
+ * verified, and the expiry. Every member with the key can verify them. They cannot be revoked, but
+ * after a change of users or roles they no longer give access to keys
  * (kv/auth/caller-permissions.ts).
  */
 export class JwtTokens implements TokenScheme {
   readonly #known = new LRUCache<string, Known>({ max: MAX_KNOWN });
-  /** One signature is verified and one is made at a time, in the thread pool that the disk also needs. */
+  /**
+   * One signature is verified and one is made at a time, in the thread pool that the disk also
+   * needs.
+   */
   readonly #verifying = new FairQueue();
   /** Apart from the other queue, which must not wait for a leader. */
   readonly #signing = new FairQueue();
@@ -71,7 +78,10 @@ export class JwtTokens implements TokenScheme {
     if (!view.isEnabled) throw authNotEnabled();
     if (view.revision !== revision) throw oldAuthRevision(revision, view.revision);
     if (signing === null) {
-      throw new KvError('KV_AUTH_VERIFY_ONLY', 'this member has no private key to sign tokens with');
+      throw new KvError(
+        'KV_AUTH_VERIFY_ONLY',
+        'this member has no private key to sign tokens with',
+      );
     }
     const token = await new SignJWT({ username: user, revision })
       .setProtectedHeader({ alg: signMethod, typ: 'JWT' })
@@ -105,7 +115,10 @@ export class JwtTokens implements TokenScheme {
     const { signMethod, verifying } = this.options;
     try {
       const currentDate = new Date(this.#now());
-      const { payload } = await jwtVerify(token, verifying, { algorithms: [signMethod], currentDate });
+      const { payload } = await jwtVerify(token, verifying, {
+        algorithms: [signMethod],
+        currentDate,
+      });
       const { username, revision, exp } = payload;
       if (typeof username !== 'string') return this.#reject('no username');
       if (typeof revision !== 'number' || revision < 0) return this.#reject('no revision');

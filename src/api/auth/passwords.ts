@@ -26,7 +26,10 @@ const HASH = /^\$2[a-z]?\$(\d\d)\$([./A-Za-z0-9]{53})/;
 
 /** bcrypt ignores what is longer. */
 const MAX_PASSWORD_BYTES = 72;
-const TOO_LONG: CallStatus = { code: Status.UNKNOWN, message: 'bcrypt: password length exceeds 72 bytes' };
+const TOO_LONG: CallStatus = {
+  code: Status.UNKNOWN,
+  message: 'bcrypt: password length exceeds 72 bytes',
+};
 
 /** Passwords that are remembered as right. */
 const MAX_VERIFIED = 1_000;
@@ -52,7 +55,10 @@ export class Passwords {
   readonly counts = { failed: 0 };
   readonly #queue = new FairQueue();
   readonly #reads: SharedReads;
-  /** Started with the first password. It takes about 0.1 s for each, which would block the event loop. */
+  /**
+   * Started with the first password. It takes about 0.1 s for each, which would block the event
+   * loop.
+   */
   #thread: Worker | null = null;
   /**
    * Digests of right passwords with their hashes. Without them it would take minutes until
@@ -102,7 +108,9 @@ export class Passwords {
     });
   }
 
-  /** Connections that ask for the same user share a turn, so guesses for one hardly delay others. */
+  /**
+   * Connections that ask for the same user share a turn, so guesses for one hardly delay others.
+   */
   #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
     return this.#queue.run(call, work, shortText(name));
   }
@@ -113,7 +121,8 @@ export class Passwords {
     const cost = Number(digits);
     if (cost < MIN_COST || cost > MAX_COST) return this.#unknownHash;
     if (cost <= Math.max(this.cost, MAX_FOREIGN_COST)) return `$2a$${digits}$${rest}`;
-    const reason = `its hash has the cost ${cost}; set a new password, or use --bcrypt-cost=${cost}`;
+    const reason =
+      `its hash has the cost ${cost}; set a new password, ` + `or use --bcrypt-cost=${cost}`;
     this.logger.warn({ user: shortText(name), reason }, 'cannot verify the password of a user');
     return this.#unknownHash;
   }
@@ -129,7 +138,10 @@ export class Passwords {
     return isRight;
   }
 
-  async #bcrypt<T>(method: 'hashSync' | 'compareSync', ...values: readonly (string | number)[]): Promise<T> {
+  async #bcrypt<T>(
+    method: 'hashSync' | 'compareSync',
+    ...values: readonly (string | number)[]
+  ): Promise<T> {
     const thread = (this.#thread ??= this.#start());
     // An idle thread does not keep the process alive.
     thread.ref();
@@ -144,10 +156,15 @@ export class Passwords {
   }
 }
 
-/** Text, because the thread must start from the sources, from the compiled files and from any bundle. */
+/**
+ * Text, because the thread must start from the sources, from the compiled files and from any
+ * bundle.
+ */
 const PROGRAM = `
 ${BCRYPT_SOURCE}
 const { parentPort } = require('node:worker_threads');
 const bcrypt = module.exports;
-parentPort.on('message', ([method, ...values]) => parentPort.postMessage(bcrypt[method](...values)));
+parentPort.on('message', ([method, ...values]) => {
+  parentPort.postMessage(bcrypt[method](...values));
+});
 `;

@@ -23,8 +23,14 @@ export interface Issued {
 
 /** The kind of token (`--auth-token`) by which calls are authenticated. */
 export interface TokenScheme {
-  /** Issues a token. Rejects with KV_AUTH_OLD_REVISION if users or roles have changed since the password was verified. */
-  issue(authenticated: Authenticated, call: WaitingCall & Pick<CallContext, 'remainingMs'>): Promise<Issued>;
+  /**
+   * Issues a token. Rejects with KV_AUTH_OLD_REVISION if users or roles have changed since the
+   * password was verified.
+   */
+  issue(
+    authenticated: Authenticated,
+    call: WaitingCall & Pick<CallContext, 'remainingMs'>,
+  ): Promise<Issued>;
   /**
    * Returns the user of a token; null: the token is not valid. A promise only if it has to wait,
    * since every call comes through here. It rejects if the call is cancelled.
@@ -32,7 +38,10 @@ export interface TokenScheme {
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null>;
 }
 
-/** etcd's simple tokens: random texts that every member receives in the log. The log holds only a digest of them. */
+/**
+ * etcd's simple tokens: random texts that every member receives in the log. The log holds only a
+ * digest of them.
+ */
 export class SimpleTokens implements TokenScheme {
   readonly #unknown = new FairQueue();
   readonly #reads: SharedReads;
@@ -41,7 +50,10 @@ export class SimpleTokens implements TokenScheme {
     this.#reads = new SharedReads(member);
   }
 
-  async issue({ user, revision }: Authenticated, { remainingMs }: Pick<CallContext, 'remainingMs'>): Promise<Issued> {
+  async issue(
+    { user, revision }: Authenticated,
+    { remainingMs }: Pick<CallContext, 'remainingMs'>,
+  ): Promise<Issued> {
     const token = randomBytes(18).toString('base64url');
     const entry = Authenticate.encode({ name: user, digest: digestOf(token), revision });
     const command = encodeAuthCommand(AuthOperation.authenticate, entry);

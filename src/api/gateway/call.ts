@@ -1,8 +1,13 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
 import type { CallMeter } from '../../http2/call-meters.js';
-import { type CallStatus, Status, TOO_MANY_REQUESTS, type UnaryContext } from '../../http2/handlers.js';
+import {
+  type CallStatus,
+  Status,
+  TOO_MANY_REQUESTS,
+  type UnaryContext,
+} from '../../http2/handlers.js';
 import type { FlowControl } from '../../member/api.js';
-import { SMALL_RESPONSE_BYTES, type Share } from '../../net/account.js';
+import { type Share, SMALL_RESPONSE_BYTES } from '../../net/account.js';
 import { SERVER_STOPPED } from '../errors.js';
 import { connectionOf, type HttpConnection, sendJson } from '../http/http-server.js';
 import { ResponseWriter } from './response-writer.js';
@@ -50,7 +55,9 @@ export class GatewayCall implements UnaryContext, FlowControl {
 
   metadata(key: string): string | undefined {
     const { headers } = this.request;
-    const found = headers[`${METADATA_PREFIX}${key}`] ?? (key === 'authorization' ? headers.authorization : undefined);
+    const found =
+      headers[`${METADATA_PREFIX}${key}`] ??
+      (key === 'authorization' ? headers.authorization : undefined);
     return Array.isArray(found) ? found[0] : found;
   }
 
@@ -148,12 +155,19 @@ export class GatewayCall implements UnaryContext, FlowControl {
   fail(status: CallStatus): void {
     if (!this.setOver(status.code)) return;
     // The client may still be sending the body.
-    if (!this.request.complete && !this.response.headersSent) this.response.setHeader('connection', 'close');
-    this.writer.afterMessages(() => sendFailure(this.response, status, this.meter.kind !== 'unary'));
+    if (!this.request.complete && !this.response.headersSent) {
+      this.response.setHeader('connection', 'close');
+    }
+    this.writer.afterMessages(() =>
+      sendFailure(this.response, status, this.meter.kind !== 'unary'),
+    );
     this.#onCancel?.();
   }
 
-  /** Called when the server stops. A call with a cancel listener waits for an event, so it may never end by itself. */
+  /**
+   * Called when the server stops. A call with a cancel listener waits for an event, so it may never
+   * end by itself.
+   */
   drain(): void {
     if (this.#onCancel) this.fail(SERVER_STOPPED);
   }
@@ -181,12 +195,20 @@ const HTTP_STATUSES: Readonly<Record<Status, number>> = {
 };
 
 /** Ends the response with the error, which for a stream is its last line. */
-export function sendFailure(response: ServerResponse, { code, message }: CallStatus, isStream = false): void {
+export function sendFailure(
+  response: ServerResponse,
+  { code, message }: CallStatus,
+  isStream = false,
+): void {
   const httpCode = HTTP_STATUSES[code];
   if (isStream || response.headersSent) {
     if (!response.headersSent) response.writeHead(httpCode, { 'content-type': 'application/json' });
     // Clients made for etcd before 3.6 read `grpc_code` and `http_code`.
-    const older = { grpc_code: code, http_code: httpCode, http_status: STATUS_CODES[httpCode] ?? '' };
+    const older = {
+      grpc_code: code,
+      http_code: httpCode,
+      http_status: STATUS_CODES[httpCode] ?? '',
+    };
     response.end(`${JSON.stringify({ error: { code, message, ...older } })}\n`);
     return;
   }

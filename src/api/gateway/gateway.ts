@@ -35,12 +35,21 @@ const ROUTES: ReadonlyMap<string, Method> = new Map(
   [...METHODS.values()].flatMap((method) => method.http.map((path) => [path, method] as const)),
 );
 
-const HEADERS = { 'content-type': 'application/json', 'grpc-metadata-content-type': 'application/grpc' };
+const HEADERS = {
+  'content-type': 'application/json',
+  'grpc-metadata-content-type': 'application/grpc',
+};
 
-/** How much larger than the encoded message its JSON may be: base64 adds a third, names and escape sequences the rest. */
+/**
+ * How much larger than the encoded message its JSON may be: base64 adds a third, names and escape
+ * sequences the rest.
+ */
 const JSON_FACTOR = 2;
 const JSON_OVERHEAD_BYTES = 64 * 1024;
-/** The limit for one object in the body of a stream. It is parsed again with each part of the body that arrives. */
+/**
+ * The limit for one object in the body of a stream. It is parsed again with each part of the body
+ * that arrives.
+ */
 const MAX_OBJECT_BYTES = 16 * 1024;
 const BETWEEN_OBJECTS = /(?<=\})\s*(?=\{)/;
 
@@ -124,7 +133,11 @@ export class Gateway {
   }
 
   /** Reads a body with one message. An empty body is a message without fields. */
-  async #receiveMessage(method: Method, call: GatewayCall, onMessage: (message: Buffer) => void): Promise<void> {
+  async #receiveMessage(
+    method: Method,
+    call: GatewayCall,
+    onMessage: (message: Buffer) => void,
+  ): Promise<void> {
     const maxBytes = JSON_FACTOR * this.#limit.bytes + JSON_OVERHEAD_BYTES;
     const announcedBytes = Number(call.request.headers['content-length'] ?? maxBytes);
     const body = new GrowingBuffer();
@@ -148,8 +161,15 @@ export class Gateway {
     await call.share.account.turns.finish(pass());
   }
 
-  /** Reads a body with any number of messages. It need not end: each message is passed on as soon as it is complete. */
-  async #receiveObjects(method: Method, call: GatewayCall, listener: StreamListener): Promise<void> {
+  /**
+   * Reads a body with any number of messages. It need not end: each message is passed on as soon as
+   * it is complete.
+   */
+  async #receiveObjects(
+    method: Method,
+    call: GatewayCall,
+    listener: StreamListener,
+  ): Promise<void> {
     let rest = '';
     const pass = (text: string): void => {
       const message = this.#encode(method, parseJson(Buffer.from(text, 'latin1')), call);

@@ -1,5 +1,6 @@
 /*
- * proto3's JSON mapping, as in etcd's gateway: bytes in base64, 64-bit integers as strings, enums by name, no zero values.
+ * proto3's JSON mapping, as in etcd's gateway: bytes in base64, 64-bit integers as strings, enums
+ * by name, no zero values.
  */
 
 import { Status } from '../../http2/handlers.js';
@@ -15,7 +16,10 @@ export class JsonError extends StatusError {
   }
 }
 
-/** The limit for the values in one text. More would block the event loop for long. An operation of a transaction has about five. */
+/**
+ * The limit for the values in one text. More would block the event loop for long. An operation of a
+ * transaction has about five.
+ */
 const MAX_VALUES = 50_000;
 /** Before each value, except the first one, stands one of these characters. */
 const SEPARATORS = Buffer.from(',[{');
@@ -28,13 +32,17 @@ const EXACT_DIGITS = 15;
 
 /** Parses JSON. Long numbers become strings, because they would be rounded. @throws JsonError */
 export function parseJson(json: Buffer): unknown {
-  if (hasTooManyValues(json)) throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
+  if (hasTooManyValues(json)) {
+    throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
+  }
   const text = json.toString();
   try {
     const value: unknown = JSON.parse(text);
     if (!/\d{16}/.test(text)) return value;
     const isLong = (token: string) => token.length > EXACT_DIGITS && !token.startsWith('"');
-    return JSON.parse(text.replace(STRING_OR_NUMBER, (token) => (isLong(token) ? `"${token}"` : token)));
+    return JSON.parse(
+      text.replace(STRING_OR_NUMBER, (token) => (isLong(token) ? `"${token}"` : token)),
+    );
   } catch (thrown) {
     throw new JsonError(thrown instanceof Error ? thrown.message : String(thrown));
   }
@@ -51,8 +59,9 @@ function hasTooManyValues(json: Buffer): boolean {
 }
 
 /**
- * Encodes the message that `json` represents. Integers may be strings, and enums may be names or numbers. Fields may have their name in the
- * proto file or its lowerCamelCase form. Unknown fields and unknown names of enum values are ignored.
+ * Encodes the message that `json` represents. Integers may be strings, and enums may be names or
+ * numbers. Fields may have their name in the proto file or its lowerCamelCase form. Unknown fields
+ * and unknown names of enum values are ignored.
  *
  * @throws JsonError
  */
@@ -62,9 +71,16 @@ export function encodeJson(type: MessageType<unknown>, json: unknown): Buffer {
   return writer.finish();
 }
 
-function writeMessage(writer: WireWriter, type: MessageType<unknown>, json: unknown, depth: number): void {
+function writeMessage(
+  writer: WireWriter,
+  type: MessageType<unknown>,
+  json: unknown,
+  depth: number,
+): void {
   if (depth > MAX_DEPTH) throw new JsonError(`messages are nested deeper than ${MAX_DEPTH} levels`);
-  if (typeof json !== 'object' || json === null || Array.isArray(json)) throw invalid(type.name, json);
+  if (typeof json !== 'object' || json === null || Array.isArray(json)) {
+    throw invalid(type.name, json);
+  }
   const given = json as Readonly<Record<string, unknown>>;
   const oneofs = new Set<string>();
   for (const field of type.fields()) {
@@ -75,7 +91,9 @@ function writeMessage(writer: WireWriter, type: MessageType<unknown>, json: unkn
     }
     if (field.oneof !== undefined) oneofs.add(field.oneof);
     if (field.isRepeated && !Array.isArray(value)) throw invalid(field.name, value);
-    for (const one of field.isRepeated ? (value as readonly unknown[]) : [value]) writeValue(writer, field, one, depth);
+    for (const one of field.isRepeated ? (value as readonly unknown[]) : [value]) {
+      writeValue(writer, field, one, depth);
+    }
   }
 }
 
@@ -84,7 +102,8 @@ function writeValue(writer: WireWriter, field: Field, json: unknown, depth: numb
   // A zero value has a meaning there.
   const isPresent = field.isRepeated === true || field.oneof !== undefined;
   if (message) {
-    const write = (inner: WireWriter, value: unknown): void => writeMessage(inner, message, value, depth + 1);
+    const write = (inner: WireWriter, value: unknown): void =>
+      writeMessage(inner, message, value, depth + 1);
     writer.message(number, { write }, json);
   } else if (kind === 'bool') {
     if (typeof json !== 'boolean') throw invalid(field.name, json);
@@ -102,7 +121,9 @@ function base64In({ name }: Field, text: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
   // Node.js ignores invalid characters.
   const letters = text.replace(/[\s=]/g, '').length;
-  if (letters % 4 === 1 || bytes.length !== Math.floor((letters * 3) / 4)) throw invalid(name, text);
+  if (letters % 4 === 1 || bytes.length !== Math.floor((letters * 3) / 4)) {
+    throw invalid(name, text);
+  }
   return bytes;
 }
 
@@ -116,7 +137,9 @@ function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | und
   }
   const integer = isInteger ? BigInt(text) : null;
   const bits = kind === 'int64' || kind === 'uint64' ? 64 : 32;
-  const wrapped = integer && (kind.startsWith('u') ? BigInt.asUintN(bits, integer) : BigInt.asIntN(bits, integer));
+  const wrapped =
+    integer &&
+    (kind.startsWith('u') ? BigInt.asUintN(bits, integer) : BigInt.asIntN(bits, integer));
   if (integer === null || integer !== wrapped) throw invalid(name, json);
   return integer;
 }
@@ -124,7 +147,9 @@ function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | und
 /** The value is shortened, since it can be large or deeply nested. */
 function invalid(name: string, json: unknown): JsonError {
   let values = 0;
-  const shortened = JSON.stringify(json, (_key, value: unknown) => (values++ < MAX_DEPTH ? value : undefined));
+  const shortened = JSON.stringify(json, (_key, value: unknown) =>
+    values++ < MAX_DEPTH ? value : undefined,
+  );
   return new JsonError(`invalid value for ${name}: ${shortened.slice(0, 100)}`);
 }
 
@@ -132,8 +157,8 @@ function invalid(name: string, json: unknown): JsonError {
 export const PIECE_BYTES = 64 * 1024;
 
 /**
- * Converts an encoded message to JSON. The text of a large message comes in pieces, so that it neither blocks the event loop nor is in
- * memory as a whole.
+ * Converts an encoded message to JSON. The text of a large message comes in pieces, so that it
+ * neither blocks the event loop nor is in memory as a whole.
  *
  * @throws MalformedMessageError
  */
@@ -149,7 +174,9 @@ export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generato
   while (!reader.atEnd()) {
     const start = reader.position;
     const tag = reader.tag(type.name);
-    const field = type.fields().find(({ number, message }) => message && tag === tagOf(number, DELIMITED));
+    const field = type
+      .fields()
+      .find(({ number, message }) => message && tag === tagOf(number, DELIMITED));
     if (!field?.message) {
       reader.skip(tag);
       others.push(bytes.subarray(start, reader.position));
@@ -171,18 +198,26 @@ function fieldsOf(type: MessageType<unknown>, message: unknown): Record<string, 
   const json: Record<string, unknown> = {};
   for (const field of type.fields()) {
     const { name, property, oneof, isRepeated } = field;
-    const chosen = oneof === undefined ? null : (values[oneof] as { case: string; value: unknown } | undefined);
-    const value = chosen === null ? values[property] : chosen?.case === property ? chosen.value : undefined;
+    const chosen =
+      oneof === undefined ? null : (values[oneof] as { case: string; value: unknown } | undefined);
+    const value =
+      chosen === null ? values[property] : chosen?.case === property ? chosen.value : undefined;
     const isZero = !value || (value as { readonly length?: number }).length === 0;
     if (isZero) continue;
-    json[name] = isRepeated ? (value as readonly unknown[]).map((one) => valueOf(field, one)) : valueOf(field, value);
+    json[name] = isRepeated
+      ? (value as readonly unknown[]).map((one) => valueOf(field, one))
+      : valueOf(field, value);
   }
   return json;
 }
 
 function valueOf({ kind, isKey, message, enumType }: Field, value: unknown): unknown {
   if (message) return fieldsOf(message, value);
-  if (enumType) return Object.keys(enumType.values).find((name) => enumType.values[name] === value) ?? value;
-  if (kind === 'bytes') return (isKey ? bytesOf(value as string) : (value as Buffer)).toString('base64');
+  if (enumType) {
+    return Object.keys(enumType.values).find((name) => enumType.values[name] === value) ?? value;
+  }
+  if (kind === 'bytes') {
+    return (isKey ? bytesOf(value as string) : (value as Buffer)).toString('base64');
+  }
   return kind === 'int64' || kind === 'uint64' ? String(value) : value;
 }

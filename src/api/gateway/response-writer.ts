@@ -71,7 +71,11 @@ export class ResponseWriter {
   #writePiece(): void {
     let piece = '';
     let completedBytes = 0;
-    for (let first = this.#queue.first; first && piece.length < PIECE_BYTES; first = this.#queue.first) {
+    for (
+      let first = this.#queue.first;
+      first && piece.length < PIECE_BYTES;
+      first = this.#queue.first
+    ) {
       const next = first.text.next();
       if (next.done) completedBytes += (this.#queue.shift() as QueuedMessage).bytes;
       else piece += next.value;

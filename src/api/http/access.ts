@@ -3,11 +3,17 @@ import { isIP } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { sendText } from './http-server.js';
 
-/** Which HTTP requests are accepted. The restrictions are for web pages that a user of this network visits. */
+/**
+ * Which HTTP requests are accepted. The restrictions are for web pages that a user of this network
+ * visits.
+ */
 export interface HttpAccess {
   /** Other origins whose pages may send requests (`--cors`); `*` permits all. */
   readonly origins: ReadonlySet<string>;
-  /** Accepted host names of all requests (`--host-whitelist`); `*` accepts any. Null: any, except from browsers. */
+  /**
+   * Accepted host names of all requests (`--host-whitelist`); `*` accepts any. Null: any, except
+   * from browsers.
+   */
   readonly hosts: ReadonlySet<string> | null;
   /** The hosts in the URLs of this member, which are always accepted. */
   readonly ownHosts: ReadonlySet<string>;
@@ -16,12 +22,17 @@ export interface HttpAccess {
 export const DEFAULT_ACCESS: HttpAccess = { origins: new Set(), hosts: null, ownHosts: new Set() };
 
 /**
- * Rejects requests that a page of another site may have sent, and answers CORS preflights. gRPC calls need no such check: browsers send
- * their content type to another origin only after a preflight. See docs/decisions/0010-reject-requests-of-other-sites.md.
+ * Rejects requests that a page of another site may have sent, and answers CORS preflights. gRPC
+ * calls need no such check: browsers send their content type to another origin only after a
+ * preflight. See docs/decisions/0010-reject-requests-of-other-sites.md.
  *
  * @returns false when the request was answered
  */
-export function admit(access: HttpAccess, request: IncomingMessage, response: ServerResponse): boolean {
+export function admit(
+  access: HttpAccess,
+  request: IncomingMessage,
+  response: ServerResponse,
+): boolean {
   const { origins } = access;
   const { origin } = request.headers;
   const isListed = origins.has('*') || (origin !== undefined && origins.has(origin));
@@ -42,8 +53,9 @@ export function admit(access: HttpAccess, request: IncomingMessage, response: Se
 }
 
 /**
- * Protects against DNS rebinding: a page gives its own host name the address of this member, so that the browser takes the member for the
- * server of the page. With TLS this is impossible, because the certificate of the member does not contain that name.
+ * Protects against DNS rebinding: a page gives its own host name the address of this member, so
+ * that the browser takes the member for the server of the page. With TLS this is impossible,
+ * because the certificate of the member does not contain that name.
  */
 function isHostAccepted(
   { hosts, ownHosts }: HttpAccess,
@@ -52,29 +64,40 @@ function isHostAccepted(
   isListed: boolean,
 ): boolean {
   if ((request.socket as Partial<TLSSocket>).encrypted === true) return true;
-  if (hosts === null ? isListed || !isFromBrowser(request) : hosts.has('*') || hosts.has(host)) return true;
+  if (hosts === null ? isListed || !isFromBrowser(request) : hosts.has('*') || hosts.has(host)) {
+    return true;
+  }
   return isIP(host) !== 0 || /^(?:.+\.)?localhost$/.test(host) || ownHosts.has(host);
 }
 
 /**
- * Whether a browser may have sent the request. To a name that was rebound, browsers send neither `Sec-Fetch-*`, nor `Origin` with GET. But
- * they always send `Accept-Language`. So does the fetch function of Node.js, with `Sec-Fetch-Mode` alone, which no browser does.
+ * Whether a browser may have sent the request. To a name that was rebound, browsers send neither
+ * `Sec-Fetch-*`, nor `Origin` with GET. But they always send `Accept-Language`. So does the fetch
+ * function of Node.js, with `Sec-Fetch-Mode` alone, which no browser does.
  */
 function isFromBrowser({ method, headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
   const isRead = method === 'GET' || method === 'HEAD';
-  return isRead && headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined;
+  return (
+    isRead && headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined
+  );
 }
 
 function isFromOtherOrigin(request: IncomingMessage): boolean {
   const { origin, 'sec-fetch-site': site } = request.headers;
-  if (site !== undefined) return site !== 'same-origin' && site !== 'none' && !isNavigation(request);
+  if (site !== undefined) {
+    return site !== 'same-origin' && site !== 'none' && !isNavigation(request);
+  }
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== authorityOf(request);
 }
 
 /** The user has followed a link. The page with the link cannot read the response. */
 function isNavigation({ method, headers }: IncomingMessage): boolean {
-  return method === 'GET' && headers['sec-fetch-mode'] === 'navigate' && headers['sec-fetch-dest'] === 'document';
+  return (
+    method === 'GET' &&
+    headers['sec-fetch-mode'] === 'navigate' &&
+    headers['sec-fetch-dest'] === 'document'
+  );
 }
 
 function allowOrigin(response: ServerResponse, origin: string): void {
@@ -98,8 +121,10 @@ function nameOf(authority: string): string {
 function unknownHost(host: string): string {
   const name = JSON.stringify(host);
   return (
-    `raftkv does not accept requests for the host name ${name}: a web page could have sent it there (DNS rebinding).\n` +
-    `Use an address or an advertised name of this member, or allow the name with --host-whitelist ${name}.\n`
+    `raftkv does not accept requests for the host name ${name}: ` +
+    'a web page could have sent it there (DNS rebinding).\n' +
+    'Use an address or an advertised name of this member, ' +
+    `or allow the name with --host-whitelist ${name}.\n`
   );
 }
 

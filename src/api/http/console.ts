@@ -14,10 +14,14 @@ const FILES: ReadonlyMap<string, string> = new Map([
   ['icon.svg', 'image/svg+xml'],
 ]);
 
-/** The page loads nothing from other hosts, runs no inline scripts, and other pages cannot show it in a frame. */
+/**
+ * The page loads nothing from other hosts, runs no inline scripts, and other pages cannot show it
+ * in a frame.
+ */
 const HEADERS = {
   'content-security-policy':
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+    "connect-src 'self'; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
   'referrer-policy': 'no-referrer',
   'x-content-type-options': 'nosniff',
@@ -33,7 +37,11 @@ interface ServedFile {
 }
 
 /** Answers a request. Returns false if the path does not belong to the console. */
-export type ConsolePages = (path: string, request: IncomingMessage, response: ServerResponse) => boolean;
+export type ConsolePages = (
+  path: string,
+  request: IncomingMessage,
+  response: ServerResponse,
+) => boolean;
 
 /**
  * Serves the web console below /console. Files are read when they are requested for the first time.
@@ -54,7 +62,11 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
     const served = FILES.has(name) ? name : 'index.html';
     const file = files.get(served) ?? read(served, access);
     if (file === null) {
-      sendText(response, 404, 'The files of the console are missing. A bundled application does not contain them.\n');
+      sendText(
+        response,
+        404,
+        'The files of the console are missing. A bundled application does not contain them.\n',
+      );
       return true;
     }
     files.set(served, file);
@@ -78,15 +90,23 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
   };
 }
 
-/** Makes the addresses in the page relative, because a proxy may serve the member below any path. */
+/**
+ * Makes the addresses in the page relative, because a proxy may serve the member below any path.
+ */
 function relativeTo(path: string, page: string): string {
   return page.replaceAll(`"${PATH}/`, `"${'../'.repeat(path.split('/').length - 2)}.${PATH}/`);
 }
 
 function read(name: string, access: string): ServedFile | null {
   try {
-    const text = readPackageFile(`dist/console/${name}`).toString().replace('content="on"', `content="${access}"`);
-    return { text, gzipped: gzipSync(text), etag: `W/"${createHash('sha256').update(text).digest('base64url')}"` };
+    const text = readPackageFile(`dist/console/${name}`)
+      .toString()
+      .replace('content="on"', `content="${access}"`);
+    return {
+      text,
+      gzipped: gzipSync(text),
+      etag: `W/"${createHash('sha256').update(text).digest('base64url')}"`,
+    };
   } catch {
     return null;
   }

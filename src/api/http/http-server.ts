@@ -1,9 +1,18 @@
-import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from 'node:http';
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http';
 import type { Socket } from 'node:net';
 import { addressOf } from '../../http2/peer-address.js';
 import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
 
-/** A connection whose request makes no progress for this time is closed. Idle connections have no limit, as in etcd. */
+/**
+ * A connection whose request makes no progress for this time is closed. Idle connections have no
+ * limit, as in etcd.
+ */
 const STALL_MS = 60_000;
 
 /** Browsers send the cookies of all programs on this machine to localhost. */
@@ -58,7 +67,8 @@ export class HttpServer {
     // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
     this.#server = createServer(limits, (request, response) => this.#onRequest(request, response));
-    // Node enforces the timeout for headers only after this event. The server itself does not listen.
+    // Node enforces the timeout for headers only after this event. The server itself does not
+    // listen.
     this.#server.emit('listening');
   }
 
@@ -79,7 +89,10 @@ export class HttpServer {
     });
   }
 
-  /** Closes the oldest connection without a request, or else without credentials. False: there is none. */
+  /**
+   * Closes the oldest connection without a request, or else without credentials. False: there is
+   * none.
+   */
   closeIdle(): boolean {
     const [idle] = this.#idle;
     const isAnonymous = (socket: Socket): boolean =>
@@ -93,7 +106,8 @@ export class HttpServer {
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    // Node does not report when a client that has sent several requests at once disconnects, so their calls would never end.
+    // Node does not report when a client that has sent several requests at once disconnects, so
+    // their calls would never end.
     if (this.#busy.has(socket)) {
       socket.destroy();
       return;
@@ -145,8 +159,16 @@ export function sendText(response: ServerResponse, status: number, text: string)
   response.end(text);
 }
 
-export function sendContent(response: ServerResponse, status: number, contentType: string, text: string): void {
-  response.writeHead(status, { 'content-type': contentType, 'content-length': Buffer.byteLength(text) });
+export function sendContent(
+  response: ServerResponse,
+  status: number,
+  contentType: string,
+  text: string,
+): void {
+  response.writeHead(status, {
+    'content-type': contentType,
+    'content-length': Buffer.byteLength(text),
+  });
   response.end(text);
 }
 

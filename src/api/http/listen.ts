@@ -25,7 +25,8 @@ export interface HttpListenerOptions {
   readonly logger: Logger;
 }
 
-export interface ClientListenerOptions extends HttpListenerOptions, Omit<GrpcServerOptions, 'statusOf' | 'logger'> {
+export interface ClientListenerOptions
+  extends HttpListenerOptions, Omit<GrpcServerOptions, 'statusOf' | 'logger'> {
   /** gRPC connections wait until it resolves. */
   readonly serving?: Promise<void>;
   /** Called when the listener closes. Has to end HTTP requests that wait for an event. */
@@ -37,13 +38,17 @@ export interface OpenListener {
   /** The URLs with the ports that were bound. */
   readonly addresses: readonly string[];
   /**
-   * Accepts no more connections and calls, and ends streams so that their clients connect to another member. Calls in progress have
-   * `graceMs` milliseconds to end. May be called twice.
+   * Accepts no more connections and calls, and ends streams so that their clients connect to
+   * another member. Calls in progress have `graceMs` milliseconds to end. May be called twice.
    */
   close(graceMs: number): Promise<void>;
 }
 
-/** Listens for HTTP without gRPC (`--listen-metrics-urls`, `--listen-client-http-urls`). @throws ListenError */
+/**
+ * Listens for HTTP without gRPC (`--listen-metrics-urls`, `--listen-client-http-urls`).
+ *
+ * @throws ListenError
+ */
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
   const { listenUrls, tls, connections, logger, account = new Account({ logger }) } = options;
   const http = new HttpServer(options.http, account);
@@ -51,17 +56,33 @@ export async function listenForHttp(options: HttpListenerOptions): Promise<OpenL
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
     : null;
-  return withDrain(await openListeners(listenUrls, accept, acceptor, connections), () => http.drain(), logger);
+  return withDrain(
+    await openListeners(listenUrls, accept, acceptor, connections),
+    () => http.drain(),
+    logger,
+  );
 }
 
 /**
- * Listens for gRPC and HTTP clients on the same ports. The first bytes of a connection show its protocol, with TLS the result of ALPN. A
- * client that can speak both versions of HTTP gets 1.1, since gRPC clients offer only HTTP/2.
+ * Listens for gRPC and HTTP clients on the same ports. The first bytes of a connection show its
+ * protocol, with TLS the result of ALPN. A client that can speak both versions of HTTP gets 1.1,
+ * since gRPC clients offer only HTTP/2.
  * @throws ListenError
  */
 export async function listenForClients(options: ClientListenerOptions): Promise<OpenListener> {
-  const { listenUrls, tls, connections, logger, serving, account = new Account({ logger }) } = options;
-  const server = new GrpcServer({ ...options, account, statusOf: (error) => statusOf(error, logger) });
+  const {
+    listenUrls,
+    tls,
+    connections,
+    logger,
+    serving,
+    account = new Account({ logger }),
+  } = options;
+  const server = new GrpcServer({
+    ...options,
+    account,
+    statusOf: (error) => statusOf(error, logger),
+  });
   const http = new HttpServer(options.http, account);
   const acceptHttp = httpAcceptor(http, connections);
   connections?.servers.push(server);
@@ -99,7 +120,10 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
 }
 
 /** Adds `http` to the servers of the budget. Returns the function that gives it a connection. */
-function httpAcceptor(http: HttpServer, connections: ConnectionBudget | undefined): (socket: Socket) => void {
+function httpAcceptor(
+  http: HttpServer,
+  connections: ConnectionBudget | undefined,
+): (socket: Socket) => void {
   connections?.servers.push(http);
   return (socket) => {
     connections?.handOver(socket);
@@ -115,7 +139,11 @@ function choose(...supported: readonly string[]): (offered: readonly string[]) =
 /** The first bytes of an HTTP/2 connection. No method of HTTP/1.1 begins so. */
 const HTTP2_START = Buffer.from('PRI ');
 
-function withDrain(listeners: OpenListeners, drain: () => Promise<unknown>, logger: Logger): OpenListener {
+function withDrain(
+  listeners: OpenListeners,
+  drain: () => Promise<unknown>,
+  logger: Logger,
+): OpenListener {
   const close = async (graceMs: number): Promise<void> => {
     listeners.stop();
     const late = sleep(graceMs, true, { ref: false });

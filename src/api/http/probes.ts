@@ -1,12 +1,12 @@
 import { AlarmType } from '../../kv/alarms.js';
 import { KvError } from '../../kv/errors.js';
-import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { ALARM_NAMES } from '../services/maintenance.js';
+import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { statusOf } from '../errors.js';
+import { ALARM_NAMES } from '../services/maintenance.js';
 
 export interface ProbeReply {
   readonly status: number;
@@ -29,8 +29,15 @@ type Check = () => Promise<void>;
 /** A serializable read of a key that need not exist. */
 const LOCAL_READ = RangeRequest.decode(RangeRequest.encode({ key: 'health', serializable: true }));
 
-/** The probes by path: etcd's /health, and /livez and /readyz as in etcd 3.7, with a path for each of their checks. */
-export function probes(member: MemberApi, logger: Logger, counts: HealthCounts): ReadonlyMap<string, Probe> {
+/**
+ * The probes by path: etcd's /health, and /livez and /readyz as in etcd 3.7, with a path for each
+ * of their checks.
+ */
+export function probes(
+  member: MemberApi,
+  logger: Logger,
+  counts: HealthCounts,
+): ReadonlyMap<string, Probe> {
   const failure = (error: Error) => new Error(statusOf(error, logger).message);
   const linearizableRead: Check = () =>
     member.linearizableRead().catch((thrown: unknown) => Promise.reject(failure(asError(thrown))));
@@ -38,7 +45,9 @@ export function probes(member: MemberApi, logger: Logger, counts: HealthCounts):
     (isExpected: (error: Error) => boolean): Check =>
     () =>
       new Promise((resolve, reject) => {
-        member.range(LOCAL_READ, {}, (error) => (error && !isExpected(error) ? reject(failure(error)) : resolve()));
+        member.range(LOCAL_READ, {}, (error) =>
+          error && !isExpected(error) ? reject(failure(error)) : resolve(),
+        );
       });
   const serializableRead = localRead(isRefusal);
   // A member whose data are being replaced is not ready, but must not be restarted.
@@ -47,11 +56,14 @@ export function probes(member: MemberApi, logger: Logger, counts: HealthCounts):
     if (member.membership.isLearner) throw new Error('not supported for learner');
   };
   const noCorruption: Check = async () => {
-    if (member.maintenance.alarms(AlarmType.corrupt).length > 0) throw new Error('alarm activated: CORRUPT');
+    if (member.maintenance.alarms(AlarmType.corrupt).length > 0) {
+      throw new Error('alarm activated: CORRUPT');
+    }
   };
   const diskSpace: Check = async () => {
     const { isLow, isNeeded, freeBytes } = member.maintenance.disk;
-    // If the cluster has no quorum without this member, it stays ready, so that clients can delete keys to free space.
+    // If the cluster has no quorum without this member, it stays ready, so that clients can delete
+    // keys to free space.
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 
@@ -68,7 +80,9 @@ export function probes(member: MemberApi, logger: Logger, counts: HealthCounts):
   const unwell = async (query: URLSearchParams): Promise<string> => {
     const isSerializable = query.get('serializable') === 'true';
     const excluded = query.getAll('exclude');
-    const alarm = member.maintenance.alarms().find(({ type }) => !excluded.includes(ALARM_NAMES[type]));
+    const alarm = member.maintenance
+      .alarms()
+      .find(({ type }) => !excluded.includes(ALARM_NAMES[type]));
     if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
     try {
@@ -85,12 +99,22 @@ export function probes(member: MemberApi, logger: Logger, counts: HealthCounts):
     const text = JSON.stringify({ health: reason === '' ? 'true' : 'false', reason });
     return reason === '' ? { status: 200, text } : { status: 503, text: `${text}\n` };
   };
-  return new Map([['/health', health], ...checklist('/livez', liveness), ...checklist('/readyz', readiness)]);
+  return new Map([
+    ['/health', health],
+    ...checklist('/livez', liveness),
+    ...checklist('/readyz', readiness),
+  ]);
 }
 
-/** Probes are not authenticated. If the member rejects the read only for that reason, the check succeeds, as in etcd. */
+/**
+ * Probes are not authenticated. If the member rejects the read only for that reason, the check
+ * succeeds, as in etcd.
+ */
 function isRefusal(error: Error): boolean {
-  return error instanceof KvError && (error.code === 'KV_USER_EMPTY' || error.code === 'KV_PERMISSION_DENIED');
+  return (
+    error instanceof KvError &&
+    (error.code === 'KV_USER_EMPTY' || error.code === 'KV_PERMISSION_DENIED')
+  );
 }
 
 function isRepair(error: Error): boolean {

@@ -1,13 +1,13 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { MemberApi } from '../../member/api.js';
 import { ETCD_VERSION } from '../../lib/version.js';
+import type { MemberApi } from '../../member/api.js';
 import type { Gateway } from '../gateway/gateway.js';
-import { type HealthCounts, type Probe, probes } from './probes.js';
-import type { ConsolePages } from './console.js';
 import { admit, DEFAULT_ACCESS, type HttpAccess } from './access.js';
+import type { ConsolePages } from './console.js';
 import { sendContent, sendJson, sendNotFound, sendText } from './http-server.js';
+import { type HealthCounts, type Probe, probes } from './probes.js';
 
 /** The page /metrics. */
 export interface MetricsPage {
@@ -33,13 +33,20 @@ export interface HttpRoutesOptions {
 /** Answers a request for one path. */
 type Route = (query: URLSearchParams, response: ServerResponse) => Promise<void>;
 
-/** Handles HTTP requests on the client port as etcd does: probes, /version, /metrics and the JSON gateway. */
+/**
+ * Handles HTTP requests on the client port as etcd does: probes, /version, /metrics and the JSON
+ * gateway.
+ */
 export function httpRoutes(options: HttpRoutesOptions): RequestListener {
   const { gateway, member, version, console } = options;
   const routes = routesOf(options);
   routes.set('/version', async (_query, response) => {
     const { clusterVersion } = member.status();
-    const versions = { etcdserver: ETCD_VERSION, etcdcluster: clusterVersion, storage: clusterVersion };
+    const versions = {
+      etcdserver: ETCD_VERSION,
+      etcdcluster: clusterVersion,
+      storage: clusterVersion,
+    };
     sendJson(response, 200, { ...versions, raftkv: version });
   });
   return listenerOf(options, async (request, response) => {
@@ -55,11 +62,18 @@ export function metricsRoutes(options: Omit<HttpRoutesOptions, 'gateway'>): Requ
   return listenerOf(options, (request, response) => follow(routes, request, response));
 }
 
-/** Rejects HTTP requests on the gRPC port when HTTP has a port of its own (`--listen-client-http-urls`). */
+/**
+ * Rejects HTTP requests on the gRPC port when HTTP has a port of its own
+ * (`--listen-client-http-urls`).
+ */
 export function servedElsewhere(version: string): RequestListener {
   return (_request, response) => {
     response.setHeader('server', `raftkv/${version}`);
-    sendText(response, 421, 'Misdirected Request: this URL is for gRPC alone, HTTP is at --listen-client-http-urls\n');
+    sendText(
+      response,
+      421,
+      'Misdirected Request: this URL is for gRPC alone, HTTP is at --listen-client-http-urls\n',
+    );
   };
 }
 
@@ -112,7 +126,8 @@ function overview(pages: readonly string[]): string {
   return (
     '404 page not found\n\n' +
     `This is a member of a raftkv cluster. Pages: ${pages.join(', ')}\n` +
-    'For keys, use the client URL with raftkv, etcdctl or another client of etcd, or the JSON API: POST /v3/kv/range\n'
+    'For keys, use the client URL with raftkv, etcdctl or another client of etcd, ' +
+    'or the JSON API: POST /v3/kv/range\n'
   );
 }
 
@@ -127,7 +142,11 @@ function pathOf({ url = '' }: IncomingMessage): string {
 }
 
 function listenerOf(
-  { logger, version, access = DEFAULT_ACCESS }: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
+  {
+    logger,
+    version,
+    access = DEFAULT_ACCESS,
+  }: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
   serve: (request: IncomingMessage, response: ServerResponse) => Promise<void>,
 ): RequestListener {
   return (request, response) => {

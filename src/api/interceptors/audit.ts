@@ -4,7 +4,10 @@ import type { Method } from '../../rpc/service.js';
 import { EtcdError } from '../../rpc/status.js';
 import type { RequestSummary } from './request-summary.js';
 
-/** Which successful calls are recorded: methods with the option `audit: ADMIN`, or also writes (`all`). Rejected calls always are. */
+/**
+ * Which successful calls are recorded: methods with the option `audit: ADMIN`, or also writes
+ * (`all`). Rejected calls always are.
+ */
 export type AuditLevel = 'changes' | 'all';
 
 /** One call in the audit log. It never contains values, passwords or tokens. */
@@ -17,7 +20,10 @@ export interface AuditEntry {
   readonly from: string;
   /** The common name of the client's verified certificate. */
   readonly commonName: string | null;
-  /** The name of the gRPC status, such as `OK`. After some errors, such as a timeout, the change may have been made. */
+  /**
+   * The name of the gRPC status, such as `OK`. After some errors, such as a timeout, the change may
+   * have been made.
+   */
   readonly outcome: string;
   /** The error text that the client received. */
   readonly reason?: string;
@@ -36,8 +42,8 @@ export interface AuditOptions {
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
- * Rejected calls without a user that are recorded per hour. Otherwise anybody who can connect could fill the files of the log within
- * minutes, and so remove all other entries.
+ * Rejected calls without a user that are recorded per hour. Otherwise anybody who can connect could
+ * fill the files of the log within minutes, and so remove all other entries.
  */
 export const MAX_ANONYMOUS = 500;
 const HOUR_MS = 3_600_000;
@@ -54,7 +60,12 @@ export class Audit {
   ) {}
 
   /** Called when a call has ended, and for each rejected watch of a watch stream. */
-  record(method: Method, call: CallContext, failure: CallStatus | null, summarize: () => RequestSummary): void {
+  record(
+    method: Method,
+    call: CallContext,
+    failure: CallStatus | null,
+    summarize: () => RequestSummary,
+  ): void {
     if (!this.#isRecorded(method, failure)) return;
     const user = call.caller?.user ?? null;
     if (failure !== null && user === null && !this.#admitsAnonymous()) return;
@@ -66,7 +77,12 @@ export class Audit {
     const omitted = this.#omitted;
     this.#omitted = 0;
     this.options.sink({
-      ...{ method: method.path, user, from, commonName, outcome, about },
+      method: method.path,
+      user,
+      from,
+      commonName,
+      outcome,
+      about,
       ...(failure && { reason: failure.message }),
       ...(omitted > 0 && { omitted }),
     });
@@ -76,7 +92,11 @@ export class Audit {
     if (audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all')) return true;
     if (failure === null) return false;
     const { code, message } = failure;
-    return code === Status.PERMISSION_DENIED || code === Status.UNAUTHENTICATED || REJECTION_TEXTS.has(message);
+    return (
+      code === Status.PERMISSION_DENIED ||
+      code === Status.UNAUTHENTICATED ||
+      REJECTION_TEXTS.has(message)
+    );
   }
 
   #admitsAnonymous(): boolean {

@@ -8,7 +8,9 @@ import type { WaitingCall } from '../auth/fair-queue.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, statusOf } from '../errors.js';
 
-/** Metadata keys in which etcd's clients send their token. The first one that is present is used. */
+/**
+ * Metadata keys in which etcd's clients send their token. The first one that is present is used.
+ */
 const TOKEN = 'token';
 const AUTHORIZATION = 'authorization';
 const BEARER = /^Bearer +/i;
@@ -18,7 +20,10 @@ type Access = Method['access'];
 /** What a message of a stream needs besides its bytes while its token is verified. */
 const OVERHEAD_BYTES = 1024;
 
-/** Null: the call may begin. A promise only if the token cannot be verified at once, since every call comes through here. */
+/**
+ * Null: the call may begin. A promise only if the token cannot be verified at once, since every
+ * call comes through here.
+ */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 
 /** Authenticates callers, and checks the option `access` of methods. */
@@ -26,13 +31,20 @@ export class Authorizer {
   constructor(
     private readonly member: Pick<MemberApi, 'auth'>,
     private readonly tokens: TokenScheme,
-    /** Whether the common name of a client's certificate authenticates calls without a token (`--client-cert-auth`). */
+    /**
+     * Whether the common name of a client's certificate authenticates calls without a token
+     * (`--client-cert-auth`).
+     */
     private readonly usesCertificates: boolean,
     private readonly logger: Logger,
   ) {}
 
   /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
-  checkRequest({ name, access }: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
+  checkRequest(
+    { name, access }: Method,
+    call: CallContext & WaitingCall,
+    request: Buffer,
+  ): Decision {
     // Clients may send their expired token when they log in again.
     if (name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
@@ -41,7 +53,12 @@ export class Authorizer {
   }
 
   /** @param known the caller, if it is known from the start: inside the process */
-  check(access: Access, call: CallContext, known: Credentials | null | undefined, waiting: WaitingCall): Decision {
+  check(
+    access: Access,
+    call: CallContext,
+    known: Credentials | null | undefined,
+    waiting: WaitingCall,
+  ): Decision {
     if (!this.member.auth.view.isEnabled) {
       call.onAuthenticated?.();
       return null;
@@ -79,7 +96,10 @@ export class Authorizer {
   }
 }
 
-/** The messages of a stream. The caller is authorized for each, since a token can expire. They keep their order. */
+/**
+ * The messages of a stream. The caller is authorized for each, since a token can expire. They keep
+ * their order.
+ */
 export class AuthorizedMessages implements WaitingCall {
   readonly #known: Credentials | null | undefined;
   /** The message that is being authorized, after those before it. */
@@ -102,7 +122,8 @@ export class AuthorizedMessages implements WaitingCall {
   /** Calls `deliver` if the caller is authorized, and ends the stream otherwise. */
   pass(bytes: number, deliver: () => void): void {
     const { access, name } = this.method;
-    const check = (): Decision => (this.#isOver ? null : this.authorizer.check(access, this.call, this.#known, this));
+    const check = (): Decision =>
+      this.#isOver ? null : this.authorizer.check(access, this.call, this.#known, this);
     const act = (refusal: CallStatus | null): void => {
       if (this.#isOver) return;
       // The watch service rejects each watch separately, and the stream stays open.

@@ -24,11 +24,17 @@ import { LeaderMonitor } from './leader-monitor.js';
 import { summarizeKey, summarizeRequest } from './request-summary.js';
 import type { Tracing } from './tracing.js';
 
-/** Metadata key of etcd's clients. With the value `true` the call fails at a member without a leader instead of waiting. */
+/**
+ * Metadata key of etcd's clients. With the value `true` the call fails at a member without a leader
+ * instead of waiting.
+ */
 export const HAS_LEADER = 'hasleader';
 /** Metadata key of etcd's clients with the version of their API, such as `3.7`. */
 const CLIENT_API_VERSION = 'client-api-version';
-/** Clients choose the version, and each needs memory. Further ones, and other texts, are counted as `other`. */
+/**
+ * Clients choose the version, and each needs memory. Further ones, and other texts, are counted as
+ * `other`.
+ */
 const MAX_VERSIONS = 100;
 const VERSION = /^[\w.+-]{1,32}$/;
 
@@ -44,9 +50,15 @@ export interface InterceptorParts {
 }
 
 /** Calls by the API version of the client, for the metrics. */
-export type ClientRequests = ReadonlyMap<string, { readonly unary: number; readonly stream: number }>;
+export type ClientRequests = ReadonlyMap<
+  string,
+  { readonly unary: number; readonly stream: number }
+>;
 
-/** What happens before and after each call of a client, whatever its method. The counterpart of gRPC's server interceptors. */
+/**
+ * What happens before and after each call of a client, whatever its method. The counterpart of
+ * gRPC's server interceptors.
+ */
 export class Interceptors {
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
   readonly #leader: LeaderMonitor;
@@ -64,8 +76,12 @@ export class Interceptors {
   /** Wraps all handlers of `table`. */
   wrap({ unary, streams }: ServiceTable): ServiceTable {
     return {
-      unary: new Map([...unary].map(([path, handler]) => [path, this.#unary(methodAt(path), handler)])),
-      streams: new Map([...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)])),
+      unary: new Map(
+        [...unary].map(([path, handler]) => [path, this.#unary(methodAt(path), handler)]),
+      ),
+      streams: new Map(
+        [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
+      ),
     };
   }
 
@@ -80,16 +96,22 @@ export class Interceptors {
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request));
         const durationMs = clock.now() - begunAt;
-        if (durationMs > expectedMs) this.#logSlow(method, call, request, durationMs, failure, response);
+        if (durationMs > expectedMs) {
+          this.#logSlow(method, call, request, durationMs, failure, response);
+        }
       };
       this.#count(call, 'unary');
-      if (!isServed(member, method, request)) end(NOT_FOR_LEARNERS);
-      else if (call.metadata(HAS_LEADER) === 'true' && member.status().leaderId === null) end(NO_LEADER);
-      else {
+      if (!isServed(member, method, request)) {
+        end(NOT_FOR_LEARNERS);
+      } else if (call.metadata(HAS_LEADER) === 'true' && member.status().leaderId === null) {
+        end(NO_LEADER);
+      } else {
         const decided = authorizer.checkRequest(method, call, request);
-        if (decided === null) handle(request, call, end);
-        else if (!(decided instanceof Promise)) end(decided);
-        else {
+        if (decided === null) {
+          handle(request, call, end);
+        } else if (!(decided instanceof Promise)) {
+          end(decided);
+        } else {
           decided
             .then((refusal) => {
               if (refusal) end(refusal);
@@ -145,7 +167,9 @@ export class Interceptors {
         messages.stop();
         listener.onCancel();
       };
-      if (call.metadata(HAS_LEADER) === 'true') stopMonitoring = this.#leader.add(() => abort(NO_LEADER));
+      if (call.metadata(HAS_LEADER) === 'true') {
+        stopMonitoring = this.#leader.add(() => abort(NO_LEADER));
+      }
       return {
         onMessage: (message) => messages.pass(message.length, () => listener.onMessage(message)),
         onEnd: () => messages.pass(0, () => listener.onEnd()),
@@ -157,8 +181,9 @@ export class Interceptors {
   #count(call: CallContext, type: 'unary' | 'stream'): void {
     const version = call.metadata(CLIENT_API_VERSION) ?? 'unknown';
     const known = this.#clientRequests.get(version);
-    if (known) known[type]++;
-    else {
+    if (known) {
+      known[type]++;
+    } else {
       const isListed = this.#clientRequests.size < MAX_VERSIONS && VERSION.test(version);
       const name = isListed ? version : 'other';
       const counts = this.#clientRequests.get(name) ?? { unary: 0, stream: 0 };
@@ -175,12 +200,13 @@ export class Interceptors {
     response: Uint8Array | undefined,
   ): void {
     const details = () => ({
-      ...{ method: method.path, durationMs, expectedMs: this.parts.slowRequestMs, from },
-      ...{
-        about: summarizeRequest(method, request),
-        requestBytes: request.length,
-        responseBytes: response?.length ?? 0,
-      },
+      method: method.path,
+      durationMs,
+      expectedMs: this.parts.slowRequestMs,
+      from,
+      about: summarizeRequest(method, request),
+      requestBytes: request.length,
+      responseBytes: response?.length ?? 0,
       outcome: STATUS_NAMES.get(failure?.code ?? Status.OK) ?? 'UNKNOWN',
       ...(failure && { reason: failure.message }),
     });
@@ -195,11 +221,15 @@ const IGNORES_ALL: StreamListener = { onMessage() {}, onEnd() {}, onCancel() {} 
 
 function methodAt(path: string): Method {
   const method = METHODS.get(path);
-  if (!method) throw new TypeError(`method ${path} has a handler but is not defined in any file in proto/`);
+  if (!method) {
+    throw new TypeError(`method ${path} has a handler but is not defined in any file in proto/`);
+  }
   return method;
 }
 
-/** As in etcd, a learner serves only methods with the option `on_learner`, and serializable reads. */
+/**
+ * As in etcd, a learner serves only methods with the option `on_learner`, and serializable reads.
+ */
 function isServed(member: MemberApi, method: Method, request?: Buffer): boolean {
   if (method.onLearner || !member.membership.isLearner) return true;
   if (method.request !== RangeRequest || request === undefined) return false;

@@ -9,11 +9,19 @@ const MAX_SHOWN = 16;
 /** Control characters and invalid UTF-8: keys that contain them are shown in base64. */
 const UNREADABLE = /[^\P{C}]|\ufffd/u;
 
-/** A key or a range of keys: `key` and `rangeEnd`, or `keyBase64` and `rangeEndBase64` if they are not text. */
+/**
+ * A key or a range of keys: `key` and `rangeEnd`, or `keyBase64` and `rangeEndBase64` if they are
+ * not text.
+ */
 export type KeySummary = Readonly<Record<string, string>>;
 
-/** The parts of a request that logs may contain: names, keys and ids, but never values, passwords or tokens. */
-export type RequestSummary = Readonly<Record<string, string | number | readonly string[] | readonly KeySummary[]>>;
+/**
+ * The parts of a request that logs may contain: names, keys and ids, but never values, passwords or
+ * tokens.
+ */
+export type RequestSummary = Readonly<
+  Record<string, string | number | readonly string[] | readonly KeySummary[]>
+>;
 
 type Message = Readonly<Record<string, unknown>>;
 
@@ -24,7 +32,9 @@ export function summarizeRequest({ log, request: type }: Method, request: Buffer
     const message = type.decode(request) as Message;
     const parts = log.map((entry): RequestSummary => {
       const [name = '', path = name] = entry.split('=');
-      return name === 'keys' ? summarizeKeys(type, message) : { [name]: shown(type, message, path.split('.')) };
+      return name === 'keys'
+        ? summarizeKeys(type, message)
+        : { [name]: shown(type, message, path.split('.')) };
     });
     return Object.assign({}, ...parts) as RequestSummary;
   } catch (error) {
@@ -33,7 +43,10 @@ export function summarizeRequest({ log, request: type }: Method, request: Buffer
   }
 }
 
-/** @param rangeEnd as in etcd's requests: empty for a single key, a zero byte for all keys from `key` on */
+/**
+ * @param rangeEnd as in etcd's requests: empty for a single key, a zero byte for all keys from
+ *   `key` on
+ */
 export function summarizeKey(key: Key, rangeEnd: Key): KeySummary {
   return { ...keyText('key', key), ...(rangeEnd === '' ? {} : keyText('rangeEnd', rangeEnd)) };
 }
@@ -58,7 +71,11 @@ function* rangesIn(type: MessageType<unknown>, message: Message): Generator<read
   const key = fields.find(({ isKey }) => isKey);
   if (key) yield [message[key.property] as Key, (message['rangeEnd'] as Key | undefined) ?? ''];
   for (const field of fields) {
-    if (field.message) for (const nested of valuesOf(field, message)) yield* rangesIn(field.message, nested as Message);
+    if (field.message) {
+      for (const nested of valuesOf(field, message)) {
+        yield* rangesIn(field.message, nested as Message);
+      }
+    }
   }
 }
 
@@ -75,11 +92,17 @@ function shown(
   [property, ...rest]: readonly string[],
 ): string | string[] {
   const field = type.fields().find((one) => one.property === property);
-  if (!field) throw new TypeError(`${type.name} has no field ${property}, which the option log of its method names`);
+  if (!field) {
+    throw new TypeError(
+      `${type.name} has no field ${property}, which the option log of its method names`,
+    );
+  }
   const value = message[field.property];
   if (field.message) return value === undefined ? '' : shown(field.message, value as Message, rest);
   const values = field.enumType?.values;
   if (values) return Object.keys(values).find((name) => values[name] === value) ?? String(value);
   if (field.isRepeated) return (value as readonly string[]).slice(0, MAX_SHOWN).map(shortText);
-  return typeof value === 'bigint' ? BigInt.asUintN(64, value).toString(16) : shortText(String(value));
+  return typeof value === 'bigint'
+    ? BigInt.asUintN(64, value).toString(16)
+    : shortText(String(value));
 }

@@ -9,12 +9,17 @@ const ERROR = 2;
 
 /** The statuses that etcd reports as errors: the server is the cause, and not the request. */
 const SERVER_ERRORS: ReadonlySet<Status> = new Set([
-  ...[Status.UNKNOWN, Status.DEADLINE_EXCEEDED, Status.UNIMPLEMENTED],
-  ...[Status.INTERNAL, Status.UNAVAILABLE, Status.DATA_LOSS],
+  Status.UNKNOWN,
+  Status.DEADLINE_EXCEEDED,
+  Status.UNIMPLEMENTED,
+  Status.INTERNAL,
+  Status.UNAVAILABLE,
+  Status.DATA_LOSS,
 ]);
 
 /** The header `traceparent` of W3C Trace Context. */
-const TRACE_PARENT = /^(?!ff)[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(-|$)/;
+const TRACE_PARENT =
+  /^(?!ff)[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(-|$)/;
 
 /** Traces calls (`--enable-distributed-tracing`). The spans are those of etcd's gRPC server. */
 export class Tracing {
@@ -27,10 +32,16 @@ export class Tracing {
     private readonly samplingRate: number,
   ) {}
 
-  /** Returns the function that ends the trace; undefined: the call is not traced. A client that sends `traceparent` decides for its call. */
+  /**
+   * Returns the function that ends the trace; undefined: the call is not traced. A client that
+   * sends `traceparent` decides for its call.
+   */
   begin({ path }: Method, call: CallContext): ((status: CallStatus | null) => void) | undefined {
-    const [, traceId, parentSpanId = '', flags = '0'] = TRACE_PARENT.exec(call.metadata('traceparent') ?? '') ?? [];
-    const isSampled = traceId ? (parseInt(flags, 16) & 1) === 1 : Math.random() * 1_000_000 < this.samplingRate;
+    const [, traceId, parentSpanId = '', flags = '0'] =
+      TRACE_PARENT.exec(call.metadata('traceparent') ?? '') ?? [];
+    const isSampled = traceId
+      ? (parseInt(flags, 16) & 1) === 1
+      : Math.random() * 1_000_000 < this.samplingRate;
     if (!isSampled) return undefined;
     const startTimeUnixNano = unixNanoseconds();
     const events: { readonly timeUnixNano: number; readonly name: string }[] = [];
@@ -39,22 +50,31 @@ export class Tracing {
       const code = status?.code ?? Status.OK;
       const name = path.slice(1);
       this.onSpan({
-        ...{ traceId: traceId ? Buffer.from(traceId, 'hex') : randomBytes(16), spanId: randomBytes(8) },
-        ...{ parentSpanId: Buffer.from(parentSpanId, 'hex'), name, kind: SERVER },
-        ...{ startTimeUnixNano, endTimeUnixNano: unixNanoseconds(), events },
+        traceId: traceId ? Buffer.from(traceId, 'hex') : randomBytes(16),
+        spanId: randomBytes(8),
+        parentSpanId: Buffer.from(parentSpanId, 'hex'),
+        name,
+        kind: SERVER,
+        startTimeUnixNano,
+        endTimeUnixNano: unixNanoseconds(),
+        events,
         attributes: attributesOf({
           'rpc.system.name': 'grpc',
           'rpc.method': name,
           'rpc.response.status_code': STATUS_NAMES.get(code) ?? String(code),
         }),
-        status: status && SERVER_ERRORS.has(code) ? { message: status.message, code: ERROR } : undefined,
+        status:
+          status && SERVER_ERRORS.has(code) ? { message: status.message, code: ERROR } : undefined,
       });
     };
   }
 }
 
 export function attributesOf(values: Readonly<Record<string, string>>): Span['attributes'] {
-  return Object.entries(values).map(([key, value]) => ({ key, value: { value: { case: 'stringValue', value } } }));
+  return Object.entries(values).map(([key, value]) => ({
+    key,
+    value: { value: { case: 'stringValue', value } },
+  }));
 }
 
 function unixNanoseconds(): number {

@@ -1,7 +1,9 @@
-import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
+import type { CallContext, ServiceTable, UnaryContext } from '../../http2/handlers.js';
 import { ROOT } from '../../kv/auth/auth-store.js';
+import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
 import { KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
 import { FROM_KEY } from '../../kv/key.js';
+import type { KvResult } from '../../kv/results.js';
 import type { Logger } from '../../lib/logger.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Permission_Type } from '../../rpc/generated/authpb.js';
@@ -14,11 +16,9 @@ import {
 } from '../../rpc/generated/etcdserverpb.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
-import type { CallContext, ServiceTable, UnaryContext } from '../../http2/handlers.js';
-import { type ResponseEncoder, unary } from './handler.js';
 import { noPassword, type Passwords } from '../auth/passwords.js';
 import type { Issued, TokenScheme } from '../auth/simple-tokens.js';
-import type { KvResult } from '../../kv/results.js';
+import { type ResponseEncoder, unary } from './handler.js';
 
 /** The permissions of the role root, as RoleGet returns them. */
 const EVERYTHING = { type: Permission_Type.READWRITE, key: '', rangeEnd: FROM_KEY };
@@ -38,7 +38,11 @@ export function authService(
   passwords: Passwords,
   tokens: TokenScheme,
 ): ServiceTable {
-  const propose = async (operation: AuthOperation, request: Uint8Array, call: CallContext): Promise<Buffer> => {
+  const propose = async (
+    operation: AuthOperation,
+    request: Uint8Array,
+    call: CallContext,
+  ): Promise<Buffer> => {
     const command = encodeAuthCommand(operation, request);
     const { revision, body } = await promised<KvResult>((done) =>
       member.propose(CommandKind.auth, command, call, done),
@@ -68,7 +72,10 @@ export function authService(
   };
 
   /** Verifies the password and issues a token. */
-  const login = async ({ name, password }: AuthenticateRequest, call: UnaryContext): Promise<Issued> => {
+  const login = async (
+    { name, password }: AuthenticateRequest,
+    call: UnaryContext,
+  ): Promise<Issued> => {
     for (;;) {
       const authenticated = await passwords.verify(name, password, call);
       try {
@@ -80,8 +87,13 @@ export function authService(
     }
   };
 
-  /** Without a password the request contains the hash. If that is empty too, no password matches. */
-  const newHash = async (request: AuthUserChangePasswordRequest, call: UnaryContext): Promise<string> => {
+  /**
+   * Without a password the request contains the hash. If that is empty too, no password matches.
+   */
+  const newHash = async (
+    request: AuthUserChangePasswordRequest,
+    call: UnaryContext,
+  ): Promise<string> => {
     const { name, password, hashedPassword } = request;
     if (password !== '') return passwords.hash(name, password, call);
     const hash = fromBase64(hashedPassword);
@@ -109,7 +121,9 @@ export function authService(
       }),
       unary(AuthService.UserAdd, logger, async (request, call) => {
         const hasPassword = request.options?.noPassword !== true;
-        const hashedPassword = hasPassword ? await passwords.hash(request.name, request.password, call) : '';
+        const hashedPassword = hasPassword
+          ? await passwords.hash(request.name, request.password, call)
+          : '';
         const entry = AuthUserAddRequest.encode({ ...request, password: '', hashedPassword });
         return propose(AuthOperation.userAdd, entry, call);
       }),
@@ -126,7 +140,11 @@ export function authService(
       change(AuthOperation.userDelete, AuthService.UserDelete),
       unary(AuthService.UserChangePassword, logger, async (request, call) => {
         const hashedPassword = await newHash(request, call);
-        const entry = AuthUserChangePasswordRequest.encode({ ...request, password: '', hashedPassword });
+        const entry = AuthUserChangePasswordRequest.encode({
+          ...request,
+          password: '',
+          hashedPassword,
+        });
         return propose(AuthOperation.userChangePassword, entry, call);
       }),
       change(AuthOperation.userGrantRole, AuthService.UserGrantRole),

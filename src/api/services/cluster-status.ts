@@ -1,7 +1,7 @@
+import type { ServiceTable } from '../../http2/handlers.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { ClusterStatusService, MembersResponse } from '../../rpc/generated/raftkv.status.js';
-import type { ServiceTable } from '../../http2/handlers.js';
 import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */
@@ -9,7 +9,10 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
   return {
     unary: new Map([
       unary(ClusterStatusService.Members, logger, async () =>
-        MembersResponse.encode({ respondingMemberId: member.memberId, members: await member.describeMembers() }),
+        MembersResponse.encode({
+          respondingMemberId: member.memberId,
+          members: await member.describeMembers(),
+        }),
       ),
     ]),
     streams: new Map(),

@@ -1,15 +1,20 @@
+import { createHash } from 'node:crypto';
+import type { CallContext, ServiceTable } from '../../http2/handlers.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi, MemberChange, MemberRecord } from '../../member/api.js';
-import { ClusterService, MemberAddResponse, MemberListResponse } from '../../rpc/generated/etcdserverpb.js';
+import {
+  ClusterService,
+  MemberAddResponse,
+  MemberListResponse,
+} from '../../rpc/generated/etcdserverpb.js';
 import { BAD_MEMBER_URLS, StatusError } from '../errors.js';
-import type { CallContext, ServiceTable } from '../../http2/handlers.js';
 import { type ResponseEncoder, unary } from './handler.js';
-import { createHash } from 'node:crypto';
 
 /**
  * etcdserverpb.Cluster. As in etcd, its headers have no revision.
  *
- * @param unixSeconds the current time, which is part of the hash that becomes the id of a new member
+ * @param unixSeconds the current time, which is part of the hash that becomes the id of a new
+ *   member
  */
 export function clusterService(
   member: MemberApi,
@@ -29,13 +34,25 @@ export function clusterService(
       unary(ClusterService.MemberAdd, logger, async ({ peerURLs: given, isLearner }, call) => {
         const peerURLs = peerURLsOf(given);
         if (peerURLs === null) throw new StatusError(BAD_MEMBER_URLS);
-        const id = addedMemberId(peerURLs, unixSeconds(), (taken) => member.membership.isTaken(taken));
-        const members = await member.membership.change({ kind: 'add', id, peerURLs, isLearner }, call);
+        const id = addedMemberId(peerURLs, unixSeconds(), (taken) =>
+          member.membership.isTaken(taken),
+        );
+        const members = await member.membership.change(
+          { kind: 'add', id, peerURLs, isLearner },
+          call,
+        );
         const added = { ID: id, name: '', peerURLs, clientURLs: [], isLearner };
-        return encoder.encode(0, MemberAddResponse.encode({ member: added, members: sorted(members) }));
+        return encoder.encode(
+          0,
+          MemberAddResponse.encode({ member: added, members: sorted(members) }),
+        );
       }),
-      unary(ClusterService.MemberRemove, logger, ({ ID: id }, call) => change({ kind: 'remove', id }, call)),
-      unary(ClusterService.MemberPromote, logger, ({ ID: id }, call) => change({ kind: 'promote', id }, call)),
+      unary(ClusterService.MemberRemove, logger, ({ ID: id }, call) =>
+        change({ kind: 'remove', id }, call),
+      ),
+      unary(ClusterService.MemberPromote, logger, ({ ID: id }, call) =>
+        change({ kind: 'promote', id }, call),
+      ),
       unary(ClusterService.MemberUpdate, logger, ({ ID: id, peerURLs }, call) =>
         change({ kind: 'update', id, peerURLs }, call),
       ),
@@ -50,7 +67,9 @@ function encodeMembers(members: readonly MemberRecord[]): Buffer {
 }
 
 function sorted(members: readonly MemberRecord[]) {
-  return [...members].sort((a, b) => (a.id < b.id ? -1 : 1)).map(({ id, ...member }) => ({ ID: id, ...member }));
+  return [...members]
+    .sort((a, b) => (a.id < b.id ? -1 : 1))
+    .map(({ id, ...member }) => ({ ID: id, ...member }));
 }
 
 const HTTP = /^https?:\/\/(\[[^\]\s]*\]|[^\s/:?#@[\]]*):\d*$/i;
@@ -63,7 +82,10 @@ export function peerURLsOf(given: readonly string[]): readonly string[] | null {
   return urls.map((url) => url.replace(/^[a-z]+/i, (scheme) => scheme.toLowerCase())).sort();
 }
 
-/** Computes the id of a new member as etcd does: the first eight bytes of a SHA-1 over its sorted URLs and the time. */
+/**
+ * Computes the id of a new member as etcd does: the first eight bytes of a SHA-1 over its sorted
+ * URLs and the time.
+ */
 export function addedMemberId(
   peerURLs: readonly string[],
   unixSeconds: number,

@@ -16,8 +16,8 @@ import { bigVarintSize, varintSize, writeBigVarint, writeVarint } from '../../rp
 import { StatusError, statusOf } from '../errors.js';
 
 /**
- * An entry for a table of handlers: `handle` gets the decoded request and returns the encoded response. What it throws becomes the
- * status of the call. For methods that are not hot.
+ * An entry for a table of handlers: `handle` gets the decoded request and returns the encoded
+ * response. What it throws becomes the status of the call. For methods that are not hot.
  */
 export function unary<Request>(
   method: Method<Request, unknown>,
@@ -26,7 +26,8 @@ export function unary<Request>(
 ): [path: string, handler: UnaryHandler] {
   const respond = async (bytes: Buffer, context: UnaryContext): Promise<Uint8Array> => {
     const request = method.request.decode(bytes);
-    // The deadline may have passed while the request waited in a queue: then it must not be executed.
+    // The deadline may have passed while the request waited in a queue: then it must not be
+    // executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
     return handle(request, context, bytes.length);
   };
@@ -39,16 +40,30 @@ export function unary<Request>(
   return [method.path, handler];
 }
 
-/** Sends one response. Resolves to true when there is room for the next one, and to false when the client has gone away. */
+/**
+ * Sends one response. Resolves to true when there is room for the next one, and to false when the
+ * client has gone away.
+ */
 export type SendResponse = (response: Uint8Array) => Promise<boolean>;
 
-const NO_REQUEST: CallStatus = { code: Status.INTERNAL, message: 'expected one request, found none' };
+const NO_REQUEST: CallStatus = {
+  code: Status.INTERNAL,
+  message: 'expected one request, found none',
+};
 
-/** The handler of a method with one request and a stream of responses. What `handle` throws becomes the status of the call. */
+/**
+ * The handler of a method with one request and a stream of responses. What `handle` throws becomes
+ * the status of the call.
+ */
 export function responseStream<Request>(
   method: Method<Request, unknown>,
   logger: Logger,
-  handle: (request: Request, send: SendResponse, context: CallContext, cancelled: AbortSignal) => Promise<void>,
+  handle: (
+    request: Request,
+    send: SendResponse,
+    context: CallContext,
+    cancelled: AbortSignal,
+  ) => Promise<void>,
 ): StreamHandler {
   return (stream, context) => {
     let hasBegun = false;
@@ -58,7 +73,8 @@ export function responseStream<Request>(
     stream.onDrain(() => resume());
     const send: SendResponse = async (response) => {
       // The next response probably has the same size.
-      const mustWait = !isOver && (!stream.send(response) || stream.hasRoom?.(response.length) === false);
+      const mustWait =
+        !isOver && (!stream.send(response) || stream.hasRoom?.(response.length) === false);
       if (mustWait) await new Promise<void>((resolve) => (resume = resolve));
       return !isOver;
     };
@@ -67,7 +83,8 @@ export function responseStream<Request>(
       isOver = true;
       stream.end(status);
     };
-    const run = async (message: Buffer) => handle(method.request.decode(message), send, context, cancelled.signal);
+    const run = async (message: Buffer) =>
+      handle(method.request.decode(message), send, context, cancelled.signal);
     return {
       onMessage(message) {
         if (hasBegun) return;
@@ -96,7 +113,10 @@ const MEMBER_ID_TAG = 0x10;
 const REVISION_TAG = 0x18;
 const TERM_TAG = 0x20;
 
-/** Encodes responses with their ResponseHeader. Written by hand because it is part of every hot response. */
+/**
+ * Encodes responses with their ResponseHeader. Written by hand because it is part of every hot
+ * response.
+ */
 export class ResponseEncoder {
   /** Cluster id and member id, encoded once. */
   readonly #ids: Buffer;
@@ -110,7 +130,10 @@ export class ResponseEncoder {
     writeBigVarint(this.#ids, position + 1, memberId);
   }
 
-  /** A response: the header with `revision` and the current term, then `body`. As in proto3, a revision of 0 is omitted. */
+  /**
+   * A response: the header with `revision` and the current term, then `body`. As in proto3, a
+   * revision of 0 is omitted.
+   */
   encode(revision: number, body: Uint8Array): Buffer {
     const { term } = this.member;
     let headerBytes = this.#ids.length;

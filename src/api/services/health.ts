@@ -1,3 +1,10 @@
+import {
+  type CallStatus,
+  type ServerStream,
+  type ServiceTable,
+  Status,
+  type StreamHandler,
+} from '../../http2/handlers.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import {
@@ -7,13 +14,6 @@ import {
   HealthService,
 } from '../../rpc/generated/grpc.health.v1.js';
 import { StatusError, statusOf } from '../errors.js';
-import {
-  type CallStatus,
-  type ServerStream,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-} from '../../http2/handlers.js';
 import { unary } from './handler.js';
 
 const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = HealthCheckResponse_ServingStatus;

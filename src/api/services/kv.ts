@@ -1,10 +1,3 @@
-import { checkDeleteRange, checkEncodedTxn, checkPut, checkRange, checkTxn } from '../../kv/checks.js';
-import { CommandKind } from '../../kv/commands.js';
-import { KVService } from '../../rpc/generated/etcdserverpb.js';
-import type { Method } from '../../rpc/service.js';
-import { asError } from '../../lib/errors.js';
-import type { Logger } from '../../lib/logger.js';
-import type { Done, KvResult, MemberApi } from '../../member/api.js';
 import {
   type CallContext,
   DEADLINE_PASSED,
@@ -12,18 +5,36 @@ import {
   type UnaryHandler,
   type UnaryReply,
 } from '../../http2/handlers.js';
+import {
+  checkDeleteRange,
+  checkEncodedTxn,
+  checkPut,
+  checkRange,
+  checkTxn,
+} from '../../kv/checks.js';
+import { CommandKind } from '../../kv/commands.js';
+import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import type { Done, KvResult, MemberApi } from '../../member/api.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
+import type { Method } from '../../rpc/service.js';
 import { statusOf } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { rangeStreamHandler } from './range-stream.js';
 
-/** etcd's default for the conditions, and for the operations in a branch, of one transaction (`--max-txn-ops`). */
+/**
+ * etcd's default for the conditions, and for the operations in a branch, of one transaction
+ * (`--max-txn-ops`).
+ */
 export const DEFAULT_MAX_TXN_OPS = 128;
 
 /**
- * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the result. Writes are logged as the encoded
- * request of the client, so the decoded request is only used for the checks.
+ * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the
+ * result. Writes are logged as the encoded request of the client, so the decoded request is only
+ * used for the checks.
  *
- * Hot path: the handlers take callbacks. `unary`, which other services use, needs a promise per call.
+ * Hot path: the handlers take callbacks. `unary`, which other services use, needs a promise per
+ * call.
  */
 export function kvService(
   member: MemberApi,
@@ -31,11 +42,19 @@ export function kvService(
   logger: Logger,
   maxTxnOps = DEFAULT_MAX_TXN_OPS,
 ): ServiceTable {
-  /** @param check throws a KvError if the request is invalid regardless of the store; then nothing is proposed */
+  /**
+   * @param check throws a KvError if the request is invalid regardless of the store; then nothing
+   *   is proposed
+   */
   const method = <Request>(
     { path, request: type }: Method<Request, unknown>,
     check: (request: Request) => void,
-    execute: (request: Request, encoded: Buffer, context: CallContext, done: Done<KvResult>) => void,
+    execute: (
+      request: Request,
+      encoded: Buffer,
+      context: CallContext,
+      done: Done<KvResult>,
+    ) => void,
     checkEncoded?: (encoded: Buffer) => void,
   ): [string, UnaryHandler] => {
     const handler: UnaryHandler = (encoded, context, reply) => {
@@ -48,7 +67,8 @@ export function kvService(
         reply(statusOf(asError(thrown), logger));
         return;
       }
-      // The deadline may have passed while the request waited in a queue: then it must not be executed.
+      // The deadline may have passed while the request waited in a queue: then it must not be
+      // executed.
       if (context.remainingMs <= 0) {
         reply(DEADLINE_PASSED);
         return;
@@ -62,18 +82,33 @@ export function kvService(
   const responder =
     (reply: UnaryReply): Done<KvResult> =>
     (error, result) => {
-      if (result) reply(null, encoder.encode(result.revision, result.body));
-      else reply(statusOf(error ?? new Error('the member gave neither a result nor an error'), logger));
+      if (result) {
+        reply(null, encoder.encode(result.revision, result.body));
+      } else {
+        reply(
+          statusOf(error ?? new Error('the member gave neither a result nor an error'), logger),
+        );
+      }
     };
 
-  const propose = (kind: CommandKind) => (_: unknown, encoded: Buffer, context: CallContext, done: Done<KvResult>) =>
-    member.propose(kind, encoded, context, done);
+  const propose =
+    (kind: CommandKind) =>
+    (_: unknown, encoded: Buffer, context: CallContext, done: Done<KvResult>) =>
+      member.propose(kind, encoded, context, done);
 
   return {
     unary: new Map([
-      method(KVService.Range, checkRange, (request, _, context, done) => member.range(request, context, done)),
+      method(KVService.Range, checkRange, (request, _, context, done) =>
+        member.range(request, context, done),
+      ),
       method(KVService.Put, checkPut, (request, encoded, context, done) =>
-        member.propose(CommandKind.put, encoded, context, done, request.ignoreValue ? request : undefined),
+        member.propose(
+          CommandKind.put,
+          encoded,
+          context,
+          done,
+          request.ignoreValue ? request : undefined,
+        ),
       ),
       method(KVService.DeleteRange, checkDeleteRange, propose(CommandKind.deleteRange)),
       method(
@@ -85,7 +120,8 @@ export function kvService(
       method(
         KVService.Compact,
         () => undefined,
-        (_, encoded, context, done) => void member.compact(encoded, context).then((result) => done(null, result), done),
+        (_, encoded, context, done) =>
+          void member.compact(encoded, context).then((result) => done(null, result), done),
       ),
     ]),
     streams: new Map([[KVService.RangeStream.path, rangeStreamHandler(member, encoder, logger)]]),

@@ -1,3 +1,11 @@
+import {
+  type CallContext,
+  type CallStatus,
+  type ServerStream,
+  type ServiceTable,
+  type StreamListener,
+  TOO_MANY_REQUESTS,
+} from '../../http2/handlers.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
@@ -8,19 +16,15 @@ import {
   LeaseService,
   LeaseTimeToLiveResponse,
 } from '../../rpc/generated/etcdserverpb.js';
-import {
-  type CallContext,
-  type CallStatus,
-  type ServerStream,
-  type ServiceTable,
-  type StreamListener,
-  TOO_MANY_REQUESTS,
-} from '../../http2/handlers.js';
 import { statusOf } from '../errors.js';
 import { type ResponseEncoder, unary } from './handler.js';
 
 /** etcdserverpb.Lease. */
-export function leaseService(member: MemberApi, encoder: ResponseEncoder, logger: Logger): ServiceTable {
+export function leaseService(
+  member: MemberApi,
+  encoder: ResponseEncoder,
+  logger: Logger,
+): ServiceTable {
   return {
     unary: new Map([
       unary(LeaseService.LeaseGrant, logger, async ({ TTL, ID }, call) => {
@@ -32,8 +36,16 @@ export function leaseService(member: MemberApi, encoder: ResponseEncoder, logger
         return encoder.encode(revision, body);
       }),
       unary(LeaseService.LeaseTimeToLive, logger, async ({ ID, keys: withKeys }, call) => {
-        const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leaseTimeToLive(ID, withKeys, call);
-        const times = LeaseTimeToLiveResponse.encode({ ID, TTL: ttlSeconds, grantedTTL: grantedTtlSeconds });
+        const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leaseTimeToLive(
+          ID,
+          withKeys,
+          call,
+        );
+        const times = LeaseTimeToLiveResponse.encode({
+          ID,
+          TTL: ttlSeconds,
+          grantedTTL: grantedTtlSeconds,
+        });
         return encoder.encode(revision, Buffer.concat([times, keys]));
       }),
       unary(LeaseService.LeaseLeases, logger, async (_request, call) => {
@@ -42,12 +54,18 @@ export function leaseService(member: MemberApi, encoder: ResponseEncoder, logger
       }),
     ]),
     streams: new Map([
-      [LeaseService.LeaseKeepAlive.path, (stream, call) => keepAliveStream(member, encoder, logger, stream, call)],
+      [
+        LeaseService.LeaseKeepAlive.path,
+        (stream, call) => keepAliveStream(member, encoder, logger, stream, call),
+      ],
     ]),
   };
 }
 
-/** Responses of one stream that may wait for the member, for earlier responses, or for a client that does not read. */
+/**
+ * Responses of one stream that may wait for the member, for earlier responses, or for a client that
+ * does not read.
+ */
 export const MAX_WAITING_RESPONSES = 10_000;
 
 /** The memory of a renewal in progress. */
@@ -91,7 +109,10 @@ export function keepAliveStream(
     member.leaseKeepAlive(id, { caller: context.caller ?? null }).then(
       ({ ttlSeconds, revision }) => {
         if (isOver) return;
-        renewal.response = encoder.encode(revision, LeaseKeepAliveResponse.encode({ ID: id, TTL: ttlSeconds }));
+        renewal.response = encoder.encode(
+          revision,
+          LeaseKeepAliveResponse.encode({ ID: id, TTL: ttlSeconds }),
+        );
         sendReady();
       },
       (thrown: unknown) => end(statusOf(asError(thrown), logger)),

@@ -18,15 +18,31 @@ import {
 } from '../../rpc/generated/v3electionpb.js';
 import { LockResponse, LockService, UnlockResponse } from '../../rpc/generated/v3lockpb.js';
 import { type ResponseEncoder, responseStream, type SendResponse } from './handler.js';
-import { deleteOp, putOp, recipeBytes, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
+import {
+  deleteOp,
+  putOp,
+  recipeBytes,
+  RecipeError,
+  type RecipeParts,
+  Recipes,
+  RecipeStore,
+} from './recipes.js';
 
 /** v3lockpb.Lock: clients in any language take a lock with one call. */
 export function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([
       recipes.unary(LockService.Lock, async (request, store, signal) => {
-        const owned = await recipes.own(store, signal, { ...request, value: null }, 'mutex: session is expired');
-        return encoder.encode(owned.ownerRevision, LockResponse.encode({ key: bytesOf(owned.key) }));
+        const owned = await recipes.own(
+          store,
+          signal,
+          { ...request, value: null },
+          'mutex: session is expired',
+        );
+        return encoder.encode(
+          owned.ownerRevision,
+          LockResponse.encode({ key: bytesOf(owned.key) }),
+        );
       }),
       recipes.unary(LockService.Unlock, async ({ key }, store) => {
         const { header } = await store.call(KVService.DeleteRange, { key });
@@ -42,14 +58,23 @@ export function electionService(recipes: Recipes, encoder: ResponseEncoder): Ser
   return {
     unary: new Map([
       recipes.unary(ElectionService.Campaign, async (candidate, store, signal) => {
-        const { key, createRevision, lease, entryRevision } = await recipes.own(store, signal, candidate, NOT_LEADER);
+        const { key, createRevision, lease, entryRevision } = await recipes.own(
+          store,
+          signal,
+          candidate,
+          NOT_LEADER,
+        );
         const leader = { name: candidate.name, key, rev: createRevision, lease };
         return encoder.encode(entryRevision, CampaignResponse.encode({ leader }));
       }),
       recipes.unary(ElectionService.Proclaim, async (request, store) => {
         const { key, rev, lease: given } = leaderOf(request);
         const lease = await recipes.leaseFor(given, store);
-        const { succeeded, header } = await store.changeIfCreatedAt(key, rev, putOp(key, lease, request.value));
+        const { succeeded, header } = await store.changeIfCreatedAt(
+          key,
+          rev,
+          putOp(key, lease, request.value),
+        );
         if (!succeeded) throw new RecipeError(NOT_LEADER);
         return ProclaimResponse.encode({ header });
       }),
@@ -82,13 +107,25 @@ function candidatesOf(name: Key) {
 function readLeader(store: RecipeStore, name: Key): Promise<RangeResponse> {
   const { key, rangeEnd } = candidatesOf(name);
   const range = { key: keyOf(key), rangeEnd: keyOf(rangeEnd), limit: 1 };
-  return store.call(KVService.Range, { ...range, sortOrder: SortOrder.ASCEND, sortTarget: SortTarget.CREATE });
+  return store.call(KVService.Range, {
+    ...range,
+    sortOrder: SortOrder.ASCEND,
+    sortTarget: SortTarget.CREATE,
+  });
 }
 
-/** Observe: sends the leader whenever it has changed or proclaimed a value, until the client cancels. A slow client misses values. */
+/**
+ * Observe: sends the leader whenever it has changed or proclaimed a value, until the client
+ * cancels. A slow client misses values.
+ */
 function observe(recipes: Recipes) {
   const { parts } = recipes;
-  const run = async (name: Key, store: RecipeStore, send: SendResponse, signal: AbortSignal): Promise<void> => {
+  const run = async (
+    name: Key,
+    store: RecipeStore,
+    send: SendResponse,
+    signal: AbortSignal,
+  ): Promise<void> => {
     for (let sent = 0; !signal.aborted;) {
       const { header, kvs } = await readLeader(store, name);
       const [kv] = kvs;
@@ -98,13 +135,20 @@ function observe(recipes: Recipes) {
       await store.untilEvent(range, (header?.revision ?? 0) + 1, () => true);
     }
   };
-  return responseStream(ElectionService.Observe, parts.logger, ({ name }, send, context, signal) => {
-    context.charge?.(recipeBytes(name.length));
-    return recipes.withStatus(run(name, new RecipeStore(parts, context, signal), send, signal));
-  });
+  return responseStream(
+    ElectionService.Observe,
+    parts.logger,
+    ({ name }, send, context, signal) => {
+      context.charge?.(recipeBytes(name.length));
+      return recipes.withStatus(run(name, new RecipeStore(parts, context, signal), send, signal));
+    },
+  );
 }
 
-export function recipeServices(parts: RecipeParts, encoder: ResponseEncoder): readonly ServiceTable[] {
+export function recipeServices(
+  parts: RecipeParts,
+  encoder: ResponseEncoder,
+): readonly ServiceTable[] {
   const recipes = new Recipes(parts);
   return [lockService(recipes, encoder), electionService(recipes, encoder)];
 }

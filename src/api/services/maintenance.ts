@@ -1,20 +1,3 @@
-import type { Logger } from '../../lib/logger.js';
-import type { Backup, MemberApi } from '../../member/api.js';
-import { databaseBytesOf } from '../../member/backup.js';
-import { MemberError } from '../../member/errors.js';
-import {
-  type DowngradeRequest,
-  DowngradeResponse,
-  type AlarmRequest,
-  DowngradeRequest_DowngradeAction,
-  HashKVResponse,
-  HashResponse,
-  MaintenanceService,
-  SnapshotResponse,
-  StatusResponse,
-} from '../../rpc/generated/etcdserverpb.js';
-import { etcd, LEADER_TRANSFER_TIMEOUT, NO_LEADER, StatusError } from '../errors.js';
-import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
 import {
   type CallContext,
   type ServiceTable,
@@ -22,21 +5,48 @@ import {
   type StreamHandler,
   TOO_MANY_REQUESTS,
 } from '../../http2/handlers.js';
-import { type ResponseEncoder, responseStream, type SendResponse, unary } from './handler.js';
 import { type Alarm, AlarmAction, AlarmType, encodeAlarms } from '../../kv/alarms.js';
+import type { Logger } from '../../lib/logger.js';
+import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
+import type { Backup, MemberApi } from '../../member/api.js';
+import { databaseBytesOf } from '../../member/backup.js';
+import { MemberError } from '../../member/errors.js';
+import {
+  type AlarmRequest,
+  type DowngradeRequest,
+  DowngradeRequest_DowngradeAction,
+  DowngradeResponse,
+  HashKVResponse,
+  HashResponse,
+  MaintenanceService,
+  SnapshotResponse,
+  StatusResponse,
+} from '../../rpc/generated/etcdserverpb.js';
+import { etcd, LEADER_TRANSFER_TIMEOUT, NO_LEADER, StatusError } from '../errors.js';
+import { type ResponseEncoder, responseStream, type SendResponse, unary } from './handler.js';
 
 const EMPTY = Buffer.alloc(0);
 
 /** etcdserverpb.Maintenance. */
-export function maintenanceService(member: MemberApi, encoder: ResponseEncoder, logger: Logger): ServiceTable {
+export function maintenanceService(
+  member: MemberApi,
+  encoder: ResponseEncoder,
+  logger: Logger,
+): ServiceTable {
   return {
     unary: new Map([
-      unary(MaintenanceService.Status, logger, async () => encoder.encode(member.revision, encodeStatus(member))),
+      unary(MaintenanceService.Status, logger, async () =>
+        encoder.encode(member.revision, encodeStatus(member)),
+      ),
       unary(MaintenanceService.HashKV, logger, async ({ revision }) => {
         const { hash, compactRevision, revision: hashRevision } = await member.hashKV(revision);
-        return encoder.encode(member.revision, HashKVResponse.encode({ hash, compactRevision, hashRevision }));
+        return encoder.encode(
+          member.revision,
+          HashKVResponse.encode({ hash, compactRevision, hashRevision }),
+        );
       }),
-      // In etcd this is the CRC of the database file. Here it is the hash of the keys, which can be compared between members.
+      // In etcd this is the CRC of the database file. Here it is the hash of the keys, which can be
+      // compared between members.
       unary(MaintenanceService.Hash, logger, async () => {
         const { hash } = await member.hashKV(0);
         return encoder.encode(member.revision, HashResponse.encode({ hash }));
@@ -88,7 +98,10 @@ function encodeStatus(member: MemberApi): Buffer {
   const errors = member.maintenance.alarms().map(alarmText);
   if (disk.isLow) errors.push(`disk almost full, ${mib(disk.freeBytes)} MiB free`);
   if (memory.usedBytes >= LOW_MEMORY_PART * memory.maxBytes) {
-    errors.push(`memory almost full, keys and leases need ${mib(memory.usedBytes)} of ${mib(memory.maxBytes)} MiB`);
+    errors.push(
+      'memory almost full, ' +
+        `keys and leases need ${mib(memory.usedBytes)} of ${mib(memory.maxBytes)} MiB`,
+    );
   }
   return StatusResponse.encode({
     version: ETCD_VERSION,
@@ -122,7 +135,11 @@ export function alarmText({ memberId, type }: Alarm): string {
 }
 
 /** Returns AlarmResponse without its header. */
-async function alarm(member: MemberApi, request: AlarmRequest, call: CallContext): Promise<Uint8Array> {
+async function alarm(
+  member: MemberApi,
+  request: AlarmRequest,
+  call: CallContext,
+): Promise<Uint8Array> {
   const { action, memberID: memberId, alarm: type } = request;
   const { maintenance } = member;
   if (action === AlarmAction.get) return encodeAlarms(maintenance.alarms(type));
@@ -143,10 +160,14 @@ const UNKNOWN_ACTION = etcd(Status.UNKNOWN, 'unknown method');
 const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+.*)?)?$/;
 
 /**
- * Fails with the errors of etcd. There is no earlier version whose members could read the data, so no target version is valid and no
- * downgrade is ever in progress. As in etcd, CANCEL succeeds also then.
+ * Fails with the errors of etcd. There is no earlier version whose members could read the data, so
+ * no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds also
+ * then.
  */
-async function checkDowngrade(member: MemberApi, { action, version }: DowngradeRequest): Promise<void> {
+async function checkDowngrade(
+  member: MemberApi,
+  { action, version }: DowngradeRequest,
+): Promise<void> {
   if (action === CANCEL) return;
   if (action !== VALIDATE && action !== ENABLE) throw new StatusError(UNKNOWN_ACTION);
   if (!VERSION.test(version)) throw new StatusError(WRONG_FORMAT);
@@ -154,13 +175,18 @@ async function checkDowngrade(member: MemberApi, { action, version }: DowngradeR
   throw new StatusError(INVALID_TARGET);
 }
 
-/** The most bytes in one SnapshotResponse. With the 32 KiB of etcd, both ends need more CPU time. */
+/**
+ * The most bytes in one SnapshotResponse. With the 32 KiB of etcd, both ends need more CPU time.
+ */
 const CHUNK_BYTES = 256 * 1024;
 /** Snapshots that one member sends at a time. Each keeps data on disk that is deleted meanwhile. */
 const MAX_SNAPSHOTS = 8;
 
 /** Maintenance.Snapshot: sends a backup of this member. */
-export function snapshotHandler(member: Pick<MemberApi, 'openBackup' | 'status'>, logger: Logger): StreamHandler {
+export function snapshotHandler(
+  member: Pick<MemberApi, 'openBackup' | 'status'>,
+  logger: Logger,
+): StreamHandler {
   let open = 0;
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send) => {
     if (open >= MAX_SNAPSHOTS) throw new StatusError(TOO_MANY_REQUESTS);

@@ -1,3 +1,4 @@
+import { type CallContext, Status, type StreamHandler } from '../../http2/handlers.js';
 import { checkRange } from '../../kv/checks.js';
 import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
@@ -11,18 +12,23 @@ import {
   RangeResponse,
 } from '../../rpc/generated/etcdserverpb.js';
 import { WireWriter } from '../../rpc/wire.js';
-import { type CallContext, Status, type StreamHandler } from '../../http2/handlers.js';
 import { StatusError } from '../errors.js';
 import { type ResponseEncoder, responseStream } from './handler.js';
 
 /**
- * KV.RangeStream: sends a range in parts that are all read at the same revision, so that neither the member nor the client needs memory
- * for the whole range at once. As in etcd, only the last response has a header, `more` and `count`.
+ * KV.RangeStream: sends a range in parts that are all read at the same revision, so that neither
+ * the member nor the client needs memory for the whole range at once. As in etcd, only the last
+ * response has a header, `more` and `count`.
  */
-export function rangeStreamHandler(member: MemberApi, encoder: ResponseEncoder, logger: Logger): StreamHandler {
+export function rangeStreamHandler(
+  member: MemberApi,
+  encoder: ResponseEncoder,
+  logger: Logger,
+): StreamHandler {
   return responseStream(KVService.RangeStream, logger, async (request, send, call) => {
     checkRangeStream(request);
-    // Only a part in key order says where the next one begins. Another order needs the whole range, as for Range.
+    // Only a part in key order says where the next one begins. Another order needs the whole range,
+    // as for Range.
     if (request.countOnly || request.sortTarget !== SortTarget.KEY) {
       const { revision, body } = await range(member, request, call);
       await send(encodeResponse(encoder.encode(revision, body)));
@@ -44,7 +50,10 @@ export function rangeStreamHandler(member: MemberApi, encoder: ResponseEncoder, 
         if (part.count > 0 && !(await send(encodeResponse(part.kvs)))) return;
         continue;
       }
-      const left = nextKey === null ? 0 : await countFrom(member, { ...next, key: nextKey, revision: at }, call);
+      const left =
+        nextKey === null
+          ? 0
+          : await countFrom(member, { ...next, key: nextKey, revision: at }, call);
       const end = encodeRangeBody([], left > 0, count + left);
       await send(encodeResponse(encoder.encode(revision, Buffer.concat([part.kvs, end]))));
       return;
@@ -52,26 +61,41 @@ export function rangeStreamHandler(member: MemberApi, encoder: ResponseEncoder, 
   });
 }
 
-/** @throws KvError KV_EMPTY_KEY. @throws StatusError for requests that etcd does not support either */
+/**
+ * @throws KvError KV_EMPTY_KEY.
+ * @throws StatusError for requests that etcd does not support either
+ */
 function checkRangeStream(request: RangeRequest): void {
   checkRange(request);
   const { sortOrder, sortTarget } = request;
   const isInKeyOrder =
-    sortOrder === SortOrder.NONE || (sortOrder === SortOrder.ASCEND && sortTarget === SortTarget.KEY);
+    sortOrder === SortOrder.NONE ||
+    (sortOrder === SortOrder.ASCEND && sortTarget === SortTarget.KEY);
   if (!isInKeyOrder) throw unsupported('custom sort orders');
   if (hasFilters(request)) throw unsupported('revision filters');
 }
 
 function unsupported(what: string): StatusError {
-  return new StatusError({ code: Status.UNIMPLEMENTED, message: `RangeStream does not support ${what}` });
+  return new StatusError({
+    code: Status.UNIMPLEMENTED,
+    message: `RangeStream does not support ${what}`,
+  });
 }
 
 function range(member: MemberApi, request: RangeRequest, call: CallContext): Promise<KvResult> {
   return promised((done) => member.range(request, call, done));
 }
 
-async function countFrom(member: MemberApi, request: RangeRequest, call: CallContext): Promise<number> {
-  const { body } = await range(member, { ...request, serializable: true, countOnly: true, limit: 0 }, call);
+async function countFrom(
+  member: MemberApi,
+  request: RangeRequest,
+  call: CallContext,
+): Promise<number> {
+  const { body } = await range(
+    member,
+    { ...request, serializable: true, countOnly: true, limit: 0 },
+    call,
+  );
   return RangeResponse.decode(body).count;
 }
 

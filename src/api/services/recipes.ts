@@ -1,14 +1,25 @@
 import { ChannelError } from '../../client/channel.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Txn, TxnResponse } from '../../client/types.js';
-import { enqueue, exclusive, keyIn, type QueueStore, waitForOwnership } from '../../coordination/recipes/lock-queue.js';
+import {
+  enqueue,
+  exclusive,
+  keyIn,
+  type QueueStore,
+  waitForOwnership,
+} from '../../coordination/recipes/lock-queue.js';
 import type { KeySelector } from '../../coordination/values.js';
-import { type CallContext, type CallStatus, Status, type UnaryHandler } from '../../http2/handlers.js';
+import {
+  type CallContext,
+  type CallStatus,
+  Status,
+  type UnaryHandler,
+} from '../../http2/handlers.js';
+import { asOfNow } from '../../kv/auth/permissions.js';
 import { bytesOf, type Key, keyOf } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import { asOfNow } from '../../kv/auth/permissions.js';
 import type { Credentials, LeaseId, MemberApi, WatchEvent } from '../../member/api.js';
 import {
   Compare_CompareTarget,
@@ -24,8 +35,8 @@ import { CANCELLED, LocalChannel, type LocalServices } from '../local-channel.js
 import { unary } from './handler.js';
 
 /*
- * The services Lock and Election run etcd's recipes on the member, over the other services and with the permissions of the caller. Their
- * keys are those of Go's package `concurrency`.
+ * The services Lock and Election run etcd's recipes on the member, over the other services and with
+ * the permissions of the caller. Their keys are those of Go's package `concurrency`.
  */
 
 /** The memory of a call that waits for a lock or an election, with its watch. */
@@ -54,14 +65,22 @@ export class RecipeStore implements QueueStore {
     private readonly signal: AbortSignal,
   ) {
     this.#caller = caller;
-    this.#channel = new LocalChannel({ endpoint: 'local', clock: parts.clock, services: () => parts.services, caller });
+    this.#channel = new LocalChannel({
+      endpoint: 'local',
+      clock: parts.clock,
+      services: () => parts.services,
+      caller,
+    });
   }
 
   get isUpToDate(): boolean {
     return this.parts.member.isUpToDate;
   }
 
-  async call<Request, Response>(method: Method<Request, Response>, request: Input<Request>): Promise<Response> {
+  async call<Request, Response>(
+    method: Method<Request, Response>,
+    request: Input<Request>,
+  ): Promise<Response> {
     const call = { path: method.path, timeoutMs: Infinity };
     return method.response.decode(await this.#channel.unary(call, method.request.encode(request)));
   }
@@ -71,20 +90,35 @@ export class RecipeStore implements QueueStore {
   }
 
   /** Executes `request` unless the key was deleted since. */
-  changeIfCreatedAt(key: Key, createRevision: number, request: RequestOp['request']): Promise<WireTxnResponse> {
+  changeIfCreatedAt(
+    key: Key,
+    createRevision: number,
+    request: RequestOp['request'],
+  ): Promise<WireTxnResponse> {
     const target = Compare_CompareTarget.CREATE;
-    const compare = [{ key, target, targetUnion: { case: 'createRevision', value: createRevision } as const }];
+    const compare = [
+      { key, target, targetUnion: { case: 'createRevision', value: createRevision } as const },
+    ];
     return this.call(KVService.Txn, { compare, success: [{ request }] });
   }
 
-  untilDeleted(range: KeySelector, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void> {
-    return this.untilEvent(range, startRevision, ({ isDelete, key }) => isDelete && isLast(bytesOf(key)));
+  untilDeleted(
+    range: KeySelector,
+    startRevision: number,
+    isLast: (key: Buffer) => boolean,
+  ): Promise<void> {
+    return this.untilEvent(
+      range,
+      startRevision,
+      ({ isDelete, key }) => isDelete && isLast(bytesOf(key)),
+    );
   }
 
   /**
-   * Resolves after the first event for which `isLast` returns true, or when the history was compacted. Rejects when the caller loses the
-   * permission to read the keys. Not over the channel: its streams deliver in a later turn of the event loop, and the writes of the old
-   * and the new owner of a lock would no longer share a write to the disk.
+   * Resolves after the first event for which `isLast` returns true, or when the history was
+   * compacted. Rejects when the caller loses the permission to read the keys. Not over the channel:
+   * its streams deliver in a later turn of the event loop, and the writes of the old and the new
+   * owner of a lock would no longer share a write to the disk.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
@@ -95,7 +129,8 @@ export class RecipeStore implements QueueStore {
     const caller = this.#caller;
     const { member } = this.parts;
     const range = { key: keyOf(toBuffer(key)), rangeEnd: keyOf(toBuffer(rangeEnd)) };
-    const checkPermission = () => member.auth.permissionsOf(caller && asOfNow(caller))?.checkRead(range);
+    const checkPermission = () =>
+      member.auth.permissionsOf(caller && asOfNow(caller))?.checkRead(range);
     let stop = (): void => undefined;
     return new Promise<void>((resolve, reject) => {
       const onAbort = () => reject(new StatusError(CANCELLED));
@@ -149,7 +184,10 @@ export interface OwnedKey {
 
 /** Runs the calls of the services Lock and Election. */
 export class Recipes {
-  /** The latest call for each key. Only that call removes the key, and the next one waits for the removal. */
+  /**
+   * The latest call for each key. Only that call removes the key, and the next one waits for the
+   * removal.
+   */
   readonly #latest = new Map<string, { removal?: Promise<unknown> }>();
 
   constructor(readonly parts: RecipeParts) {}
@@ -167,7 +205,10 @@ export class Recipes {
     });
   }
 
-  /** etcd's server runs these recipes through its own client, so every error reaches the caller as UNKNOWN with the original text. */
+  /**
+   * etcd's server runs these recipes through its own client, so every error reaches the caller as
+   * UNKNOWN with the original text.
+   */
   async withStatus<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
@@ -189,7 +230,8 @@ export class Recipes {
   }
 
   /**
-   * Creates a key in the queue of `name`, and waits until it is the oldest. Removes it if the client has cancelled the call.
+   * Creates a key in the queue of `name`, and waits until it is the oldest. Removes it if the
+   * client has cancelled the call.
    *
    * @param value null: a key that exists keeps its value
    * @param lost the text of the error if the key is deleted while it waits
@@ -197,7 +239,11 @@ export class Recipes {
   async own(
     store: RecipeStore,
     signal: AbortSignal,
-    { name, lease: given, value }: { readonly name: Key; readonly lease: LeaseId; readonly value: Buffer | null },
+    {
+      name,
+      lease: given,
+      value,
+    }: { readonly name: Key; readonly lease: LeaseId; readonly value: Buffer | null },
     lost: string,
   ): Promise<OwnedKey> {
     const lease = await this.leaseFor(given, store);
@@ -219,7 +265,9 @@ export class Recipes {
         if (signal.aborted && found === null) throw new StatusError(CANCELLED);
         return { key, createRevision, lease, entryRevision: revision, ownerRevision };
       } catch (thrown) {
-        if (this.#latest.get(key) === own) await (own.removal = this.#remove(store, key, createRevision));
+        if (this.#latest.get(key) === own) {
+          await (own.removal = this.#remove(store, key, createRevision));
+        }
         throw thrown;
       }
     } finally {
@@ -231,13 +279,19 @@ export class Recipes {
   async #remove(store: RecipeStore, key: Key, createRevision: number): Promise<void> {
     await store.changeIfCreatedAt(key, createRevision, deleteOp(key)).catch((thrown: unknown) => {
       const { logger } = this.parts;
-      logger.warn({ err: asError(thrown) }, 'cannot remove the key of a Lock or Campaign that has failed');
+      logger.warn(
+        { err: asError(thrown) },
+        'cannot remove the key of a Lock or Campaign that has failed',
+      );
     });
   }
 }
 
 export function putOp(key: Key, lease: LeaseId, value: Buffer): RequestOp['request'] {
-  return { case: 'requestPut', value: { key, value, lease, prevKv: false, ignoreValue: false, ignoreLease: false } };
+  return {
+    case: 'requestPut',
+    value: { key, value, lease, prevKv: false, ignoreValue: false, ignoreLease: false },
+  };
 }
 
 export function deleteOp(key: Key): RequestOp['request'] {

@@ -15,15 +15,18 @@ export interface EventStyle {
 const KEPT_RESPONSES = 8;
 
 /**
- * Encodes events as WatchResponses. Streams with equal watches get the same bytes, which are encoded once: the hub calls them one after
- * the other with the same array of events, in one turn of the event loop.
+ * Encodes events as WatchResponses. Streams with equal watches get the same bytes, which are
+ * encoded once: the hub calls them one after the other with the same array of events, in one turn
+ * of the event loop.
  */
 export class EventResponses {
   #events: readonly WatchEvent[] | null = null;
   readonly #kept = new Map<string, readonly Buffer[]>();
   readonly #fields = new WeakMap<readonly WatchEvent[], Buffer>();
 
-  /** @param fragmentBytes the size limit for parts of a split response. A single event may be larger */
+  /**
+   * @param fragmentBytes the size limit for parts of a split response. A single event may be larger
+   */
   constructor(
     private readonly encoder: ResponseEncoder,
     private readonly fragmentBytes: number,
@@ -34,7 +37,12 @@ export class EventResponses {
    *
    * @param isPartial the last response is a fragment too
    */
-  encode(events: readonly WatchEvent[], revision: number, style: EventStyle, isPartial = false): readonly Buffer[] {
+  encode(
+    events: readonly WatchEvent[],
+    revision: number,
+    style: EventStyle,
+    isPartial = false,
+  ): readonly Buffer[] {
     if (events !== this.#events) {
       this.#kept.clear();
       if (this.#events === null) queueMicrotask(() => this.#forget());
@@ -81,11 +89,17 @@ export class EventResponses {
     const encoded = events.map((event) => event.encoded(prevKv));
     const prefix = this.prefix(revision, watchId);
     const lastFlag = isPartial ? FRAGMENT : EMPTY_BODY;
-    if (!fragment || encoded.length < 2 || prefix.length + lastFlag.length + eventsSize(encoded) < this.fragmentBytes) {
+    if (
+      !fragment ||
+      encoded.length < 2 ||
+      prefix.length + lastFlag.length + eventsSize(encoded) < this.fragmentBytes
+    ) {
       return [respond(prefix, lastFlag, encoded)];
     }
     const pieces = this.#split(encoded, prefix.length + FRAGMENT.length);
-    return pieces.map((piece, place) => respond(prefix, place < pieces.length - 1 ? FRAGMENT : lastFlag, piece));
+    return pieces.map((piece, place) =>
+      respond(prefix, place < pieces.length - 1 ? FRAGMENT : lastFlag, piece),
+    );
   }
 
   /** Each part has at least one event. */

@@ -1,35 +1,35 @@
-import { type Clock, every } from '../../lib/clock.js';
-import { Condition } from '../../lib/condition.js';
-import { EtcdError } from '../../rpc/status.js';
-import type { Logger } from '../../lib/logger.js';
-import type { Random } from '../../lib/random.js';
-import type { MemberApi, Watch, WatchEvent, WatchListener } from '../../member/api.js';
 import {
   type CallContext,
   type CallStatus,
   type ServerStream,
   type ServiceTable,
   Status,
-  type StreamListener,
   type StreamHandler,
+  type StreamListener,
 } from '../../http2/handlers.js';
-import type { ResponseEncoder } from './handler.js';
-import { EventResponses, type EventStyle } from './watch-responses.js';
-import { WholeResponses } from './whole-responses.js';
-import { KvError } from '../../kv/errors.js';
 import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
+import { KvError } from '../../kv/errors.js';
 import type { KeyRange } from '../../kv/key.js';
 import { FROM_KEY } from '../../kv/key.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
+import { type Clock, every } from '../../lib/clock.js';
+import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import type { Random } from '../../lib/random.js';
+import type { MemberApi, Watch, WatchEvent, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { CODE_NAMES, etcd, statusOf } from '../errors.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
   WatchRequest,
   WatchService,
 } from '../../rpc/generated/etcdserverpb.js';
+import { EtcdError } from '../../rpc/status.js';
+import { CODE_NAMES, etcd, statusOf } from '../errors.js';
+import type { ResponseEncoder } from './handler.js';
+import { EventResponses, type EventStyle } from './watch-responses.js';
+import { WholeResponses } from './whole-responses.js';
 
 /** etcd's default for `--watch-progress-notify-interval`. */
 export const DEFAULT_PROGRESS_INTERVAL_MS = 10 * 60 * 1000;
@@ -56,7 +56,15 @@ export function watchService(
   const whole = new WholeResponses(clock);
   const open: StreamHandler = (stream, call) => {
     const progressIntervalMs = intervalMs + random.below(Math.ceil(intervalMs / JITTER_DIVISOR));
-    return new WatchStream(stream, call, { member, encoder, responses, whole, logger, clock, progressIntervalMs });
+    return new WatchStream(stream, call, {
+      member,
+      encoder,
+      responses,
+      whole,
+      logger,
+      clock,
+      progressIntervalMs,
+    });
   };
   return { unary: new Map(), streams: new Map([[WatchService.Watch.path, open]]) };
 }
@@ -81,11 +89,15 @@ const REFUSALS = {
   memory: 'etcdserver: the watches and requests of this connection take too much memory',
   tooMany: `etcdserver: too many watches on this stream, at most ${MAX_WATCHES_PER_STREAM}`,
   tooLarge: (revision: number) =>
-    `etcdserver: the events of revision ${revision} have more than ${MAX_WHOLE_RESPONSE_BYTES} bytes, watch with the option fragment`,
+    `etcdserver: the events of revision ${revision} have more than ${MAX_WHOLE_RESPONSE_BYTES} ` +
+    'bytes, watch with the option fragment',
 } as const;
 
 /** Clients reconnect after this status and resume their watches. */
-const UNREAD: CallStatus = etcd(Status.UNAVAILABLE, 'the client does not read the answers to its watch requests');
+const UNREAD: CallStatus = etcd(
+  Status.UNAVAILABLE,
+  'the client does not read the answers to its watch requests',
+);
 
 /** The limit for unread answers to requests, per stream. */
 export const MAX_UNREAD_ANSWER_BYTES = 2 * 1024 * 1024;
@@ -128,7 +140,10 @@ export class WatchStream implements StreamListener {
   #checkedRevision = 0;
   /** The number of watches without the compacted ones. */
   #activeCount = 0;
-  /** The client is slow. Events wait until it has read its messages, answers to requests have a limit. */
+  /**
+   * The client is slow. Events wait until it has read its messages, answers to requests have a
+   * limit.
+   */
   #isBlocked = false;
   #unreadAnswerBytes = 0;
   #transfer: Transfer | null = null;
@@ -169,9 +184,16 @@ export class WatchStream implements StreamListener {
   }
 
   /** @returns false if the client is slow. The stream resumes the watch later */
-  sendEvents(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+  sendEvents(
+    watch: Subscription,
+    events: readonly WatchEvent[],
+    revision: number,
+    isPartial: boolean,
+  ): boolean {
     if (!this.canSend(watch)) return false;
-    if (isPartial || this.#transfer !== null) return this.#sendPart(watch, events, revision, isPartial);
+    if (isPartial || this.#transfer !== null) {
+      return this.#sendPart(watch, events, revision, isPartial);
+    }
     const responses = this.context.responses.encode(events, revision, watch);
     if (!this.#hasRoomFor(responses)) return this.canSend(watch);
     watch.hadEvents = true;
@@ -198,7 +220,12 @@ export class WatchStream implements StreamListener {
     return hasRoom;
   }
 
-  #sendPart(watch: Subscription, events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+  #sendPart(
+    watch: Subscription,
+    events: readonly WatchEvent[],
+    revision: number,
+    isPartial: boolean,
+  ): boolean {
     const { responses, whole } = this.context;
     if (this.#transfer === null && !watch.fragment && whole.isBusy) {
       this.#waitForWholeResponses(watch);
@@ -207,7 +234,13 @@ export class WatchStream implements StreamListener {
     const fragments = watch.fragment ? responses.encode(events, revision, watch, isPartial) : [];
     if (watch.fragment && !this.#hasRoomFor(fragments)) return this.canSend(watch);
     watch.hadEvents = true;
-    const transfer = (this.#transfer ??= { watch, parts: [], bytes: 0, isComplete: false, answers: [] });
+    const transfer = (this.#transfer ??= {
+      watch,
+      parts: [],
+      bytes: 0,
+      isComplete: false,
+      answers: [],
+    });
     if (watch.fragment) {
       for (const fragment of fragments) this.#send(fragment);
       if (!isPartial) this.#endTransfer();
@@ -231,7 +264,9 @@ export class WatchStream implements StreamListener {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
-        while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) await this.#changed.wait();
+        while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) {
+          await this.#changed.wait();
+        }
       },
       send: (response) => {
         this.#send(response);
@@ -288,14 +323,22 @@ export class WatchStream implements StreamListener {
       return;
     }
     const { startRevision, prevKv, filters } = request;
-    const watch = new Subscription(this, this.#idFor(request.watchId), request, range, by && asOfNow(by));
+    const watch = new Subscription(
+      this,
+      this.#idFor(request.watchId),
+      request,
+      range,
+      by && asOfNow(by),
+    );
     const noPut = filters.includes(WatchCreateRequest_FilterType.NOPUT);
     const noDelete = filters.includes(WatchCreateRequest_FilterType.NODELETE);
     const wanted = { ...range, startRevision, prevKv, noPut, noDelete };
     try {
       watch.source = member.watch(wanted, watch);
     } catch (thrown) {
-      if (!(thrown instanceof MemberError) || thrown.code !== 'MEMBER_TOO_MANY_WATCHES') throw thrown;
+      if (!(thrown instanceof MemberError) || thrown.code !== 'MEMBER_TOO_MANY_WATCHES') {
+        throw thrown;
+      }
       this.#refuse(statusOf(thrown, this.context.logger).message, revision);
       return;
     }
@@ -376,15 +419,18 @@ export class WatchStream implements StreamListener {
   }
 
   /**
-   * Answers only if all watches have received all events, as in etcd. Does not check them all each time: a few kilobytes of requests on a
-   * stream with many watches would stop the member for seconds.
+   * Answers only if all watches have received all events, as in etcd. Does not check them all each
+   * time: a few kilobytes of requests on a stream with many watches would stop the member for
+   * seconds.
    */
   #reportProgress(): void {
     if (this.#isBusy || this.#activeCount === 0) return;
     const { revision } = this.context.member;
     if (revision !== this.#checkedRevision) {
       this.#checkedRevision = revision;
-      for (const watch of this.#watches.values()) if (!watch.isCompacted) this.#unchecked.add(watch);
+      for (const watch of this.#watches.values()) {
+        if (!watch.isCompacted) this.#unchecked.add(watch);
+      }
     }
     for (const watch of this.#unchecked) {
       if (!watch.source.isCaughtUp) return;
@@ -394,7 +440,9 @@ export class WatchStream implements StreamListener {
   }
 
   #startProgress(): void {
-    this.#stopProgress ??= every(this.context.clock, this.context.progressIntervalMs, () => this.#notifyProgress());
+    this.#stopProgress ??= every(this.context.clock, this.context.progressIntervalMs, () =>
+      this.#notifyProgress(),
+    );
   }
 
   #notifyProgress(): void {

@@ -1,13 +1,13 @@
 import { hasMessage } from '../../client/errors.js';
 import { prefixEnd } from '../../client/ranges.js';
-import { Permission_Type as Type, type Permission } from '../../rpc/generated/authpb.js';
+import { type Permission, Permission_Type as Type } from '../../rpc/generated/authpb.js';
 import { type AuthRoleGetResponse, AuthService } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, type Flags, toggle, value } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { readNewPassword } from '../stdio.js';
-import { rangeFields, type RangeFields } from '../values.js';
+import { type RangeFields, rangeFields } from '../values.js';
 
 const ROOT = 'root';
 
@@ -15,12 +15,15 @@ const authCommands = [
   request({
     usage: 'auth enable',
     description:
-      'Enables authentication. Requires the user root, and grants it the role root if necessary. Each request then needs a user, whose roles limit its access.',
+      'Enables authentication. Requires the user root, and grants it the role root if ' +
+      'necessary. Each request then needs a user, whose roles limit its access.',
     examples: ['raftkv user add root && raftkv auth enable', 'raftkv --user root get a'],
     method: AuthService.AuthEnable,
     async request(_, client) {
       // If the user does not exist, AuthEnable reports it.
-      const { roles } = await client.call(AuthService.UserGet, { name: ROOT }).catch(() => ({ roles: [ROOT] }));
+      const { roles } = await client
+        .call(AuthService.UserGet, { name: ROOT })
+        .catch(() => ({ roles: [ROOT] }));
       if (!roles.includes(ROOT)) {
         await client.call(AuthService.RoleAdd, { name: ROOT }).catch((thrown: unknown) => {
           if (!hasMessage(thrown, EtcdError.roleExists)) throw thrown;
@@ -45,7 +48,8 @@ const authCommands = [
     examples: ['raftkv auth status -w json'],
     method: AuthService.AuthStatus,
     request: () => ({}),
-    simple: ({ enabled, authRevision }) => `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}`,
+    simple: ({ enabled, authRevision }) =>
+      `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}`,
   }),
 ];
 
@@ -69,12 +73,17 @@ const userCommands = [
     async request(call) {
       const [given = ''] = call.args;
       if (call.isSet('no-password')) return { name: given, options: { noPassword: true } };
-      if (call.text('new-user-password') !== '') return { name: given, password: call.text('new-user-password') };
+      if (call.text('new-user-password') !== '') {
+        return { name: given, password: call.text('new-user-password') };
+      }
       const [, name = '', password] = /^([^:]*)(?::([\s\S]*))?$/.exec(given) ?? [];
       if (name === '') throw new Failure(ExitCode.badArguments, 'empty user name is not allowed');
       return { name, password: password ?? (await readNewPassword(name)) };
     },
-    simple: (_, call) => `User ${call.isSet('no-password') ? call.args[0] : call.args[0]?.replace(/:.*/s, '')} created`,
+    simple: (_, call) => {
+      const name = call.isSet('no-password') ? call.args[0] : call.args[0]?.replace(/:.*/s, '');
+      return `User ${name} created`;
+    },
   }),
   request({
     usage: 'user delete <user name>',
@@ -92,8 +101,12 @@ const userCommands = [
     method: AuthService.UserGet,
     request: ({ args: [name = ''] }) => ({ name }),
     async simple({ roles }, call, client) {
-      if (!call.isSet('detail')) return [`User: ${call.args[0]}\nRoles:${roles.map((role) => ` ${role}`).join('')}\n`];
-      const details = await Promise.all(roles.map((role) => client.call(AuthService.RoleGet, { role })));
+      if (!call.isSet('detail')) {
+        return [`User: ${call.args[0]}\nRoles:${roles.map((role) => ` ${role}`).join('')}\n`];
+      }
+      const details = await Promise.all(
+        roles.map((role) => client.call(AuthService.RoleGet, { role })),
+      );
       return [
         `User: ${call.args[0]}\n`,
         ...details.flatMap((role, at) => ['\n', roleText(roles[at] ?? '', role), '\n']),
@@ -175,7 +188,8 @@ const roleCommands = [
   }),
   request({
     usage: 'role grant-permission <role name> <permission type> <key> [endkey]',
-    description: 'Grants a permission to a role: read, write or readwrite, on a key or a range [key, endkey)',
+    description:
+      'Grants a permission to a role: read, write or readwrite, on a key or a range [key, endkey)',
     flags: rangeFlags,
     examples: [
       'raftkv role grant-permission app readwrite --prefix app/',
@@ -185,11 +199,12 @@ const roleCommands = [
     request(call) {
       const [name = '', type = '', ...range] = call.args;
       const permType = Object.entries(Type).find(([known]) => known === type.toUpperCase())?.[1];
-      if (permType === undefined)
+      if (permType === undefined) {
         throw new Failure(
           ExitCode.badArguments,
           `invalid permission type: ${type}; choose one of read, write, readwrite`,
         );
+      }
       return { name, perm: { permType, ...permittedRange(rangeFields(call, range)) } };
     },
     simple: (_, { args }) => `Role ${args[0]} updated`,
@@ -200,7 +215,10 @@ const roleCommands = [
     flags: rangeFlags,
     examples: ['raftkv role revoke-permission app --prefix app/'],
     method: AuthService.RoleRevokePermission,
-    request: (call) => ({ role: call.args[0] ?? '', ...permittedRange(rangeFields(call, call.args.slice(1))) }),
+    request: (call) => ({
+      role: call.args[0] ?? '',
+      ...permittedRange(rangeFields(call, call.args.slice(1))),
+    }),
     simple(_, call) {
       const [role, key = '', ...end] = call.args;
       const { rangeEnd } = rangeFields(call, [key, ...end]);
@@ -231,7 +249,8 @@ function roleText(role: string, { perm }: Pick<AuthRoleGetResponse, 'perm'>): st
 function rangeText({ key, rangeEnd }: Permission): string {
   const [from, end] = [textOf(key), textOf(rangeEnd)];
   if (rangeEnd === '') return from;
-  return `${rangeEnd === '\0' ? `[${from}, <open ended>` : `[${from}, ${end})`}${isPrefix(key, rangeEnd) ? ` (prefix ${from})` : ''}`;
+  const range = rangeEnd === '\0' ? `[${from}, <open ended>` : `[${from}, ${end})`;
+  return isPrefix(key, rangeEnd) ? `${range} (prefix ${from})` : range;
 }
 
 const textOf = (key: string): string => Buffer.from(key, 'latin1').toString();
@@ -239,4 +258,8 @@ const textOf = (key: string): string => Buffer.from(key, 'latin1').toString();
 const isPrefix = (key: string, rangeEnd: string): boolean =>
   prefixEnd(Buffer.from(key, 'latin1')).toString('latin1') === rangeEnd;
 
-export const accessCommands: readonly Command[] = [...authCommands, ...userCommands, ...roleCommands];
+export const accessCommands: readonly Command[] = [
+  ...authCommands,
+  ...userCommands,
+  ...roleCommands,
+];

@@ -3,8 +3,8 @@ import type { RemoteClient } from '../../client/remote-client.js';
 import { asError } from '../../lib/errors.js';
 import { formatGoDuration } from '../../lib/go-flags.js';
 import {
-  AlarmRequest_AlarmAction as AlarmAction,
   type AlarmMember,
+  AlarmRequest_AlarmAction as AlarmAction,
   AlarmType,
   ClusterService,
   KVService,
@@ -17,7 +17,15 @@ import { Status } from '../../rpc/status.js';
 import { type Command, type Globals, type Invocation, toggle, value } from '../command.js';
 import { printMessage, request, withClient, withEndpoint } from '../connect.js';
 import { ExitCode, explainEndpoint, Failure } from '../failure.js';
-import { fieldLines, shortHexId, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
+import {
+  fieldLines,
+  humanBytes,
+  plainMessage,
+  printRows,
+  quote,
+  shortHexId,
+  toJson,
+} from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { idOf, integerOf, isLinearizable } from '../values.js';
 
@@ -34,9 +42,14 @@ export function peerUrlsOf(call: Invocation): string[] {
     .text('peer-urls')
     .split(',')
     .map((url) => url.trim());
-  const wrong = urls.find((url) => !/^(https?:\/\/(\[[\da-f:.%]+\]|[^:[\]@/]+):\d{1,5}|unixs?:\/\/.+)$/i.test(url));
+  const wrong = urls.find(
+    (url) => !/^(https?:\/\/(\[[\da-f:.%]+\]|[^:[\]@/]+):\d{1,5}|unixs?:\/\/.+)$/i.test(url),
+  );
   if (wrong === undefined) return urls;
-  throw new Failure(ExitCode.badArguments, `--peer-urls: expected URLs such as http://h4:2380, found "${wrong}"`);
+  throw new Failure(
+    ExitCode.badArguments,
+    `--peer-urls: expected URLs such as http://h4:2380, found "${wrong}"`,
+  );
 }
 
 /** The environment variables to start a new member with. */
@@ -46,10 +59,13 @@ export function joiningSettings(
   members: readonly Member[],
 ): Record<string, string> {
   // A member without a name has not started yet.
-  const nameOf = (other: Member): string => (other.ID === ID ? name : other.name || shortHexId(other.ID));
+  const nameOf = (other: Member): string =>
+    other.ID === ID ? name : other.name || shortHexId(other.ID);
   return {
     RAFTKV_NAME: name,
-    RAFTKV_INITIAL_CLUSTER: members.flatMap((other) => other.peerURLs.map((url) => `${nameOf(other)}=${url}`)).join(),
+    RAFTKV_INITIAL_CLUSTER: members
+      .flatMap((other) => other.peerURLs.map((url) => `${nameOf(other)}=${url}`))
+      .join(),
     RAFTKV_INITIAL_ADVERTISE_PEER_URLS: peerURLs.join(),
     RAFTKV_INITIAL_CLUSTER_STATE: 'existing',
   };
@@ -64,9 +80,14 @@ export function settingLines(settings: Readonly<Record<string, string>>): string
 const memberCommands = [
   request({
     usage: 'member list',
-    description: `Lists all members in the cluster. Columns of -w simple: ${MEMBER_COLUMNS.join(', ').toLowerCase()}.`,
+    description:
+      'Lists all members in the cluster. Columns of -w simple: ' +
+      `${MEMBER_COLUMNS.join(', ').toLowerCase()}.`,
     flags: { consistency: value('l: linearizable, s: serializable', 'l') },
-    examples: ['raftkv member list -w table', 'raftkv member list --consistency s  # also without a leader'],
+    examples: [
+      'raftkv member list -w table',
+      'raftkv member list --consistency s  # also without a leader',
+    ],
     hasTable: true,
     method: ClusterService.MemberList,
     request: (call) => ({ linearizable: isLinearizable(call) }),
@@ -87,21 +108,29 @@ const memberCommands = [
   request({
     usage: 'member add <name>',
     description:
-      'Adds a member to the cluster. Prints the environment variables to start it with. A learner does not vote until it is ' +
-      'promoted. This is safer: a voting member that does not start reduces the fault tolerance of the cluster.',
+      'Adds a member to the cluster. Prints the environment variables to start it with. ' +
+      'A learner does not vote until it is ' +
+      'promoted. This is safer: ' +
+      'a voting member that does not start reduces the fault tolerance of the cluster.',
     flags: { 'peer-urls': peerUrls, learner: toggle('add the member as a learner') },
-    examples: ['raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it'],
+    examples: [
+      'raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it',
+    ],
     method: ClusterService.MemberAdd,
     request: (call) => ({ peerURLs: peerUrlsOf(call), isLearner: call.isSet('learner') }),
     simple: ({ header, member, members }, { args: [name = ''] }) => {
       if (header === undefined || member === undefined) return [];
       const how = member.isLearner ? 'added as learner to' : 'added to';
-      return `Member ${padded(member.ID)} ${how} cluster ${padded(header.clusterId)}\n\n${settingLines(joiningSettings(name, member, members))}`;
+      return (
+        `Member ${padded(member.ID)} ${how} cluster ${padded(header.clusterId)}\n\n` +
+        `${settingLines(joiningSettings(name, member, members))}`
+      );
     },
   }),
   request({
     usage: 'member remove <ID>',
-    description: 'Removes a member from the cluster. The member stops, and its ID cannot be used again.',
+    description:
+      'Removes a member from the cluster. The member stops, and its ID cannot be used again.',
     examples: ['raftkv member remove 8a3789516544c8da'],
     method: ClusterService.MemberRemove,
     request: ({ args }) => ({ ID: idOf(args[0]) }),
@@ -111,7 +140,10 @@ const memberCommands = [
     usage: 'member update <ID>',
     description: 'Changes the peer URLs of a member',
     flags: { 'peer-urls': peerUrls },
-    examples: ['raftkv member update 8a3789516544c8da --peer-urls http://new-host:2380  # before moving the member'],
+    examples: [
+      'raftkv member update 8a3789516544c8da --peer-urls http://new-host:2380  # before ' +
+        'moving the member',
+    ],
     method: ClusterService.MemberUpdate,
     request: (call) => ({ ID: idOf(call.args[0]), peerURLs: peerUrlsOf(call) }),
     simple: ({ header }, { args }) => changed(args[0], 'updated in', header),
@@ -126,7 +158,11 @@ const memberCommands = [
   }),
 ];
 
-function changed(id: string | undefined, how: string, header: { readonly clusterId: bigint } | undefined): string {
+function changed(
+  id: string | undefined,
+  how: string,
+  header: { readonly clusterId: bigint } | undefined,
+): string {
   return `Member ${padded(idOf(id))} ${how} cluster ${padded(header?.clusterId ?? 0n)}`;
 }
 
@@ -135,7 +171,9 @@ const cluster = toggle('use all endpoints from the cluster member list');
 /** The endpoints in --endpoints or, with --cluster, those in the member list. */
 async function endpointsOf(call: Invocation): Promise<readonly string[]> {
   if (!call.isSet('cluster')) return call.globals.endpoints;
-  const { members } = await withClient(call.globals, (client) => client.call(ClusterService.MemberList, {}));
+  const { members } = await withClient(call.globals, (client) =>
+    client.call(ClusterService.MemberList, {}),
+  );
   return members.flatMap(({ clientURLs }) => clientURLs);
 }
 
@@ -150,7 +188,9 @@ async function askEach<Response>(
 ): Promise<number> {
   const { globals } = call;
   const endpoints = await endpointsOf(call);
-  const answers = await Promise.allSettled(endpoints.map((endpoint) => withEndpoint(globals, endpoint, ask)));
+  const answers = await Promise.allSettled(
+    endpoints.map((endpoint) => withEndpoint(globals, endpoint, ask)),
+  );
   const found = answers.flatMap((answer, position) => {
     const endpoint = endpoints[position] ?? '';
     if (answer.status === 'fulfilled') return [{ endpoint, response: answer.value }];
@@ -165,8 +205,12 @@ async function askEach<Response>(
     }));
     await writeOut([`${toJson(list.length === 0 ? null : list)}\n`]);
   } else if (globals.format === 'fields') {
-    for (const { endpoint, response } of found)
-      await writeOut([...fieldLines(any, response as object, globals.hex), `"Endpoint" : ${quote(endpoint)}\n\n`]);
+    for (const { endpoint, response } of found) {
+      await writeOut([
+        ...fieldLines(any, response as object, globals.hex),
+        `"Endpoint" : ${quote(endpoint)}\n\n`,
+      ]);
+    }
   } else {
     await writeOut(
       printRows(
@@ -180,13 +224,19 @@ async function askEach<Response>(
 }
 
 /** The columns of the status of an endpoint, as etcdctl has them. */
-const STATUS: readonly (readonly [head: string, value: (status: StatusResponse) => string | number | boolean])[] = [
+const STATUS: readonly (readonly [
+  head: string,
+  value: (status: StatusResponse) => string | number | boolean,
+])[] = [
   ['ID', ({ header }) => shortHexId(header?.memberId ?? 0n)],
   ['VERSION', ({ version }) => version],
   ['STORAGE VERSION', ({ storageVersion }) => storageVersion],
   ['DB SIZE', ({ dbSize }) => humanBytes(dbSize)],
   ['IN USE', ({ dbSizeInUse }) => humanBytes(dbSizeInUse)],
-  ['PERCENTAGE NOT IN USE', ({ dbSize, dbSizeInUse }) => `${100 - Math.floor((dbSizeInUse * 100) / (dbSize || 1))}%`],
+  [
+    'PERCENTAGE NOT IN USE',
+    ({ dbSize, dbSizeInUse }) => `${100 - Math.floor((dbSizeInUse * 100) / (dbSize || 1))}%`,
+  ],
   ['QUOTA', ({ dbSizeQuota }) => humanBytes(dbSizeQuota)],
   ['IS LEADER', ({ header, leader }) => leader === header?.memberId],
   ['IS LEARNER', ({ isLearner }) => isLearner],
@@ -207,15 +257,17 @@ interface Health {
 }
 
 /**
- * Checks a member with a linearizable read, as etcdctl does. "Permission denied" also proves a quorum. A member of a cluster with
- * alarms is not healthy.
+ * Checks a member with a linearizable read, as etcdctl does. "Permission denied" also proves a
+ * quorum. A member of a cluster with alarms is not healthy.
  */
 async function checkHealth(globals: Globals, endpoint: string): Promise<Health> {
   const started = performance.now();
   try {
     const alarms = await withEndpoint(globals, endpoint, async (client) => {
       await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
-        if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) throw thrown;
+        if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) {
+          throw thrown;
+        }
       });
       return (await client.call(MaintenanceService.Alarm, {})).alarms;
     });
@@ -243,24 +295,43 @@ const endpointCommands: readonly Command[] = [
     hasTable: true,
     async run(call) {
       const { globals } = call;
-      const list = await Promise.all((await endpointsOf(call)).map((endpoint) => checkHealth(globals, endpoint)));
-      const rows = list.map(({ endpoint, health, took, error = '' }) => [endpoint, `${health}`, took, error]);
+      const list = await Promise.all(
+        (await endpointsOf(call)).map((endpoint) => checkHealth(globals, endpoint)),
+      );
+      const rows = list.map(({ endpoint, health, took, error = '' }) => [
+        endpoint,
+        `${health}`,
+        took,
+        error,
+      ]);
       const columns = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
-      if (globals.format === 'json') await writeOut([`${toJson(list)}\n`]);
-      else if (globals.format !== 'simple') await writeOut(printRows({ ...globals, format: 'table' }, columns, rows));
-      else
+      if (globals.format === 'json') {
+        await writeOut([`${toJson(list)}\n`]);
+      } else if (globals.format !== 'simple') {
+        await writeOut(printRows({ ...globals, format: 'table' }, columns, rows));
+      } else {
         for (const { endpoint, took, error } of list) {
-          if (error !== undefined) note(`${endpoint} is unhealthy: failed to commit proposal: ${error}`);
-          else await writeOut([`${endpoint} is healthy: successfully committed proposal: took = ${took}\n`]);
+          if (error !== undefined) {
+            note(`${endpoint} is unhealthy: failed to commit proposal: ${error}`);
+          } else {
+            await writeOut([
+              `${endpoint} is healthy: successfully committed proposal: took = ${took}\n`,
+            ]);
+          }
         }
-      if (list.some(({ health }) => !health)) throw new Failure(ExitCode.error, 'unhealthy cluster');
+      }
+      if (list.some(({ health }) => !health)) {
+        throw new Failure(ExitCode.error, 'unhealthy cluster');
+      }
     },
   },
   {
     usage: 'endpoint status',
     description:
-      `Prints the status of the endpoints in --endpoints. Columns of -w simple: endpoint, ${STATUS_COLUMNS.join(', ').toLowerCase()}. ` +
-      'The version is the one of etcd that the member is compatible with. raftkv status shows the version of raftkv.',
+      'Prints the status of the endpoints in --endpoints. Columns of -w simple: endpoint, ' +
+      `${STATUS_COLUMNS.join(', ').toLowerCase()}. ` +
+      'The version is the one of etcd that the member is compatible with. ' +
+      'raftkv status shows the version of raftkv.',
     flags: { cluster },
     examples: ['raftkv endpoint status --cluster -w table  # the whole cluster'],
     hasTable: true,
@@ -275,10 +346,13 @@ const endpointCommands: readonly Command[] = [
   {
     usage: 'endpoint hashkv',
     description:
-      'Prints a hash of the keys and their history for each endpoint. Members with the same compaction ' +
+      'Prints a hash of the keys and their history for each endpoint. ' +
+      'Members with the same compaction ' +
       'revision must have the same hash at the same revision.',
     flags: { cluster, rev: value('maximum revision to hash; 0: the latest', '0') },
-    examples: ['raftkv endpoint hashkv --cluster --rev 1200 -w table  # compares all members at a revision'],
+    examples: [
+      'raftkv endpoint hashkv --cluster --rev 1200 -w table  # compares all members at a revision',
+    ],
     hasTable: true,
     run(call) {
       const { HashKV } = MaintenanceService;
@@ -298,14 +372,17 @@ function alarmName({ alarm }: AlarmMember): string {
 }
 
 function alarmLines(alarms: readonly AlarmMember[]): string[] {
-  return alarms.map((one) => `${one.memberID === 0n ? '' : `memberID:${one.memberID} `}alarm:${alarmName(one)}\n`);
+  return alarms.map(
+    (one) => `${one.memberID === 0n ? '' : `memberID:${one.memberID} `}alarm:${alarmName(one)}\n`,
+  );
 }
 
 const maintenanceCommands: readonly Command[] = [
   request({
     usage: 'alarm list',
     description:
-      'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: the data of a member differs from the other members.',
+      'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
+      'the data of a member differs from the other members.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     method: MaintenanceService.Alarm,
     request: () => ({}),
@@ -313,30 +390,42 @@ const maintenanceCommands: readonly Command[] = [
   }),
   {
     usage: 'alarm disarm',
-    description: 'Disarms all alarms. Fix the cause first: free space, or replace the corrupt member.',
-    examples: ['raftkv alarm disarm', 'raftkv compaction 1200 && raftkv alarm disarm  # after NOSPACE'],
+    description:
+      'Disarms all alarms. Fix the cause first: free space, or replace the corrupt member.',
+    examples: [
+      'raftkv alarm disarm',
+      'raftkv compaction 1200 && raftkv alarm disarm  # after NOSPACE',
+    ],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
         const alarms: AlarmMember[] = [];
         for (const alarm of (await client.call(MaintenanceService.Alarm, {})).alarms) {
-          const disarmed = await client.call(MaintenanceService.Alarm, { ...alarm, action: AlarmAction.DEACTIVATE });
+          const disarmed = await client.call(MaintenanceService.Alarm, {
+            ...alarm,
+            action: AlarmAction.DEACTIVATE,
+          });
           alarms.push(...disarmed.alarms);
         }
         const response = { header: undefined, alarms };
         const isSimple = globals.format === 'simple';
         await writeOut(
-          isSimple ? alarmLines(alarms) : printMessage(globals, MaintenanceService.Alarm.response, response),
+          isSimple
+            ? alarmLines(alarms)
+            : printMessage(globals, MaintenanceService.Alarm.response, response),
         );
       }),
   },
   {
     usage: 'defrag',
     description:
-      'Defragments the storage of the endpoints in --endpoints. Members free most space by themselves ' +
+      'Defragments the storage of the endpoints in --endpoints. ' +
+      'Members free most space by themselves ' +
       'after a compaction; this frees the rest. ' +
       'Endpoints are defragmented one after the other, and continue to serve requests.',
     flags: { cluster },
-    examples: ['raftkv defrag --cluster --command-timeout 60s  # the whole cluster, with a lot of data'],
+    examples: [
+      'raftkv defrag --cluster --command-timeout 60s  # the whole cluster, with a lot of data',
+    ],
     hasTable: true,
     async run(call) {
       let exitCode: number = ExitCode.ok;
@@ -344,11 +433,16 @@ const maintenanceCommands: readonly Command[] = [
         const started = performance.now();
         const took = (): string => formatGoDuration(performance.now() - started);
         try {
-          await withEndpoint(call.globals, endpoint, (client) => client.call(MaintenanceService.Defragment, {}));
+          await withEndpoint(call.globals, endpoint, (client) =>
+            client.call(MaintenanceService.Defragment, {}),
+          );
           await writeOut([`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`]);
         } catch (thrown) {
           exitCode = ExitCode.error;
-          note(`Failed to defragment etcd member[${endpoint}]. took ${took()}. (${asError(thrown).message})`);
+          note(
+            `Failed to defragment etcd member[${endpoint}]. took ${took()}. ` +
+              `(${asError(thrown).message})`,
+          );
         }
       }
       return exitCode;
@@ -357,22 +451,30 @@ const maintenanceCommands: readonly Command[] = [
   {
     usage: 'move-leader <transferee-ID>',
     description:
-      'Transfers leadership to the member with this ID (see `raftkv member list`). One of the --endpoints must be the current leader.',
+      'Transfers leadership to the member with this ID (see `raftkv member list`). ' +
+      'One of the --endpoints must be the current leader.',
     examples: ['raftkv move-leader 8a3789516544c8da  # before the leader is restarted'],
     async run({ args, globals }) {
       const targetID = idOf(args[0]);
       for (const endpoint of globals.endpoints) {
         const hasMoved = await withEndpoint(globals, endpoint, async (client) => {
-          const { header, leader } = await client.call(MaintenanceService.Status, {}).catch((thrown: unknown) => {
-            if (globals.endpoints.length === 1) throw thrown;
-            note(`Failed to get the status of endpoint ${endpoint} (${asError(thrown).message})`);
-            return { header: undefined, leader: 0n };
-          });
+          const { header, leader } = await client
+            .call(MaintenanceService.Status, {})
+            .catch((thrown: unknown) => {
+              if (globals.endpoints.length === 1) throw thrown;
+              note(`Failed to get the status of endpoint ${endpoint} (${asError(thrown).message})`);
+              return { header: undefined, leader: 0n };
+            });
           if (leader === 0n || header?.memberId !== leader) return false;
           const response = await client.call(MaintenanceService.MoveLeader, { targetID });
-          const line = `Leadership transferred from ${shortHexId(leader)} to ${shortHexId(targetID)}\n`;
+          const line =
+            `Leadership transferred from ${shortHexId(leader)} to ` + `${shortHexId(targetID)}\n`;
           const isSimple = globals.format === 'simple';
-          return writeOut(isSimple ? [line] : printMessage(globals, MaintenanceService.MoveLeader.response, response));
+          return writeOut(
+            isSimple
+              ? [line]
+              : printMessage(globals, MaintenanceService.MoveLeader.response, response),
+          );
         });
         if (hasMoved) return;
       }
@@ -385,4 +487,8 @@ const maintenanceCommands: readonly Command[] = [
   },
 ];
 
-export const clusterCommands: readonly Command[] = [...memberCommands, ...endpointCommands, ...maintenanceCommands];
+export const clusterCommands: readonly Command[] = [
+  ...memberCommands,
+  ...endpointCommands,
+  ...maintenanceCommands,
+];

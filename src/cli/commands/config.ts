@@ -10,7 +10,8 @@ const installation = () => import('../installation.js');
 const check: Command = {
   usage: 'config check [file]',
   description:
-    'Validates the configuration of `raftkv server` without starting a member. Reads the file, environment variables, flags, ' +
+    'Validates the configuration of `raftkv server` without starting a member. Reads the file, ' +
+    'environment variables, flags, ' +
     'certificates and keys. Accepts all flags of `raftkv server`.',
   examples: [
     'raftkv config check /etc/raftkv/n1.yaml  # before a restart',
@@ -24,9 +25,9 @@ const check: Command = {
     await checkKeyFiles(config);
     const { memberId, clusterId } = await identityAtStart(config);
     const [member, cluster] = [shortHexId(memberId), shortHexId(clusterId)];
-    if (call.globals.format === 'json')
+    if (call.globals.format === 'json') {
       await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
-    else {
+    } else {
       const lines = warnings.map((warning) => `warning: ${warning}\n`);
       await writeOut([...lines, `ok: member ${config.name} (${member}) in cluster ${cluster}\n`]);
     }
@@ -36,8 +37,10 @@ const check: Command = {
 const print: Command = {
   usage: 'config print [file]',
   description:
-    'Prints the value and the source of every option of `raftkv server`. A source is a flag, an environment variable, a line of the ' +
-    'file, or the default. The output is a valid configuration file. Accepts all flags of `raftkv server`.',
+    'Prints the value and the source of every option of `raftkv server`. A source is a flag, ' +
+    'an environment variable, a line of the ' +
+    'file, or the default. The output is a valid configuration file. ' +
+    'Accepts all flags of `raftkv server`.',
   flags: { changed: toggle('show only options that are set') },
   examples: [
     'raftkv config print /etc/raftkv/n1.yaml',
@@ -62,19 +65,29 @@ function yamlLine({ flag, value, source }: EffectiveOption): string {
 const doctor: Command = {
   usage: 'doctor [file]',
   description:
-    'Checks an installation for problems and suggests how to fix them. Checks the cluster at --endpoints and, with the options of a member, its ' +
-    'configuration, certificates, data directory, disk, ports and peers. Accepts all flags of `raftkv server`. Writes a small ' +
+    'Checks an installation for problems and suggests how to fix them. ' +
+    'Checks the cluster at --endpoints and, with the options of a member, its ' +
+    'configuration, certificates, data directory, disk, ports and peers. ' +
+    'Accepts all flags of `raftkv server`. Writes a small ' +
     'temporary file to measure the disk. Exit code 1 when there is an error.',
-  examples: ['raftkv doctor', 'raftkv doctor /etc/raftkv/n1.yaml  # also checks the member with this configuration'],
+  examples: [
+    'raftkv doctor',
+    'raftkv doctor /etc/raftkv/n1.yaml  # also checks the member with this configuration',
+  ],
   hasServerFlags: true,
   async run(call) {
     const { examine } = await import('../doctor.js');
     const findings = await examine(call);
     const isWell = findings.every(({ level }) => level !== 'error');
     const lines = findings.map(({ check, level, found, advice }) => {
-      return `${level.padEnd(7)}  ${check.padEnd(14)}  ${found}${advice === '' ? '' : `; ${advice}`}\n`;
+      return (
+        `${level.padEnd(7)}  ${check.padEnd(14)}  ` +
+        `${found}${advice === '' ? '' : `; ${advice}`}\n`
+      );
     });
-    await writeOut(call.globals.format === 'json' ? [`${toJson({ ok: isWell, findings })}\n`] : lines);
+    await writeOut(
+      call.globals.format === 'json' ? [`${toJson({ ok: isWell, findings })}\n`] : lines,
+    );
     return isWell ? ExitCode.ok : ExitCode.error;
   },
 };

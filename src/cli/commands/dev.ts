@@ -39,7 +39,10 @@ const initialMembers = (layouts: readonly Layout[]): InitialMember[] =>
   layouts.map(({ name, peerPort }) => ({ name, peerURLs: [`http://127.0.0.1:${peerPort}`] }));
 
 /** The arguments of `raftkv` to start the member. */
-export function serverArguments({ name, dataDir, clientPort, peerPort }: Layout, all: readonly Layout[]): string[] {
+export function serverArguments(
+  { name, dataDir, clientPort, peerPort }: Layout,
+  all: readonly Layout[],
+): string[] {
   return [
     'server',
     `--name=${name}`,
@@ -53,11 +56,17 @@ export function serverArguments({ name, dataDir, clientPort, peerPort }: Layout,
 }
 
 /** Fails unless the directory and the ports are free. @throws Failure */
-async function prepare(call: Invocation, directory: string, layouts: readonly Layout[]): Promise<void> {
+async function prepare(
+  call: Invocation,
+  directory: string,
+  layouts: readonly Layout[],
+): Promise<void> {
   for (const { clientPort, peerPort } of layouts) {
     for (const port of [clientPort, peerPort]) {
       const server = createServer();
-      await new Promise<void>((done, fail) => server.once('error', fail).listen(port, '127.0.0.1', done)).catch(() => {
+      await new Promise<void>((done, fail) =>
+        server.once('error', fail).listen(port, '127.0.0.1', done),
+      ).catch(() => {
         const other = 'raftkv dev --base-port 23790 --data-dir .raftkv-dev2';
         throw new Failure(
           ExitCode.error,
@@ -73,15 +82,22 @@ async function prepare(call: Invocation, directory: string, layouts: readonly La
   if (call.isSet('fresh')) {
     const { requireUnused } = await import('../../server/data-directory.js');
     for (const { dataDir } of layouts) if (fs.existsSync(dataDir)) await requireUnused(dataDir);
-    for (const { dataDir, logFile } of layouts)
+    for (const { dataDir, logFile } of layouts) {
       for (const path of [dataDir, logFile]) fs.rmSync(path, { recursive: true, force: true });
+    }
   }
   fs.mkdirSync(directory, { recursive: true });
-  if (!fs.existsSync(join(directory, 'peer-secret'))) createPeerSecret(join(directory, 'peer-secret'));
+  if (!fs.existsSync(join(directory, 'peer-secret'))) {
+    createPeerSecret(join(directory, 'peer-secret'));
+  }
   if (backup === '') return;
   const existing = layouts.find(({ dataDir }) => fs.existsSync(dataDir));
-  if (existing)
-    throw new Failure(ExitCode.error, `${existing.dataDir} already contains data; to replace it, add --fresh`);
+  if (existing) {
+    throw new Failure(
+      ExitCode.error,
+      `${existing.dataDir} already contains data; to replace it, add --fresh`,
+    );
+  }
   const restore = { backup, members: initialMembers(layouts), clusterToken: CLUSTER_TOKEN };
   for (const { name, dataDir } of layouts) await restoreBackup({ ...restore, dataDir, name });
 }
@@ -101,7 +117,10 @@ class Child {
     const log = fs.openSync(layout.logFile, 'a');
     this.#logStart = fs.fstatSync(log).size;
     // With a process group of its own, the server does not receive Ctrl-C.
-    this.process = spawn(process.execPath, command, { stdio: ['ignore', log, log], detached: true });
+    this.process = spawn(process.execPath, command, {
+      stdio: ['ignore', log, log],
+      detached: true,
+    });
     fs.closeSync(log);
     this.ended = new Promise((done) => {
       this.process.once('close', (code, signal) => {
@@ -111,13 +130,23 @@ class Child {
     });
   }
 
-  /** Whether it leads, and its term. Null without an answer. Unlike a gRPC call this needs no user. */
-  async state(): Promise<{ readonly hasLeader: boolean; readonly isLeader: boolean; readonly term: number } | null> {
+  /**
+   * Whether it leads, and its term. Null without an answer. Unlike a gRPC call this needs no user.
+   */
+  async state(): Promise<{
+    readonly hasLeader: boolean;
+    readonly isLeader: boolean;
+    readonly term: number;
+  } | null> {
     try {
       const url = `http://127.0.0.1:${this.layout.clientPort}/metrics`;
       const page = await (await fetch(url, { signal: AbortSignal.timeout(1_000) })).text();
-      const metric = (name: string): number => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
-      const [hasLeader, isLeader] = [metric('etcd_server_has_leader') === 1, metric('etcd_server_is_leader') === 1];
+      const metric = (name: string): number =>
+        Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
+      const [hasLeader, isLeader] = [
+        metric('etcd_server_has_leader') === 1,
+        metric('etcd_server_is_leader') === 1,
+      ];
       return { hasLeader, isLeader, term: metric('raftkv_raft_term') };
     } catch {
       return null; // it does not listen yet
@@ -126,28 +155,42 @@ class Child {
 
   /** The reason why the server did not start, or the last line of its log. */
   reason(): string {
-    const log = fs.readFileSync(this.layout.logFile).subarray(this.#logStart).toString().trim().split('\n');
-    return log.find((line) => line.startsWith('raftkv: '))?.slice('raftkv: '.length) ?? log.at(-1) ?? '';
+    const log = fs
+      .readFileSync(this.layout.logFile)
+      .subarray(this.#logStart)
+      .toString()
+      .trim()
+      .split('\n');
+    return (
+      log.find((line) => line.startsWith('raftkv: '))?.slice('raftkv: '.length) ?? log.at(-1) ?? ''
+    );
   }
 }
 
-/** Resolves when all members have a leader, or when it is interrupted. @throws Failure when a member has exited */
+/**
+ * Resolves when all members have a leader, or when it is interrupted.
+ *
+ * @throws Failure when a member has exited
+ */
 async function untilReady(children: readonly Child[], interrupted: AbortSignal): Promise<void> {
   const deadline = performance.now() + READY_TIMEOUT_MS;
   while (!interrupted.aborted) {
     const exited = children.find(({ hasEnded }) => hasEnded);
-    if (exited)
+    if (exited) {
       throw new Failure(
         ExitCode.error,
         `${exited.layout.name} did not start: ${exited.reason()}; --fresh deletes the old data`,
       );
+    }
     const states = await Promise.all(children.map((child) => child.state()));
     if (states.every((state) => state?.hasLeader === true)) return;
-    if (performance.now() > deadline)
+    if (performance.now() > deadline) {
       throw new Failure(
         ExitCode.error,
-        'no leader after a minute. Data of a cluster with other ports or members needs --fresh; see also the logs',
+        'no leader after a minute. Data of a cluster with other ports or members needs --fresh; ' +
+          'see also the logs',
       );
+    }
     await sleep(POLL_MS);
   }
 }
@@ -173,15 +216,18 @@ async function watchLeader(
 export const dev: Command = {
   usage: 'dev',
   description:
-    'Runs a cluster on this machine for development. Each member is a process of its own. Ctrl-C stops all members. ' +
-    'After a kill -9 of this command the members continue to run: stop them by the process ids that it has printed.',
+    'Runs a cluster on this machine for development. Each member is a process of its own. ' +
+    'Ctrl-C stops all members. ' +
+    'After a kill -9 of this command the members continue to run: ' +
+    'stop them by the process ids that it has printed.',
   flags: {
     members: value('number of members', '3'),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),
     fresh: toggle('delete the data of earlier runs first'),
     restore: value('start with the data of this file of raftkv snapshot save'),
     'base-port': value(
-      'client port of n1; its peer port is one higher, the ports of n2 are 10 higher. 0: 2379, 22379, 32379',
+      'client port of n1; its peer port is one higher, the ports of n2 are 10 higher. 0: 2379, ' +
+        '22379, 32379',
       '0',
     ),
   },
@@ -192,23 +238,38 @@ export const dev: Command = {
   ],
   async run(call) {
     const directory = resolve(call.text('data-dir'));
-    const layouts = planLayouts(integerOf(call, 'members'), directory, integerOf(call, 'base-port'));
-    if (layouts.length === 0) throw new Failure(ExitCode.badArguments, '--members: expected 1 or more');
+    const layouts = planLayouts(
+      integerOf(call, 'members'),
+      directory,
+      integerOf(call, 'base-port'),
+    );
+    if (layouts.length === 0) {
+      throw new Failure(ExitCode.badArguments, '--members: expected 1 or more');
+    }
     await prepare(call, directory, layouts);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
-    const raftkv = script.includes('node_modules') ? 'npx raftkv' : relative(process.cwd(), fs.realpathSync(script));
+    const raftkv = script.includes('node_modules')
+      ? 'npx raftkv'
+      : relative(process.cwd(), fs.realpathSync(script));
     const children: Child[] = [];
     let isStopping = false;
     try {
-      for (const layout of layouts) children.push(new Child(layout, [script, ...serverArguments(layout, layouts)]));
+      for (const layout of layouts) {
+        children.push(new Child(layout, [script, ...serverArguments(layout, layouts)]));
+      }
       await untilReady(children, interrupted);
-      for (const { layout, ended } of children)
+      for (const { layout, ended } of children) {
         void ended.then((ending) => {
           const restart = `${raftkv} ${serverArguments(layout, layouts).join(' ')}`;
-          if (!isStopping) note(`${layout.name} has ended (${ending}); restart it with: ${restart}`);
+          if (!isStopping) {
+            note(`${layout.name} has ended (${ending}); restart it with: ${restart}`);
+          }
         });
-      await watchLeader(children, interrupted, (leader) => welcome(children, leader, relative('', directory), raftkv));
+      }
+      await watchLeader(children, interrupted, (leader) =>
+        welcome(children, leader, relative('', directory), raftkv),
+      );
     } finally {
       isStopping = true;
       // Stop the members in any case, also when the terminal is closed and stdout fails.
@@ -220,10 +281,16 @@ export const dev: Command = {
 };
 
 /** The text that is printed when the cluster is ready. @param raftkv the command to run raftkv */
-function welcome(children: readonly Child[], leader: Child, directory: string, raftkv: string): string {
+function welcome(
+  children: readonly Child[],
+  leader: Child,
+  directory: string,
+  raftkv: string,
+): string {
   const endpoints = children.map(({ layout }) => `127.0.0.1:${layout.clientPort}`);
   return [
-    `${children.length} members in ${directory} (Ctrl-C stops them and keeps the data; --fresh deletes it)`,
+    `${children.length} members in ${directory} (Ctrl-C stops them and keeps the data; ` +
+      '--fresh deletes it)',
     ...children.map(
       ({ layout, process }, at) =>
         `  ${layout.name}  http://${endpoints[at]}  pid ${process.pid}  log ${layout.logFile}`,

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
 import {
   type DeleteRangeRequest,
@@ -6,9 +7,9 @@ import {
   LeaseService,
   type PutRequest,
   type RangeRequest,
-  type RangeResponse,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
+  type RangeResponse,
 } from '../../rpc/generated/etcdserverpb.js';
 import type { KeyValue } from '../../rpc/generated/mvccpb.js';
 import type { Input } from '../../rpc/message.js';
@@ -17,13 +18,22 @@ import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { hexEscaped, type Output } from '../print.js';
 import { note, readStdin, writeOut } from '../stdio.js';
-import { integerOf, isLinearizable, leaseOf, rangeFields, ttlSecondsOf, parseWholeNumber } from '../values.js';
-import { keyOf } from '../../client/messages.js';
+import {
+  integerOf,
+  isLinearizable,
+  leaseOf,
+  parseWholeNumber,
+  rangeFields,
+  ttlSecondsOf,
+} from '../values.js';
 
 /** Prints keys and values, a line each. */
 export function keyLines(kvs: readonly KeyValue[], call: Invocation): Output {
   const line = (bytes: Buffer) => [call.globals.hex ? hexEscaped(bytes) : bytes, '\n'];
-  return kvs.flatMap(({ key, value }) => [...(call.isSet('print-value-only') ? [] : line(key)), ...line(value)]);
+  return kvs.flatMap(({ key, value }) => [
+    ...(call.isSet('print-value-only') ? [] : line(key)),
+    ...line(value),
+  ]);
 }
 
 const rangeFlags: Flags = {
@@ -56,14 +66,19 @@ export function getRequest(call: Invocation): Input<RangeRequest> {
     throw new Failure(ExitCode.unsupported, `bad --${flag} "${text}"; see raftkv get --help`);
   };
   const sortTarget = choice('sort-by', SortTarget, SortTarget.KEY);
-  const sortOrder = choice('order', SortOrder, sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND);
+  const sortOrder = choice(
+    'order',
+    SortOrder,
+    sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND,
+  );
   return {
     ...rangeFields(call, call.args),
     limit: integerOf(call, 'limit'),
     revision: integerOf(call, 'rev'),
     serializable: !isLinearizable(call),
     // The server returns keys in ascending order unless asked otherwise.
-    sortOrder: sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
+    sortOrder:
+      sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
     sortTarget,
     keysOnly: call.isSet('keys-only'),
     countOnly: call.isSet('count-only'),
@@ -76,12 +91,24 @@ export function getRequest(call: Invocation): Input<RangeRequest> {
 
 type Read = (range: Input<RangeRequest>) => Promise<RangeResponse>;
 
-/** Prints a range of any size while it is read in parts, all at the same revision. Returns the number of keys. */
-async function printRange(read: Read, range: Input<RangeRequest>, call: Invocation): Promise<number> {
+/**
+ * Prints a range of any size while it is read in parts, all at the same revision. Returns the
+ * number of keys.
+ */
+async function printRange(
+  read: Read,
+  range: Input<RangeRequest>,
+  call: Invocation,
+): Promise<number> {
   let pageKeys = FIRST_PAGE_KEYS;
   let { key = '', revision = 0 } = range;
   for (let count = 0; ;) {
-    const { header, kvs, more } = await read({ ...range, key, revision, limit: range.limit || pageKeys });
+    const { header, kvs, more } = await read({
+      ...range,
+      key,
+      revision,
+      limit: range.limit || pageKeys,
+    });
     const isOpen = await writeOut(keyLines(kvs, call));
     const last = kvs.at(-1);
     count += kvs.length;
@@ -109,18 +136,24 @@ const get: Command = {
   async run(call) {
     const { format } = call.globals;
     const range = getRequest(call);
-    if (format === 'simple' ? range.countOnly : call.isSet('print-value-only'))
+    if (format === 'simple' ? range.countOnly : call.isSet('print-value-only')) {
       throw new Failure(
         ExitCode.badArguments,
         '--count-only needs -w json or fields, --print-value-only needs -w simple',
       );
+    }
     const count = await withClient(call.globals, async (client) => {
-      const read: Read = (part) => client.call(KVService.Range, part, { requireLeader: range.serializable !== true });
-      if (format === 'simple' && range.sortOrder === SortOrder.NONE) return printRange(read, range, call);
+      const read: Read = (part) =>
+        client.call(KVService.Range, part, { requireLeader: range.serializable !== true });
+      if (format === 'simple' && range.sortOrder === SortOrder.NONE) {
+        return printRange(read, range, call);
+      }
       const response = await read(range);
       const isSimple = format === 'simple';
       await writeOut(
-        isSimple ? keyLines(response.kvs, call) : printMessage(call.globals, KVService.Range.response, response),
+        isSimple
+          ? keyLines(response.kvs, call)
+          : printMessage(call.globals, KVService.Range.response, response),
       );
       return response.count;
     });
@@ -136,12 +169,19 @@ export const putFlags: Flags = {
 };
 
 /** @param read reads the value when it is not an argument. @throws Failure */
-export async function putFields(call: Invocation, read: () => Promise<Buffer>): Promise<Input<PutRequest>> {
+export async function putFields(
+  call: Invocation,
+  read: () => Promise<Buffer>,
+): Promise<Input<PutRequest>> {
   const [key = '', text] = call.args;
   const ignoreValue = call.isSet('ignore-value');
   const given = text === undefined && !ignoreValue ? await read() : Buffer.from(text ?? '');
-  if (ignoreValue ? text !== undefined : text === undefined && given.length === 0)
-    throw new Failure(ExitCode.badArguments, 'put needs a value as argument or from stdin, or --ignore-value');
+  if (ignoreValue ? text !== undefined : text === undefined && given.length === 0) {
+    throw new Failure(
+      ExitCode.badArguments,
+      'put needs a value as argument or from stdin, or --ignore-value',
+    );
+  }
   return {
     key: keyOf(key),
     value: given,
@@ -162,7 +202,10 @@ const put = request({
   description:
     'Puts the given key into the store. Reads the value from stdin when it is not an argument. ' +
     'Put a key or value that begins with "-" after "--".',
-  flags: { ...putFlags, ttl: value('delete the key after this time, such as 30s; a number means seconds') },
+  flags: {
+    ...putFlags,
+    ttl: value('delete the key after this time, such as 30s; a number means seconds'),
+  },
   examples: [
     'raftkv put greeting "hello, raft"',
     'raftkv put config < config.json  # the value from stdin',
@@ -173,8 +216,12 @@ const put = request({
   async request(call, client) {
     const message = await putFields(call, readStdin);
     if (call.text('ttl') === '') return message;
-    if (message.lease !== 0n || message.ignoreLease === true)
-      throw new Failure(ExitCode.badArguments, '--ttl, --lease and --ignore-lease exclude each other');
+    if (message.lease !== 0n || message.ignoreLease === true) {
+      throw new Failure(
+        ExitCode.badArguments,
+        '--ttl, --lease and --ignore-lease exclude each other',
+      );
+    }
     // If the put fails, the lease has no keys and expires.
     const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: ttlSecondsOf(call) });
     return { ...message, lease };
@@ -193,14 +240,17 @@ export function delRequest(call: Invocation): Input<DeleteRangeRequest> {
   return { ...rangeFields(call, call.args), prevKv: call.isSet('prev-kv') };
 }
 
-export const printDel = (deleted: number, prevKvs: readonly KeyValue[], call: Invocation): Output => [
-  `${deleted}\n`,
-  ...keyLines(prevKvs, call),
-];
+export const printDel = (
+  deleted: number,
+  prevKvs: readonly KeyValue[],
+  call: Invocation,
+): Output => [`${deleted}\n`, ...keyLines(prevKvs, call)];
 
 const del = request({
   usage: 'del <key> [range_end]',
-  description: 'Removes the specified key or range of keys [key, range_end). Prints the number of deleted keys.',
+  description:
+    'Removes the specified key or range of keys [key, range_end). ' +
+    'Prints the number of deleted keys.',
   flags: delFlags,
   examples: [
     'raftkv del greeting',
@@ -214,7 +264,8 @@ const del = request({
     if (call.args.length > 1 && !call.isSet('range')) {
       // As in etcdctl, users who meant two keys can interrupt the command.
       note(
-        `deleting all keys from ${call.args.join(' up to, but not including, ')} in two seconds; --range avoids the delay`,
+        `deleting all keys from ${call.args.join(' up to, but not including, ')} in two ` +
+          'seconds; --range avoids the delay',
       );
       await sleep(2_000);
     }
@@ -227,9 +278,15 @@ const compaction = request({
   usage: 'compaction <revision>',
   description: 'Compacts the history before a revision. Current keys stay.',
   flags: { physical: toggle('wait until the compaction has removed all old revisions') },
-  examples: ['raftkv compaction 1200', 'raftkv compaction --physical 1200  # wait for the compaction'],
+  examples: [
+    'raftkv compaction 1200',
+    'raftkv compaction --physical 1200  # wait for the compaction',
+  ],
   method: KVService.Compact,
-  request: (call) => ({ revision: parseWholeNumber(call.args[0]), physical: call.isSet('physical') }),
+  request: (call) => ({
+    revision: parseWholeNumber(call.args[0]),
+    physical: call.isSet('physical'),
+  }),
   simple: (_, { args }) => `compacted revision ${args[0]}`,
 });
 

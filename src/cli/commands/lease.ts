@@ -1,5 +1,5 @@
-import type { RemoteClient } from '../../client/remote-client.js';
 import { ClientError } from '../../client/errors.js';
+import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
 import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
@@ -13,13 +13,20 @@ import { durationOf, leaseOf } from '../values.js';
 /** With -w json, etcdctl prints the fields of the header beside those of a lease. */
 const flat = ({ header, ...rest }: Record<string, unknown>): object => {
   const { clusterId, memberId, revision, raftTerm } = header as Record<string, unknown>;
-  return { cluster_id: clusterId, member_id: memberId, revision: revision || undefined, raft_term: raftTerm, ...rest };
+  return {
+    cluster_id: clusterId,
+    member_id: memberId,
+    revision: revision || undefined,
+    raft_term: raftTerm,
+    ...rest,
+  };
 };
 
 const grant = request({
   usage: 'lease grant <ttl>',
   description:
-    'Creates a lease with a time to live in seconds, or a duration such as 5m. Its keys are deleted when the lease expires.',
+    'Creates a lease with a time to live in seconds, or a duration such as 5m. ' +
+    'Its keys are deleted when the lease expires.',
   examples: [
     'raftkv lease grant 60  # prints its id',
     'raftkv put --lease 694d5765fc71500b job running  # attaches a key to it',
@@ -50,10 +57,20 @@ const timeToLive = request({
     if (TTL < 0) return `lease ${leaseHex(ID)} already expired`;
     const list = keys.flatMap((key, position) => (position === 0 ? [key] : [' ', key]));
     const shown = call.isSet('keys') ? [', attached keys([', ...list, '])'] : [];
-    return [`lease ${leaseHex(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`, ...shown, '\n'] as Output;
+    return [
+      `lease ${leaseHex(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`,
+      ...shown,
+      '\n',
+    ] as Output;
   },
   json: ({ header, ID, TTL, grantedTTL, keys }) =>
-    flat({ header, id: ID, ttl: TTL, 'granted-ttl': grantedTTL, keys: keys.length === 0 ? null : keys }),
+    flat({
+      header,
+      id: ID,
+      ttl: TTL,
+      'granted-ttl': grantedTTL,
+      keys: keys.length === 0 ? null : keys,
+    }),
 });
 
 const list = request({
@@ -62,7 +79,10 @@ const list = request({
   examples: ['raftkv lease list'],
   method: LeaseService.LeaseLeases,
   request: () => ({}),
-  simple: ({ leases }) => [`found ${leases.length} leases\n`, ...leases.map(({ ID }) => `${leaseHex(ID)}\n`)],
+  simple: ({ leases }) => [
+    `found ${leases.length} leases\n`,
+    ...leases.map(({ ID }) => `${leaseHex(ID)}\n`),
+  ],
   json: ({ header, leases }) => flat({ header, leases: leases.map(({ ID }) => ({ id: ID })) }),
 });
 
@@ -97,7 +117,10 @@ const keepAlive: Command = {
   usage: 'lease keep-alive <leaseID>',
   description: 'Keeps a lease alive until it expires or is revoked',
   flags: { once: toggle('renew the lease once and exit') },
-  examples: ['raftkv lease keep-alive 694d5765fc71500b', 'raftkv lease keep-alive --once 694d5765fc71500b'],
+  examples: [
+    'raftkv lease keep-alive 694d5765fc71500b',
+    'raftkv lease keep-alive --once 694d5765fc71500b',
+  ],
   run: (call: Invocation) =>
     withClient(call.globals, async (client) => {
       const id = leaseOf(call.args[0]);
@@ -107,7 +130,9 @@ const keepAlive: Command = {
         const isSimple = call.globals.format === 'simple';
         const json = flat({ header, ID, TTL });
         return writeOut(
-          isSimple ? [line] : printMessage(call.globals, LeaseService.LeaseKeepAlive.response, response, json),
+          isSimple
+            ? [line]
+            : printMessage(call.globals, LeaseService.LeaseKeepAlive.response, response, json),
         );
       };
       if (!call.isSet('once')) return renew(client, id, tell);

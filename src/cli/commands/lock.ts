@@ -1,3 +1,4 @@
+import { keyOf } from '../../client/messages.js';
 import { prefixEnd } from '../../client/ranges.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { onAbort } from '../../lib/on-abort.js';
@@ -13,15 +14,20 @@ import { interruption, type Program, startProgram } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
 import { ttlSecondsOf } from '../values.js';
 import { keyLines } from './keys.js';
-import { keyOf } from '../../client/messages.js';
 
-/** Share of the TTL that the command has to exit. A lock is at risk when a tenth of its TTL remains: the command must be gone before. */
+/**
+ * Share of the TTL that the command has to exit. A lock is at risk when a tenth of its TTL remains:
+ * the command must be gone before.
+ */
 const GRACE_PART = 0.08;
 
 const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
   new Promise((resolve) => void onAbort(AbortSignal.any(signals), resolve));
 
-/** Prints the oldest key below `name/`: the owner of a lock or the leader. Returns false if stdout is closed. */
+/**
+ * Prints the oldest key below `name/`: the owner of a lock or the leader. Returns false if stdout
+ * is closed.
+ */
 async function printOwner(client: RemoteClient, name: string, call: Invocation): Promise<boolean> {
   const prefix = `${name}/`;
   const oldest = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND, limit: 1 };
@@ -32,21 +38,34 @@ async function printOwner(client: RemoteClient, name: string, call: Invocation):
   });
   const isSimple = call.globals.format === 'simple';
   return writeOut(
-    isSimple ? keyLines(response.kvs, call) : printMessage(call.globals, KVService.Range.response, response),
+    isSimple
+      ? keyLines(response.kvs, call)
+      : printMessage(call.globals, KVService.Range.response, response),
   );
 }
 
 export const lock: Command = {
   usage: 'lock <name> [command arg...]',
   description:
-    'Acquires a named lock and runs a command while holding it. Exits with the exit code of the command. Without a command, ' +
-    'prints the key of the lock and holds it until it is interrupted. The command has the environment variables ' +
-    'ETCD_LOCK_KEY and ETCD_LOCK_REV; the revision increases with each holder. When the lock is lost or at risk, the ' +
-    `command gets SIGTERM, and SIGKILL after a twelfth of the TTL; the exit code is then ${ExitCode.lockLost}. After a kill -9 of raftkv, the ` +
-    'command continues to run while another client can acquire the lock. To be safe, the resource should reject an ' +
-    'ETCD_LOCK_REV lower than the highest it has seen. Do not store other keys below the name of the lock: a key without a ' +
+    'Acquires a named lock and runs a command while holding it. ' +
+    'Exits with the exit code of the command. Without a command, ' +
+    'prints the key of the lock and holds it until it is interrupted. ' +
+    'The command has the environment variables ' +
+    'ETCD_LOCK_KEY and ETCD_LOCK_REV; the revision increases with each holder. ' +
+    'When the lock is lost or at risk, the ' +
+    'command gets SIGTERM, and SIGKILL after a twelfth of the TTL; ' +
+    `the exit code is then ${ExitCode.lockLost}. After a kill -9 of raftkv, the ` +
+    'command continues to run while another client can acquire the lock. To be safe, ' +
+    'the resource should reject an ' +
+    'ETCD_LOCK_REV lower than the highest it has seen. ' +
+    'Do not store other keys below the name of the lock: a key without a ' +
     'lease blocks the lock until it is deleted.',
-  flags: { ttl: value('release the lock of a crashed holder after this time; a number means seconds', '10s') },
+  flags: {
+    ttl: value(
+      'release the lock of a crashed holder after this time; a number means seconds',
+      '10s',
+    ),
+  },
   examples: [
     'raftkv lock locks/nightly ./backup.sh --full  # runs once at a time in the whole cluster',
     'raftkv lock --ttl 30s locks/deploy  # holds the lock until Ctrl-C',
@@ -57,14 +76,17 @@ export const lock: Command = {
     const ttlMs = ttlSecondsOf(call) * 1000;
     let program: Program | undefined;
     // The terminal sends SIGINT to the command too.
-    const interrupted = interruption((signal) => signal !== 'SIGINT' && program?.process.kill(signal));
+    const interrupted = interruption(
+      (signal) => signal !== 'SIGINT' && program?.process.kill(signal),
+    );
     const onPlainKey = (key: string): void =>
       note(`waiting for key ${key}: it has no lease and blocks the lock until it is deleted`);
     try {
       return await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
         const held = await coordinator.lock(name, { ttlMs, signal: interrupted, onPlainKey });
         const lost = held.signal;
-        const message = (): string => `lock ${name} is lost or at risk (${(lost.reason as Error).message})`;
+        const message = (): string =>
+          `lock ${name} is lost or at risk (${(lost.reason as Error).message})`;
         try {
           if (command.length === 0) {
             await printOwner(client, name, call);
@@ -100,11 +122,15 @@ export const lock: Command = {
 export const elect: Command = {
   usage: 'elect <name> [proposal]',
   description:
-    'Takes part in a leader election. Waits until it is elected, prints its key and proposal, and leads until it is ' +
+    'Takes part in a leader election. Waits until it is elected, prints its key and proposal, ' +
+    'and leads until it is ' +
     'interrupted. With --listen, only observes the election.',
   flags: {
     listen: { ...toggle('observe the election'), alias: 'l' },
-    ttl: value('end the leadership of a crashed leader after this time; a number means seconds', '60s'),
+    ttl: value(
+      'end the leadership of a crashed leader after this time; a number means seconds',
+      '60s',
+    ),
   },
   examples: [
     'raftkv elect main "$(hostname)"',
@@ -114,18 +140,24 @@ export const elect: Command = {
   async run(call) {
     const [name = '', proposal] = call.args;
     const isListening = call.isSet('listen');
-    if (isListening === (proposal !== undefined))
-      throw new Failure(ExitCode.badArguments, 'elect takes either a proposal, to campaign, or -l, to observe');
+    if (isListening === (proposal !== undefined)) {
+      throw new Failure(
+        ExitCode.badArguments,
+        'elect takes either a proposal, to campaign, or -l, to observe',
+      );
+    }
     const ttlMs = ttlSecondsOf(call) * 1000;
     const interrupted = interruption();
     try {
       await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
         if (proposal === undefined) {
-          for await (const leader of coordinator.leader(name, { signal: interrupted }))
+          for await (const leader of coordinator.leader(name, { signal: interrupted })) {
             if (leader !== undefined && !(await printOwner(client, name, call))) return;
+          }
           return;
         }
-        // Unlike the coordinator, the command does not campaign again after it has lost the leadership.
+        // Unlike the coordinator, the command does not campaign again after it has lost the
+        // leadership.
         const over = new AbortController();
         const lead = async ({ signal: lost }: { readonly signal: AbortSignal }): Promise<void> => {
           await printOwner(client, name, call);

@@ -30,36 +30,54 @@ export interface Plan {
 }
 
 /**
- * Plans the remaining steps from the current state of the cluster, so that an interrupted replacement can continue. The failed
- * member is removed first because it counts towards the quorum that all other steps need.
+ * Plans the remaining steps from the current state of the cluster, so that an interrupted
+ * replacement can continue. The failed member is removed first because it counts towards the quorum
+ * that all other steps need.
  * @throws Failure when the replacement is unsafe, or the arguments do not match the cluster
  */
-export function planReplacement(views: readonly MemberView[], { failedId, name, peerURLs }: Replacement): Plan {
+export function planReplacement(
+  views: readonly MemberView[],
+  { failedId, name, peerURLs }: Replacement,
+): Plan {
   const reject = (why: string): never => {
     throw new Failure(ExitCode.error, `${why}. Nothing was changed`);
   };
   const urls = [...peerURLs].sort().join();
   const failed = views.find(({ member }) => member.ID === failedId);
-  const joined = views.find((view) => view !== failed && [...view.member.peerURLs].sort().join() === urls);
+  const joined = views.find(
+    (view) => view !== failed && [...view.member.peerURLs].sort().join() === urls,
+  );
   const others = views.filter((view) => view !== failed && view !== joined);
   const stopped = others.filter(({ member, status }) => status === null && member.name !== '');
-  if (failed?.status) reject(`member ${shownName(failed.member)} is running at ${failed.endpoint}; stop it first`);
-  if (others.every(({ member }) => member.isLearner))
+  if (failed?.status) {
+    reject(`member ${shownName(failed.member)} is running at ${failed.endpoint}; stop it first`);
+  }
+  if (others.every(({ member }) => member.isLearner)) {
     reject(
-      `member ${shortHexId(failedId)} is the only voting member; create a new cluster with \`raftkv snapshot restore\``,
+      `member ${shortHexId(failedId)} is the only voting member; ` +
+        `create a new cluster with \`raftkv snapshot restore\``,
     );
-  // The failed member may have been removed already. Or the ID is wrong, which is likely when another member is down.
-  if (failed === undefined && !joined?.member.isLearner && stopped.length > 0)
+  }
+  // The failed member may have been removed already. Or the ID is wrong, which is likely when
+  // another member is down.
+  if (failed === undefined && !joined?.member.isLearner && stopped.length > 0) {
     reject(
-      `no member has the ID ${shortHexId(failedId)}, but ${stopped.map(({ member }) => `${member.name} (${shortHexId(member.ID)})`).join()} does not answer`,
+      `no member has the ID ${shortHexId(failedId)}, but ` +
+        `${stopped.map(({ member }) => `${member.name} (${shortHexId(member.ID)})`).join()} ` +
+        'does not answer',
     );
+  }
   const taken = others.find(
     ({ member }) => member.name === name || member.peerURLs.some((url) => peerURLs.includes(url)),
   );
-  if (taken !== undefined)
-    reject(`member ${shownName(taken.member)} already has the name ${name} or one of the URLs ${urls}`);
-  if (joined?.member.name && joined.member.name !== name)
+  if (taken !== undefined) {
+    reject(
+      `member ${shownName(taken.member)} already has the name ${name} or one of the URLs ${urls}`,
+    );
+  }
+  if (joined?.member.name && joined.member.name !== name) {
     reject(`the member at ${urls} has the name ${joined.member.name}`);
+  }
   const isStarted = joined !== undefined && joined.member.name !== '';
   return {
     steps: [
@@ -76,8 +94,10 @@ export function planReplacement(views: readonly MemberView[], { failedId, name, 
 export const replaceMember: Command = {
   usage: 'member replace <ID of the failed member> <name of the new member>',
   description:
-    'Replaces a failed member with a new one. Removes the failed member, adds the new one as a learner, prints how to start ' +
-    'it, waits until it has caught up, and promotes it. After an error or an interruption, run the same command again to continue.',
+    'Replaces a failed member with a new one. Removes the failed member, ' +
+    'adds the new one as a learner, prints how to start ' +
+    'it, waits until it has caught up, and promotes it. After an error or an interruption, ' +
+    'run the same command again to continue.',
   flags: {
     'peer-urls': value('comma-separated peer URLs of the new member'),
     'dry-run': toggle('check the cluster and print the steps without executing them'),
@@ -89,16 +109,25 @@ export const replaceMember: Command = {
     const wanted = { failedId: idOf(id), name, peerURLs: peerUrlsOf(call) };
     const deadline = performance.now() + durationOf('--wait', call.text('wait'));
     const plan = planReplacement(await viewMembers(call.globals, true), wanted);
-    const tell = async (step: string, member: bigint, text: string, more: object = {}): Promise<void> => {
+    const tell = async (
+      step: string,
+      member: bigint,
+      text: string,
+      more: object = {},
+    ): Promise<void> => {
       const json = `${toJson({ step, id: shortHexId(member), ...more })}\n`;
-      await writeOut([call.globals.format === 'json' ? json : `Member ${shortHexId(member)} ${text}\n`]);
+      await writeOut([
+        call.globals.format === 'json' ? json : `Member ${shortHexId(member)} ${text}\n`,
+      ]);
     };
     if (call.isSet('dry-run')) {
       await writeOut([`steps: ${plan.steps.join(', ') || 'none'}\n`]);
       return;
     }
     const signal = interruption();
-    /** Repeats `attempt` until it returns a value. Also while the cluster is not ready for a change. */
+    /**
+     * Repeats `attempt` until it returns a value. Also while the cluster is not ready for a change.
+     */
     const until = async <T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> => {
       for (;;) {
         try {
@@ -110,7 +139,9 @@ export const replaceMember: Command = {
           );
           if (!isTooEarly) throw thrown;
         }
-        if (performance.now() > deadline) throw new Failure(ExitCode.error, `${what} within --wait`);
+        if (performance.now() > deadline) {
+          throw new Failure(ExitCode.error, `${what} within --wait`);
+        }
         await sleep(POLL_MS, undefined, { signal });
       }
     };
@@ -126,7 +157,8 @@ export const replaceMember: Command = {
           await tell('removed', failedId, 'removed');
         }
         const request = { peerURLs, isLearner: true };
-        const add = () => client.call(ClusterService.MemberAdd, request).then(({ member }) => member);
+        const add = () =>
+          client.call(ClusterService.MemberAdd, request).then(({ member }) => member);
         const { ID } = plan.joined ?? (await until('the new member was not added', add));
         const find = async () => {
           // The member that answers may not have applied the addition yet.
@@ -136,13 +168,20 @@ export const replaceMember: Command = {
         if (plan.steps.includes('start')) {
           const { member, members } = await find();
           const environment = member === undefined ? {} : joiningSettings(name, member, members);
-          const advice = 'has been added as a learner. Start it with an empty data directory and these settings:';
+          const advice =
+            'has been added as a learner. ' +
+            'Start it with an empty data directory and these settings:';
           await tell('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
-          await until('the new member has not started', async () => (await find()).member?.name || undefined);
+          await until(
+            'the new member has not started',
+            async () => (await find()).member?.name || undefined,
+          );
           await tell('started', ID, `has started as ${name} and is receiving the data`);
         }
         if (plan.steps.includes('promote')) {
-          await until('the new member has not caught up', () => client.call(ClusterService.MemberPromote, { ID }));
+          await until('the new member has not caught up', () =>
+            client.call(ClusterService.MemberPromote, { ID }),
+          );
           await tell('promoted', ID, 'has caught up and is a voting member now');
         }
         await tell('done', ID, `has replaced ${shortHexId(failedId)}`, {
@@ -154,7 +193,10 @@ export const replaceMember: Command = {
         ? { line: 'interrupted', exitCode: ExitCode.interrupted }
         : explain(thrown, globals);
       if (failure === null) throw thrown;
-      throw new Failure(failure.exitCode as ExitCode, `${failure.line}. To continue, run the same command again`);
+      throw new Failure(
+        failure.exitCode as ExitCode,
+        `${failure.line}. To continue, run the same command again`,
+      );
     }
   },
 };

@@ -8,7 +8,7 @@ import {
 import type { Command, Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { ExitCode } from '../failure.js';
-import { shortHexId, humanBytes, toJson } from '../print.js';
+import { humanBytes, shortHexId, toJson } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 /** The status of a member, or why it is unavailable. */
@@ -20,7 +20,11 @@ export interface MemberView {
   readonly error: string;
 }
 
-/** Gets the status of all members, sorted by name. @throws ClientError when no endpoint returns the member list */
+/**
+ * Gets the status of all members, sorted by name.
+ *
+ * @throws ClientError when no endpoint returns the member list
+ */
 export async function viewMembers(globals: Globals, linearizable = false): Promise<MemberView[]> {
   const { header, members } = await withClient(globals, (client) =>
     client.call(ClusterService.MemberList, { linearizable }, { requireLeader: linearizable }),
@@ -29,13 +33,17 @@ export async function viewMembers(globals: Globals, linearizable = false): Promi
     const [endpoint = ''] = member.clientURLs;
     if (endpoint === '') return { member, endpoint, status: null, error: 'has not started' };
     try {
-      const status = await withEndpoint(globals, endpoint, (client) => client.call(MaintenanceService.Status, {}));
+      const status = await withEndpoint(globals, endpoint, (client) =>
+        client.call(MaintenanceService.Status, {}),
+      );
       // For example a member that was started with an empty data directory.
       const isOther = status.header.clusterId !== header.clusterId;
       return {
         member,
         endpoint,
-        ...(isOther ? { status: null, error: 'a member of another cluster answers' } : { status, error: '' }),
+        ...(isOther
+          ? { status: null, error: 'a member of another cluster answers' }
+          : { status, error: '' }),
       };
     } catch (thrown) {
       return { member, endpoint, status: null, error: asError(thrown).message };
@@ -55,17 +63,28 @@ export function versionOf({ version, raftkvVersion }: StatusResponse): string {
 }
 
 /** Summarizes the state of the cluster. Only voting members count. */
-export function verdict(views: readonly MemberView[]): { readonly line: string; readonly serves: boolean } {
+export function verdict(views: readonly MemberView[]): {
+  readonly line: string;
+  readonly serves: boolean;
+} {
   const voters = views.filter(({ member }) => !member.isLearner);
   const learners = views.length - voters.length;
   const quorum = Math.floor(voters.length / 2) + 1;
   const answering = voters.filter(({ status }) => status !== null);
   const spare = answering.length - quorum;
   const serves = spare >= 0 && answering.some(({ status }) => status?.leader !== 0n);
-  const word = !serves ? 'without a leader' : answering.length === voters.length ? 'healthy' : 'degraded';
+  const word = !serves
+    ? 'without a leader'
+    : answering.length === voters.length
+      ? 'healthy'
+      : 'degraded';
   const besides = learners === 0 ? '' : `, ${learners} learner${learners === 1 ? '' : 's'}`;
-  const survives = `, tolerates ${spare === 0 ? 'no more failures' : spare === 1 ? '1 failure' : `${spare} failures`}`;
-  const line = `cluster ${word}: ${answering.length} of ${voters.length} members, quorum ${quorum}${besides}${serves ? survives : ''}`;
+  const survives =
+    ', tolerates ' +
+    `${spare === 0 ? 'no more failures' : spare === 1 ? '1 failure' : `${spare} failures`}`;
+  const line =
+    `cluster ${word}: ${answering.length} of ${voters.length} members, ` +
+    `quorum ${quorum}${besides}${serves ? survives : ''}`;
   return { line, serves };
 }
 
@@ -91,38 +110,67 @@ function rowsOf(views: readonly MemberView[]): Row[] {
     const shown = { member: shownName(member), id: shortHexId(member.ID), endpoint, error };
     const none = { term: 0, index: 0, lag: 0, dbSizeBytes: 0, version: '', errors: [] };
     if (status === null) return { ...shown, role: 'unreachable', ...none };
-    const { leader, isLearner, raftTerm: term, raftAppliedIndex: index, dbSize: dbSizeBytes, errors } = status;
+    const {
+      leader,
+      isLearner,
+      raftTerm: term,
+      raftAppliedIndex: index,
+      dbSize: dbSizeBytes,
+      errors,
+    } = status;
     const role = leader === member.ID ? 'leader' : isLearner ? 'learner' : 'follower';
-    return { ...shown, role, term, index, lag: furthest - index, dbSizeBytes, version: versionOf(status), errors };
+    return {
+      ...shown,
+      role,
+      term,
+      index,
+      lag: furthest - index,
+      dbSizeBytes,
+      version: versionOf(status),
+      errors,
+    };
   });
 }
 
 export const status: Command = {
   usage: 'status',
   description:
-    'Shows the members of the cluster and how many failures it tolerates. Exit code 5 when there is no leader.',
+    'Shows the members of the cluster and how many failures it tolerates. ' +
+    'Exit code 5 when there is no leader.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const views = await viewMembers(globals);
     const { line, serves } = verdict(views);
     const rows = rowsOf(views);
-    const cells = rows.map(({ member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error }) => {
-      const values =
-        role === 'unreachable' ? ['-', '-', '-', '-'] : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
-      return [member, id, endpoint, role, ...values, version || error];
-    });
+    const cells = rows.map(
+      ({ member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error }) => {
+        const values =
+          role === 'unreachable'
+            ? ['-', '-', '-', '-']
+            : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
+        return [member, id, endpoint, role, ...values, version || error];
+      },
+    );
     const head = ['MEMBER', 'ID', 'ENDPOINT', 'ROLE', 'TERM', 'INDEX', 'LAG', 'DB SIZE', 'VERSION'];
-    const errors = rows.flatMap(({ member, errors }) => errors.map((text) => `${member}: ${text}\n`));
+    const errors = rows.flatMap(({ member, errors }) =>
+      errors.map((text) => `${member}: ${text}\n`),
+    );
     const isJson = globals.format === 'json';
     await writeOut(
-      isJson ? [`${toJson({ serves, members: rows })}\n`] : [alignedText([head, ...cells]), `${line}\n`, ...errors],
+      isJson
+        ? [`${toJson({ serves, members: rows })}\n`]
+        : [alignedText([head, ...cells]), `${line}\n`, ...errors],
     );
     return serves ? ExitCode.ok : ExitCode.unhealthy;
   },
 };
 
 function alignedText(rows: readonly (readonly string[])[]): string {
-  const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
-  const lines = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
+  const widths = (rows[0] ?? []).map((_, column) =>
+    Math.max(...rows.map((row) => row[column]?.length ?? 0)),
+  );
+  const lines = rows.map((row) =>
+    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '),
+  );
   return lines.map((line) => `${line.trimEnd()}\n`).join('');
 }

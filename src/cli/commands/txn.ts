@@ -1,3 +1,4 @@
+import { keyOf } from '../../client/messages.js';
 import {
   type Compare,
   Compare_CompareResult as Result,
@@ -23,22 +24,28 @@ import {
   keyLines,
   printDel,
   printPut,
-  putFlags,
   putFields,
+  putFlags,
 } from './keys.js';
-import { keyOf } from '../../client/messages.js';
 
-const SECTIONS = ['compares:', 'success requests (get, put, del):', 'failure requests (get, put, del):'];
+const SECTIONS = [
+  'compares:',
+  'success requests (get, put, del):',
+  'failure requests (get, put, del):',
+];
 
 export const txn = request({
   usage: 'txn',
   description:
-    'Processes all the requests in one transaction. Reads three lists from stdin, each terminated by an empty line: compares, requests to ' +
-    'execute if all compares succeed, and requests to execute otherwise. A compare is a line such as mod("key") > "0", with create, mod, ' +
+    'Processes all the requests in one transaction. Reads three lists from stdin, ' +
+    'each terminated by an empty line: compares, requests to ' +
+    'execute if all compares succeed, and requests to execute otherwise. ' +
+    'A compare is a line such as mod("key") > "0", with create, mod, ' +
     'version, value or lease, and =, !=, < or >. Texts in double quotes have the escapes of JSON.',
   flags: { interactive: { ...toggle('prompt for each list'), alias: 'i' } },
   examples: [
-    `printf 'version("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | raftkv txn  # creates lock, or shows its owner`,
+    `printf 'version("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | raftkv txn  # ` +
+      'creates lock, or shows its owner',
   ],
   method: KVService.Txn,
   async request(call) {
@@ -52,7 +59,10 @@ export const txn = request({
       else if (sections.push([]) > SECTIONS.length) return readTxn(sections, call);
       else prompt();
     }
-    throw new Failure(ExitCode.invalidInput, 'EOF: the three lists of a transaction each end with an empty line');
+    throw new Failure(
+      ExitCode.invalidInput,
+      'EOF: the three lists of a transaction each end with an empty line',
+    );
   },
   simple: (response, call) => [
     response.succeeded ? 'SUCCESS\n' : 'FAILURE\n',
@@ -78,8 +88,13 @@ export async function readTxn(
   [compares = [], success = [], failure = []]: string[][],
   call: Invocation,
 ): Promise<Input<TxnRequest>> {
-  const operations = (lines: string[]) => Promise.all(lines.map((line) => readOperation(line, call)));
-  return { compare: compares.map(readCompare), success: await operations(success), failure: await operations(failure) };
+  const operations = (lines: string[]) =>
+    Promise.all(lines.map((line) => readOperation(line, call)));
+  return {
+    compare: compares.map(readCompare),
+    success: await operations(success),
+    failure: await operations(failure),
+  };
 }
 
 /** Reads a line like the command with the same name. */
@@ -87,12 +102,21 @@ async function readOperation(line: string, { globals }: Invocation): Promise<Inp
   const [name = '', ...words] = (line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|\S+/g) ?? []).map(unquote);
   const read = (flags: Flags): Invocation => invocation(parseFlags(words, flags), flags, globals);
   if (words.length > 0) {
-    if (name === 'get') return { request: { case: 'requestRange', value: getRequest(read(getFlags)) } };
-    if (name === 'del') return { request: { case: 'requestDeleteRange', value: delRequest(read(delFlags)) } };
+    if (name === 'get') {
+      return { request: { case: 'requestRange', value: getRequest(read(getFlags)) } };
+    }
+    if (name === 'del') {
+      return { request: { case: 'requestDeleteRange', value: delRequest(read(delFlags)) } };
+    }
     const none = () => Promise.resolve(Buffer.alloc(0));
-    if (name === 'put') return { request: { case: 'requestPut', value: await putFields(read(putFlags), none) } };
+    if (name === 'put') {
+      return { request: { case: 'requestPut', value: await putFields(read(putFlags), none) } };
+    }
   }
-  throw new Failure(ExitCode.invalidInput, `invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`);
+  throw new Failure(
+    ExitCode.invalidInput,
+    `invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`,
+  );
 }
 
 /** What a compare can name, also in short, and the field of the request for its value. */
@@ -117,13 +141,15 @@ export function readCompare(line: string): Input<Compare> {
   const known = TARGETS.find(({ names }) => (names as readonly string[]).includes(name));
   const text = unquote(quoted);
   const isNumber = known?.field !== 'value' && known?.field !== 'lease';
-  if (known === undefined || (isNumber && !/^\d{1,15}$/.test(text)))
+  if (known === undefined || (isNumber && !/^\d{1,15}$/.test(text))) {
     throw new Failure(
       ExitCode.invalidInput,
       `malformed comparison: ${line} (expected a line such as mod("key") > "0")`,
     );
+  }
   const { target, field } = known;
-  const value = field === 'value' ? Buffer.from(text) : field === 'lease' ? leaseOf(text) : Number(text);
+  const value =
+    field === 'value' ? Buffer.from(text) : field === 'lease' ? leaseOf(text) : Number(text);
   return {
     key: keyOf(unquote(key)),
     target,

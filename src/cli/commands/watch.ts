@@ -21,13 +21,23 @@ function print({ header, events }: WatchResponse, call: Invocation): Output {
   if (format === 'json') {
     const Header = plainMessage(ResponseHeader, header);
     const Events = messages.map((event) => plainMessage(Event, event));
-    return [`${toJson({ Header, Events, CompactRevision: 0, Canceled: false, Created: false, CancelReason: '' })}\n`];
+    return [
+      toJson({
+        Header,
+        Events,
+        CompactRevision: 0,
+        Canceled: false,
+        Created: false,
+        CancelReason: '',
+      }) + '\n',
+    ];
   }
-  if (format === 'fields')
+  if (format === 'fields') {
     return [
       ...fieldLines(ResponseHeader, header, call.globals.hex),
       ...messages.flatMap((event) => fieldLines(Event, event, call.globals.hex)),
     ];
+  }
   if (events.length === 0) return [`progress notify: ${header.revision}\n`];
   return messages.flatMap(({ type, kv, prevKv }) => [
     type === 0 ? 'PUT\n' : 'DELETE\n',
@@ -36,7 +46,10 @@ function print({ header, events }: WatchResponse, call: Invocation): Output {
 }
 
 /** Runs the command for one event after the other. */
-async function runForEach({ header, events }: WatchResponse, command: readonly string[]): Promise<void> {
+async function runForEach(
+  { header, events }: WatchResponse,
+  command: readonly string[],
+): Promise<void> {
   for (const { type, kv } of events) {
     const environment = {
       ETCD_WATCH_REVISION: String(header.revision),
@@ -45,7 +58,12 @@ async function runForEach({ header, events }: WatchResponse, command: readonly s
       ETCD_WATCH_VALUE: quote(kv.value),
     };
     const code = await startProgram(command, environment, 'ignore').ended;
-    if (code !== 0) throw new Failure(ExitCode.error, `command ${command.join(' ')} ended with exit code ${code}`);
+    if (code !== 0) {
+      throw new Failure(
+        ExitCode.error,
+        `command ${command.join(' ')} ended with exit code ${code}`,
+      );
+    }
   }
 }
 
@@ -56,8 +74,10 @@ function fromEnvironment(name: string): string | undefined {
 export const watch: Command = {
   usage: 'watch [key] [range_end] [-- command arg...]',
   description:
-    'Watches events on a key, a range [key, range_end) or a prefix. Continues when members fail. With a command, runs it for ' +
-    'each event with the environment variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted like Go ' +
+    'Watches events on a key, a range [key, range_end) or a prefix. ' +
+    'Continues when members fail. With a command, runs it for ' +
+    'each event with the environment variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ' +
+    'ETCD_WATCH_VALUE (quoted like Go ' +
     'strings) and ETCD_WATCH_REVISION. The watch ends when the command fails.',
   flags: {
     prefix: toggle('watch all keys with the prefix <key>'),
@@ -77,11 +97,12 @@ export const watch: Command = {
       0,
       args.length - command.length,
     );
-    if (key === undefined || more.length > 0 || dashed?.length === 0)
+    if (key === undefined || more.length > 0 || dashed?.length === 0) {
       throw new Failure(
         ExitCode.badArguments,
         'watch takes a key, an optional range_end, and an optional command after --',
       );
+    }
     const range = rangeFields(call, end === undefined ? [key] : [key, end]);
     const from = Buffer.from(range.key || '\0', 'latin1');
     const options = {
@@ -99,7 +120,10 @@ export const watch: Command = {
       });
     } catch (thrown) {
       if (!(thrown instanceof ClientError) || thrown.code === 'CLIENT_UNREACHABLE') throw thrown;
-      const first = thrown.compactRevision === 0 ? '' : `; the first available revision is ${thrown.compactRevision}`;
+      const first =
+        thrown.compactRevision === 0
+          ? ''
+          : `; the first available revision is ${thrown.compactRevision}`;
       throw new Failure(ExitCode.interrupted, `watch was canceled (${thrown.message})${first}`);
     }
   },

@@ -17,17 +17,27 @@ export class UnreachableError extends Error {
   }
 }
 
-/** The token of the user who has logged in. It is kept in memory only, so it is gone when the page is closed. */
+/**
+ * The token of the user who has logged in. It is kept in memory only, so it is gone when the page
+ * is closed.
+ */
 export const session = signal<{ readonly user: string; readonly token: string } | null>(null);
 
 /** The cluster wants to know who calls: the page shows the login. */
 export const needsLogin = signal(false);
 
 const UNAUTHENTICATED = 16;
-const TOKEN_ERRORS = ['etcdserver: user name is empty', 'etcdserver: revision of auth store is old'];
+const TOKEN_ERRORS = [
+  'etcdserver: user name is empty',
+  'etcdserver: revision of auth store is old',
+];
 
 /** Calls a unary method of the JSON API. 64-bit numbers in the response are strings. */
-export async function call<Reply>(path: string, request: object = {}, signal?: AbortSignal): Promise<Reply> {
+export async function call<Reply>(
+  path: string,
+  request: object = {},
+  signal?: AbortSignal,
+): Promise<Reply> {
   const response = await send(path, JSON.stringify(request), signal);
   try {
     return (await response.json()) as Reply;
@@ -36,7 +46,10 @@ export async function call<Reply>(path: string, request: object = {}, signal?: A
   }
 }
 
-/** Calls a streaming method with all its requests. Ends when the stream does, or throws the reason of `signal`. */
+/**
+ * Calls a streaming method with all its requests. Ends when the stream does, or throws the reason
+ * of `signal`.
+ */
 export async function* stream<Reply>(
   path: string,
   requests: readonly object[],
@@ -57,7 +70,9 @@ export async function* stream<Reply>(
       const lines = value.split('\n');
       lines[0] = rest + lines[0]!;
       rest = lines.pop() ?? '';
-      for (const line of lines) if (line !== '') yield resultOf(JSON.parse(line) as StreamLine<Reply>, token);
+      for (const line of lines) {
+        if (line !== '') yield resultOf(JSON.parse(line) as StreamLine<Reply>, token);
+      }
     }
   } catch (error) {
     if (signal.aborted) throw signal.reason;
@@ -84,7 +99,12 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
   const token = session.value?.token;
   if (token !== undefined) headers['authorization'] = token;
   const url = new URL(`../v3/${path}`, import.meta.url);
-  const response = await fetch(url, { method: 'POST', headers, body, signal: signal ?? null }).catch(() => {
+  const response = await fetch(url, {
+    method: 'POST',
+    headers,
+    body,
+    signal: signal ?? null,
+  }).catch(() => {
     throw signal?.aborted ? signal.reason : new UnreachableError();
   });
   if (response.ok) return response;
@@ -101,8 +121,14 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
 }
 
 /** @param token of the failed request. The user may have logged in since it was sent */
-function errorOf({ code = 2, message = 'unknown error' }: Failure, token: string | undefined): ApiError {
-  if ((code === UNAUTHENTICATED || TOKEN_ERRORS.includes(message)) && token === session.value?.token) {
+function errorOf(
+  { code = 2, message = 'unknown error' }: Failure,
+  token: string | undefined,
+): ApiError {
+  if (
+    (code === UNAUTHENTICATED || TOKEN_ERRORS.includes(message)) &&
+    token === session.value?.token
+  ) {
     session.value = null;
     needsLogin.value = true;
   }

@@ -1,4 +1,7 @@
-/** Keys and values may contain any bytes. The console keeps them as strings with one character per byte. */
+/**
+ * Keys and values may contain any bytes. The console keeps them as strings with one character per
+ * byte.
+ */
 export type Bytes = string;
 
 const encoder = new TextEncoder();
@@ -9,7 +12,9 @@ const CHUNK = 8192;
 
 export function fromUint8Array(array: Uint8Array): Bytes {
   let bytes = '';
-  for (let at = 0; at < array.length; at += CHUNK) bytes += String.fromCharCode(...array.subarray(at, at + CHUNK));
+  for (let at = 0; at < array.length; at += CHUNK) {
+    bytes += String.fromCharCode(...array.subarray(at, at + CHUNK));
+  }
   return bytes;
 }
 
@@ -35,14 +40,21 @@ export function decodeText(bytes: Bytes): string | null {
 /** Control characters, line separators and the backslash. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\\]/gu;
 
-/** Text in which `\xff` stands for a byte that cannot be shown, and `\\` for a backslash. `parseKey` is the inverse. */
+/**
+ * Text in which `\xff` stands for a byte that cannot be shown, and `\\` for a backslash. `parseKey`
+ * is the inverse.
+ */
 export function showKey(key: Bytes): string {
   if (/^[ -[\]-~]*$/.test(key)) return key; // almost all keys
   const text = decodeText(key);
   const escaped = (character: string): string =>
-    character === '\\' ? '\\\\' : [...encodeText(character)].map((byte) => hexEscape(byte)).join('');
+    character === '\\'
+      ? '\\\\'
+      : [...encodeText(character)].map((byte) => hexEscape(byte)).join('');
   if (text !== null) return text.replace(UNPRINTABLE, escaped);
-  return [...key].map((byte) => (/[ -[\]-~]/.test(byte) ? byte : byte === '\\' ? '\\\\' : hexEscape(byte))).join('');
+  return [...key]
+    .map((byte) => (/[ -[\]-~]/.test(byte) ? byte : byte === '\\' ? '\\\\' : hexEscape(byte)))
+    .join('');
 }
 
 const MAX_LISTED_CHARACTERS = 500;

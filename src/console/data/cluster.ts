@@ -70,48 +70,62 @@ export const ownStatus = computed(
 export type Health = 'good' | 'warning' | 'bad';
 
 /** Whether the cluster survives another failure, in words. */
-export const resilience = computed<{ readonly health: Health; readonly title: string; readonly text: string } | null>(
-  () => {
-    const known = cluster.value;
-    if (!known) return null;
-    const voters = known.members.filter(({ isLearner }) => !isLearner);
-    const healthy = voters.filter(({ status }) => status !== null).length;
-    const majority = Math.floor(voters.length / 2) + 1;
-    const spare = healthy - majority;
-    const down = voters.length - healthy;
-    if (spare < 0) {
-      return {
-        health: 'bad',
-        title: 'No majority',
-        text: `${healthy} of ${voters.length} members respond, and ${majority} are needed. Writes fail until another member is back.`,
-      };
-    }
-    if (leader.value === null) {
-      return { health: 'bad', title: 'No leader', text: 'The members are electing a leader. Writes wait until then.' };
-    }
-    if (voters.length === 1) {
-      return {
-        health: 'good',
-        title: 'Working',
-        text: 'This cluster has one member. If its disk is lost, the data are lost: add two members, or keep backups.',
-      };
-    }
-    const missing =
-      down === 0 ? '' : `${count(down, 'member')} of ${voters.length} ${down === 1 ? 'does' : 'do'} not respond. `;
-    if (spare === 0) {
-      return {
-        health: 'warning',
-        title: down === 0 ? 'Working' : 'Degraded',
-        text: `${missing}If another member fails, writes stop.`,
-      };
-    }
+export const resilience = computed<{
+  readonly health: Health;
+  readonly title: string;
+  readonly text: string;
+} | null>(() => {
+  const known = cluster.value;
+  if (!known) return null;
+  const voters = known.members.filter(({ isLearner }) => !isLearner);
+  const healthy = voters.filter(({ status }) => status !== null).length;
+  const majority = Math.floor(voters.length / 2) + 1;
+  const spare = healthy - majority;
+  const down = voters.length - healthy;
+  if (spare < 0) {
     return {
-      health: down === 0 ? 'good' : 'warning',
-      title: down === 0 ? 'Healthy' : 'Degraded',
-      text: `${missing}The cluster survives the failure of ${spare === 1 ? 'one more member' : `${spare} more members`}.`,
+      health: 'bad',
+      title: 'No majority',
+      text:
+        `${healthy} of ${voters.length} members respond, and ${majority} are needed. ` +
+        'Writes fail until another member is back.',
     };
-  },
-);
+  }
+  if (leader.value === null) {
+    return {
+      health: 'bad',
+      title: 'No leader',
+      text: 'The members are electing a leader. Writes wait until then.',
+    };
+  }
+  if (voters.length === 1) {
+    return {
+      health: 'good',
+      title: 'Working',
+      text:
+        'This cluster has one member. If its disk is lost, the data are lost: add two members, ' +
+        'or keep backups.',
+    };
+  }
+  const missing =
+    down === 0
+      ? ''
+      : `${count(down, 'member')} of ${voters.length} ${down === 1 ? 'does' : 'do'} not respond. `;
+  if (spare === 0) {
+    return {
+      health: 'warning',
+      title: down === 0 ? 'Working' : 'Degraded',
+      text: `${missing}If another member fails, writes stop.`,
+    };
+  }
+  return {
+    health: down === 0 ? 'good' : 'warning',
+    title: down === 0 ? 'Healthy' : 'Degraded',
+    text:
+      `${missing}The cluster survives the failure of ` +
+      `${spare === 1 ? 'one more member' : `${spare} more members`}.`,
+  };
+});
 
 export function count(number: number, noun: string): string {
   return `${number.toLocaleString('en')} ${noun}${number === 1 ? '' : 's'}`;
@@ -153,11 +167,13 @@ function statusOf(raw: RawStatus): MemberStatus {
     uptimeSeconds: Number(raw['uptime_seconds'] ?? 0),
     keys: Number(raw['keys'] ?? 0),
     compactRevision: Number(raw['compact_revision'] ?? 0),
-    leaderChanges: (raw.leader_changes ?? []).map(({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
-      leaderId: leader_id,
-      term: Number(term),
-      secondsAgo: Number(seconds_ago),
-    })),
+    leaderChanges: (raw.leader_changes ?? []).map(
+      ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
+        leaderId: leader_id,
+        term: Number(term),
+        secondsAgo: Number(seconds_ago),
+      }),
+    ),
   };
 }
 
@@ -175,7 +191,11 @@ export async function refreshCluster(): Promise<void> {
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   try {
     const [described, alarms] = await Promise.all([
-      call<{ responding_member_id: string; members?: readonly RawMember[] }>('raftkv/members', {}, timeout),
+      call<{ responding_member_id: string; members?: readonly RawMember[] }>(
+        'raftkv/members',
+        {},
+        timeout,
+      ),
       call<{ alarms?: readonly { memberID?: string; alarm?: string }[] }>(
         'maintenance/alarm',
         { action: 'GET' },
@@ -185,14 +205,18 @@ export async function refreshCluster(): Promise<void> {
     cluster.value = {
       servingId: described.responding_member_id,
       members: (described.members ?? []).map(memberOf).sort((a, b) => (a.name < b.name ? -1 : 1)),
-      alarms: (alarms.alarms ?? []).map(({ memberID = '0', alarm = 'NONE' }) => ({ memberId: memberID, type: alarm })),
+      alarms: (alarms.alarms ?? []).map(({ memberID = '0', alarm = 'NONE' }) => ({
+        memberId: memberID,
+        type: alarm,
+      })),
     };
     clusterError.value = null;
   } catch (error) {
     clusterError.value = messageOf(timeout.aborted ? new UnreachableError() : error);
     // Nothing that this member says is current.
-    if (!(error instanceof ApiError))
+    if (!(error instanceof ApiError)) {
       cluster.value = cluster.value && { ...cluster.value, members: withoutServing(cluster.value) };
+    }
   }
 }
 

@@ -5,7 +5,10 @@ export function size(bytes: number): string {
   let unit = 0;
   let amount = bytes;
   for (; amount >= 1000 && unit < UNITS.length - 1; unit++) amount /= 1024;
-  return `${amount >= 100 || unit === 0 ? Math.round(amount) : amount.toFixed(1).replace('.0', '')} ${UNITS[unit]}`;
+  return (
+    `${amount >= 100 || unit === 0 ? Math.round(amount) : amount.toFixed(1).replace('.0', '')} ` +
+    `${UNITS[unit]}`
+  );
 }
 
 /** For example `3 d 4 h`, `5 min`, `12 s`. */

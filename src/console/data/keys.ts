@@ -1,5 +1,5 @@
-import { type Bytes, endOfPrefix } from './bytes.js';
 import { call, stream } from './api.js';
+import { type Bytes, endOfPrefix } from './bytes.js';
 
 /** A key with its value. Without a value, if only the key was read. */
 export interface Entry {
@@ -67,8 +67,18 @@ export async function readRange(from: Bytes, end: Bytes, options: PageOptions = 
     keys_only: keysOnly,
     count_only: countOnly,
   };
-  const { header, kvs = [], more = false, count = '0' } = await call<RawRange>('kv/range', request, signal);
-  return { entries: kvs.map(entryOf), hasMore: more, revision: Number(header.revision), count: Number(count) };
+  const {
+    header,
+    kvs = [],
+    more = false,
+    count = '0',
+  } = await call<RawRange>('kv/range', request, signal);
+  return {
+    entries: kvs.map(entryOf),
+    hasMore: more,
+    revision: Number(header.revision),
+    count: Number(count),
+  };
 }
 
 /** Null if the key does not exist. */
@@ -89,12 +99,18 @@ interface Condition {
   readonly revision: number;
 }
 
-/** The result of a write that was made for one revision of a key: on a conflict, what the key holds now. */
+/**
+ * The result of a write that was made for one revision of a key: on a conflict, what the key holds
+ * now.
+ */
 export type Saved =
   | { readonly isSaved: true; readonly revision: number }
   | { readonly isSaved: false; readonly revision: number; readonly current: Entry | null };
 
-async function changeIf(conditions: readonly Condition[], success: readonly object[]): Promise<Saved> {
+async function changeIf(
+  conditions: readonly Condition[],
+  success: readonly object[],
+): Promise<Saved> {
   const compare = conditions.map(({ key, revision }) => ({
     key: btoa(key),
     target: 'MOD',
@@ -102,12 +118,20 @@ async function changeIf(conditions: readonly Condition[], success: readonly obje
     mod_revision: String(revision),
   }));
   const failure = conditions.map(({ key }) => ({ request_range: { key: btoa(key) } }));
-  const { succeeded, header, responses = [] } = await call<RawTxn>('kv/txn', { compare, success, failure });
+  const {
+    succeeded,
+    header,
+    responses = [],
+  } = await call<RawTxn>('kv/txn', { compare, success, failure });
   const revision = Number(header.revision);
   if (succeeded) return { isSaved: true, revision };
-  const found = responses.map(({ response_range: range }) => range?.kvs?.[0]).map((raw) => (raw ? entryOf(raw) : null));
+  const found = responses
+    .map(({ response_range: range }) => range?.kvs?.[0])
+    .map((raw) => (raw ? entryOf(raw) : null));
   // With several conditions, the first that is false.
-  const broken = conditions.findIndex((one, position) => (found[position]?.modRevision ?? 0) !== one.revision);
+  const broken = conditions.findIndex(
+    (one, position) => (found[position]?.modRevision ?? 0) !== one.revision,
+  );
   return { isSaved: false, revision, current: found[broken] ?? null };
 }
 
@@ -122,13 +146,19 @@ export function deleteKey(key: Bytes, revision: number): Promise<Saved> {
 }
 
 /** Fails with a conflict if `target` exists, or if the key has changed. */
-export function renameKey({ key, value, modRevision, lease }: Entry, target: Bytes): Promise<Saved> {
+export function renameKey(
+  { key, value, modRevision, lease }: Entry,
+  target: Bytes,
+): Promise<Saved> {
   return changeIf(
     [
       { key, revision: modRevision },
       { key: target, revision: 0 },
     ],
-    [{ request_put: { key: btoa(target), value: btoa(value), lease } }, { request_delete_range: { key: btoa(key) } }],
+    [
+      { request_put: { key: btoa(target), value: btoa(value), lease } },
+      { request_delete_range: { key: btoa(key) } },
+    ],
   );
 }
 
@@ -160,12 +190,19 @@ export interface WatchedRange {
   readonly fromRevision?: number;
 }
 
-/** Yields the changes of each response of the server. Throws when the watch is cancelled, for example after a compaction. */
+/**
+ * Yields the changes of each response of the server. Throws when the watch is cancelled, for
+ * example after a compaction.
+ */
 export async function* watchKeys(
   { key, end = '', fromRevision = 0 }: WatchedRange,
   signal: AbortSignal,
 ): AsyncGenerator<readonly KeyEvent[], void> {
-  const create = { key: btoa(key === '' ? '\0' : key), range_end: btoa(end), start_revision: String(fromRevision) };
+  const create = {
+    key: btoa(key === '' ? '\0' : key),
+    range_end: btoa(end),
+    start_revision: String(fromRevision),
+  };
   for await (const response of stream<RawWatch>('watch', [{ create_request: create }], signal)) {
     throwIfCancelled(response);
     if (response.events) yield response.events.map(eventOf);
@@ -177,8 +214,9 @@ export class CompactedError extends Error {}
 
 function throwIfCancelled({ canceled, cancel_reason, compact_revision = '0' }: RawWatch): void {
   if (!canceled) return;
-  if (compact_revision !== '0')
+  if (compact_revision !== '0') {
     throw new CompactedError(`the history before revision ${compact_revision} was compacted`);
+  }
   throw new Error(cancel_reason || 'the member has cancelled the watch');
 }
 
@@ -226,7 +264,10 @@ export async function readHistory(
   const timer = lastRevision === 0 ? setTimeout(() => end.abort(), LAST_EVENT_MS) : 0;
   let versions: KeyEvent[] = [];
   try {
-    for await (const events of watchKeys({ key, fromRevision }, AbortSignal.any([signal, end.signal]))) {
+    for await (const events of watchKeys(
+      { key, fromRevision },
+      AbortSignal.any([signal, end.signal]),
+    )) {
       versions = [...versions, ...events].slice(-limit);
       if (lastRevision > 0 && (events.at(-1)?.entry.modRevision ?? 0) >= lastRevision) break;
     }

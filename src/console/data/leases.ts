@@ -1,5 +1,5 @@
-import type { Bytes } from './bytes.js';
 import { call } from './api.js';
+import type { Bytes } from './bytes.js';
 import { hexId } from './cluster.js';
 import { type Entry, readKey } from './keys.js';
 
@@ -15,7 +15,11 @@ const PARALLEL = 16;
 
 /** In an order that stays the same. */
 export async function readLeaseIds(signal: AbortSignal): Promise<readonly string[]> {
-  const { leases = [] } = await call<{ leases?: readonly { readonly ID: string }[] }>('lease/leases', {}, signal);
+  const { leases = [] } = await call<{ leases?: readonly { readonly ID: string }[] }>(
+    'lease/leases',
+    {},
+    signal,
+  );
   return leases.map(({ ID }) => ID).sort();
 }
 
@@ -31,7 +35,12 @@ export async function readLease(id: string, signal: AbortSignal): Promise<Lease 
     readonly keys?: readonly string[];
   }>('lease/timetolive', { ID: id, keys: true }, signal);
   if (Number(TTL) < 0) return null;
-  return { id, remainingSeconds: Number(TTL), grantedSeconds: Number(grantedTTL), keys: keys.map(atob) };
+  return {
+    id,
+    remainingSeconds: Number(TTL),
+    grantedSeconds: Number(grantedTTL),
+    keys: keys.map(atob),
+  };
 }
 
 async function inParallel<Item, Result>(
@@ -81,8 +90,9 @@ const MAX_REREAD = 50;
 const MAX_NEW = 500;
 
 /**
- * Finds locks and elections by their keys: each participant has the key `<name>/<id of its lease>`. etcd's clients and raftkv's use the
- * same keys. Each lease needs a request of its own, so only the leases of locks are read each time, and the others in turn.
+ * Finds locks and elections by their keys: each participant has the key `<name>/<id of its lease>`.
+ * etcd's clients and raftkv's use the same keys. Each lease needs a request of its own, so only the
+ * leases of locks are read each time, and the others in turn.
  */
 export class CoordinationReader {
   /** The one that was read last comes last. */
@@ -91,7 +101,9 @@ export class CoordinationReader {
   async read(signal: AbortSignal): Promise<Coordination> {
     const ids = await readLeaseIds(signal);
     const existing = new Set(ids);
-    const known = [...this.#leases.values()].filter(({ id }) => existing.has(id) || !this.#leases.delete(id));
+    const known = [...this.#leases.values()].filter(
+      ({ id }) => existing.has(id) || !this.#leases.delete(id),
+    );
     const unread = ids.filter((id) => !this.#leases.has(id));
     const wanted = [
       ...unread.splice(0, MAX_NEW),
@@ -106,14 +118,20 @@ export class CoordinationReader {
       this.#leases.delete(id);
       if (lease) this.#leases.set(id, lease);
     });
-    const attached = [...this.#leases.values()].flatMap((lease) => lease.keys.map((key) => ({ key, lease })));
+    const attached = [...this.#leases.values()].flatMap((lease) =>
+      lease.keys.map((key) => ({ key, lease })),
+    );
     const queued = await inParallel(attached.filter(isQueued), async ({ key, lease }) => ({
       entry: await readKey(key, signal),
       lease,
     }));
     return {
-      queues: queuesOf(queued.flatMap(({ entry, lease }) => (entry === null ? [] : [{ entry, lease }]))),
-      registrations: attached.filter((one) => !isQueued(one)).sort((a, b) => (a.key < b.key ? -1 : 1)),
+      queues: queuesOf(
+        queued.flatMap(({ entry, lease }) => (entry === null ? [] : [{ entry, lease }])),
+      ),
+      registrations: attached
+        .filter((one) => !isQueued(one))
+        .sort((a, b) => (a.key < b.key ? -1 : 1)),
       unread: unread.length,
     };
   }

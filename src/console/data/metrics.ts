@@ -37,7 +37,11 @@ const KINDS: Readonly<Record<string, 'reads' | 'writes'>> = {
 };
 
 function parse(text: string): Reading {
-  const reading = { at: performance.now(), reads: { count: 0, seconds: 0 }, writes: { count: 0, seconds: 0 } };
+  const reading = {
+    at: performance.now(),
+    reads: { count: 0, seconds: 0 },
+    writes: { count: 0, seconds: 0 },
+  };
   for (const [, name, type = '', value = ''] of text.matchAll(SERIES)) {
     const kind = KINDS[type];
     if (kind) reading[kind][name === 'sum' ? 'seconds' : 'count'] += Number(value);
@@ -47,7 +51,8 @@ function parse(text: string): Reading {
 
 function sampleOf(before: Reading, after: Reading): Sample {
   const seconds = (after.at - before.at) / 1000;
-  const rate = (kind: 'reads' | 'writes') => Math.max(0, after[kind].count - before[kind].count) / seconds;
+  const rate = (kind: 'reads' | 'writes') =>
+    Math.max(0, after[kind].count - before[kind].count) / seconds;
   const mean = (kind: 'reads' | 'writes') => {
     const requests = after[kind].count - before[kind].count;
     const spent = after[kind].seconds - before[kind].seconds;
@@ -74,7 +79,9 @@ export async function collectSamples(stop: AbortSignal): Promise<void> {
     if (document.visibilityState === 'visible' && !needsLogin.value) {
       const text = await readMetrics(stop).catch(() => null);
       const reading = text === null ? null : parse(text);
-      if (before && reading) samples.value = [...samples.value, sampleOf(before, reading)].slice(-MAX_SAMPLES);
+      if (before && reading) {
+        samples.value = [...samples.value, sampleOf(before, reading)].slice(-MAX_SAMPLES);
+      }
       before = reading;
     }
     await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));

@@ -5,12 +5,18 @@ import { type KeyEvent, readRange } from './keys.js';
 
 /** Keys per request. */
 const PAGE = 200;
-/** Children that are loaded at a time, if each needs a request of its own because it contains many keys. */
+/**
+ * Children that are loaded at a time, if each needs a request of its own because it contains many
+ * keys.
+ */
 const MIN_CHILDREN = 40;
 /** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
 const MAX_DEPTH = 32;
 
-/** All keys with a prefix that ends with the separator. Its children are loaded when the folder is opened, a page at a time. */
+/**
+ * All keys with a prefix that ends with the separator. Its children are loaded when the folder is
+ * opened, a page at a time.
+ */
 export class Folder {
   /** Sorted. */
   readonly children: Child[] = [];
@@ -36,7 +42,10 @@ export class Folder {
 
   /** The lines below the folder while it is open. */
   get rowCount(): number {
-    return this.open.reduce((sum, { rowCount }) => sum + rowCount, this.children.length + (this.next === null ? 0 : 1));
+    return this.open.reduce(
+      (sum, { rowCount }) => sum + rowCount,
+      this.children.length + (this.next === null ? 0 : 1),
+    );
   }
 }
 
@@ -48,7 +57,12 @@ export interface Child {
 
 /** A visible line of the tree. `more`: the folder has children that are not loaded yet. */
 export type Row =
-  | { readonly kind: 'child'; readonly child: Child; readonly parent: Folder; readonly depth: number }
+  | {
+      readonly kind: 'child';
+      readonly child: Child;
+      readonly parent: Folder;
+      readonly depth: number;
+    }
   | { readonly kind: 'more'; readonly parent: Folder; readonly depth: number };
 
 /** A row that stays the same when other rows are added or removed. */
@@ -59,8 +73,8 @@ export interface Place {
 }
 
 /**
- * The keys below a prefix as a tree. Only what is visible is loaded. There is no list of all rows, which would have to be made again after
- * each change.
+ * The keys below a prefix as a tree. Only what is visible is loaded. There is no list of all rows,
+ * which would have to be made again after each change.
  */
 export class KeyTree {
   root: Folder;
@@ -111,10 +125,16 @@ export class KeyTree {
   placeOf({ parent, ...row }: Row): Place {
     if (row.kind === 'child') return { parent: parent.prefix, path: row.child.path };
     const afterLast = `${parent.children.at(-1)?.path ?? ''}\0`;
-    return { parent: parent.prefix, path: parent.next !== null && parent.next > afterLast ? parent.next : afterLast };
+    return {
+      parent: parent.prefix,
+      path: parent.next !== null && parent.next > afterLast ? parent.next : afterLast,
+    };
   }
 
-  /** The row of `place`. If it has disappeared, the one that follows, or the closed folder that contains it. */
+  /**
+   * The row of `place`. If it has disappeared, the one that follows, or the closed folder that
+   * contains it.
+   */
   indexOf({ parent, path }: Place): number {
     let folder = this.root;
     let index = 0;
@@ -210,7 +230,10 @@ export class KeyTree {
     }
   }
 
-  /** Adds new keys and removes deleted ones. Folders that become empty disappear when they are opened again. */
+  /**
+   * Adds new keys and removes deleted ones. Folders that become empty disappear when they are
+   * opened again.
+   */
   apply(events: readonly KeyEvent[]): void {
     for (const missed of this.#missed) {
       for (const event of events) missed.push(event);
@@ -231,7 +254,9 @@ export class KeyTree {
   #add(folder: Folder, key: Bytes): void {
     const path = this.#pathIn(folder, key);
     const at = placeOf(folder.children, path);
-    if (folder.children[at]?.path !== path) folder.children.splice(at, 0, this.#childOf(folder, path));
+    if (folder.children[at]?.path !== path) {
+      folder.children.splice(at, 0, this.#childOf(folder, path));
+    }
   }
 
   /** Adds `key` if it lies in a part of the tree that is loaded. */

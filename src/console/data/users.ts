@@ -1,5 +1,5 @@
-import { ALL_FOLLOWING, type Bytes, endOfPrefix, showKey } from './bytes.js';
 import { call } from './api.js';
+import { ALL_FOLLOWING, type Bytes, endOfPrefix, showKey } from './bytes.js';
 
 export type PermissionType = 'READ' | 'WRITE' | 'READWRITE';
 
@@ -42,13 +42,21 @@ export async function readUsers(signal: AbortSignal): Promise<Users> {
     isEnabled: enabled,
     users: await Promise.all(
       users.map(async (name) => {
-        const found = await call<{ readonly roles?: readonly string[] }>('auth/user/get', { name }, signal);
+        const found = await call<{ readonly roles?: readonly string[] }>(
+          'auth/user/get',
+          { name },
+          signal,
+        );
         return { name, roles: found.roles ?? [] };
       }),
     ),
     roles: await Promise.all(
       roles.map(async (name) => {
-        const { perm = [] } = await call<{ perm?: readonly RawPermission[] }>('auth/role/get', { role: name }, signal);
+        const { perm = [] } = await call<{ perm?: readonly RawPermission[] }>(
+          'auth/role/get',
+          { role: name },
+          signal,
+        );
         return { name, permissions: perm.map(permissionOf) };
       }),
     ),
@@ -62,14 +70,23 @@ function permissionOf({ permType = 'READ', key = '', range_end = '' }: RawPermis
 /** For example `/app/*`. */
 export function describeRange({ key, end }: Permission): string {
   if (end === '') return showKey(key);
-  if (end === ALL_FOLLOWING) return key === '' || key === '\0' ? 'all keys' : `from ${showKey(key)} on`;
+  if (end === ALL_FOLLOWING) {
+    return key === '' || key === '\0' ? 'all keys' : `from ${showKey(key)} on`;
+  }
   return end === endOfPrefix(key) ? `${showKey(key)}*` : `${showKey(key)} up to ${showKey(end)}`;
 }
 
 /** Whether the roles of a user permit the access to one key. The role root may do everything. */
-export function permits(user: User, roles: readonly Role[], key: Bytes, access: 'READ' | 'WRITE'): boolean {
+export function permits(
+  user: User,
+  roles: readonly Role[],
+  key: Bytes,
+  access: 'READ' | 'WRITE',
+): boolean {
   if (user.roles.includes('root')) return true;
-  const granted = roles.filter(({ name }) => user.roles.includes(name)).flatMap(({ permissions }) => permissions);
+  const granted = roles
+    .filter(({ name }) => user.roles.includes(name))
+    .flatMap(({ permissions }) => permissions);
   return granted.some(
     ({ type, key: first, end }) =>
       (type === access || type === 'READWRITE') &&

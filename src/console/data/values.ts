@@ -9,11 +9,16 @@ export const FORMATS: readonly Format[] = ['text', 'JSON', 'YAML', 'hex'];
 const MAX_PARSED = 256 * 1024;
 /** The parser of YAML is much slower than that of JSON. */
 const MAX_PARSED_YAML = 64 * 1024;
-/** Indentation can make deeply nested JSON any number of times larger. Then it is shown as it is. */
+/**
+ * Indentation can make deeply nested JSON any number of times larger. Then it is shown as it is.
+ */
 const MAX_LAID_OUT = 1024 * 1024;
 const MAX_SUMMARY = 200;
 
-/** Null if a text field would change the value: it shows all line ends as `\n`, so they must be the same. */
+/**
+ * Null if a text field would change the value: it shows all line ends as `\n`, so they must be the
+ * same.
+ */
 function editableText(value: Bytes): string | null {
   const text = decodeText(value);
   if (text === null || !text.includes('\r')) return text;
@@ -40,10 +45,15 @@ export function formatOf(value: Bytes): Format {
   if (text === null) return 'hex';
   if (text.length > MAX_PARSED) return 'text';
   if (/^\s*[[{]/.test(text) && isJson(text)) return 'JSON';
-  return /^(---\s|[\w."'-]+:(\s|$)|- )/m.test(text) && text.includes('\n') && isYaml(text) ? 'YAML' : 'text';
+  return /^(---\s|[\w."'-]+:(\s|$)|- )/m.test(text) && text.includes('\n') && isYaml(text)
+    ? 'YAML'
+    : 'text';
 }
 
-/** The value as the user sees and edits it. `read` returns the bytes of the edited text, or throws what is wrong with it. */
+/**
+ * The value as the user sees and edits it. `read` returns the bytes of the edited text, or throws
+ * what is wrong with it.
+ */
 export interface Presentation {
   readonly text: string;
   readonly read: (text: string) => Bytes;
@@ -59,7 +69,9 @@ export function present(value: Bytes, format: Format): Presentation {
 
 function presentText(text: string, format: Format): Presentation {
   if (format === 'YAML') return { text, read: readYaml };
-  if (format === 'text' || !isJson(text)) return { text, read: format === 'JSON' ? readJson : encodeText };
+  if (format === 'text' || !isJson(text)) {
+    return { text, read: format === 'JSON' ? readJson : encodeText };
+  }
   // JSON without any white space is shown on several lines, and saved without white space again.
   if (text.length > MAX_LAID_OUT || layOut(text, '') !== text) return { text, read: readJson };
   const indented = layOut(text, '  ', MAX_LAID_OUT);
@@ -160,5 +172,7 @@ function fromHex(text: string): Bytes {
   if (digits.length % 2 !== 0 || /[^0-9a-fA-F]/.test(digits)) {
     throw new Error('Enter two hexadecimal digits for each byte.');
   }
-  return (digits.match(/../g) ?? []).map((pair) => String.fromCharCode(parseInt(pair, 16))).join('');
+  return (digits.match(/../g) ?? [])
+    .map((pair) => String.fromCharCode(parseInt(pair, 16)))
+    .join('');
 }

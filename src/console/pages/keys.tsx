@@ -38,7 +38,11 @@ export function KeysPage() {
             ))}
           </select>
         </div>
-        <Tree key={`${separator} ${search}`} prefix={parseKey(search)} separator={parseKey(separator)} />
+        <Tree
+          key={`${separator} ${search}`}
+          prefix={parseKey(search)}
+          separator={parseKey(separator)}
+        />
         {!isReadOnly && (
           <div class="toolbar">
             <button class="primary" onClick={() => setCreating(true)}>
@@ -60,7 +64,8 @@ function Hint() {
     <div class="empty">
       <p>Select a key to see its value.</p>
       <p class="muted">
-        <kbd>/</kbd> finds keys, the arrow keys move through the tree, <kbd>?</kbd> lists all keyboard shortcuts.
+        <kbd>/</kbd> finds keys, the arrow keys move through the tree, <kbd>?</kbd> lists all
+        keyboard shortcuts.
       </p>
     </div>
   );

@@ -23,7 +23,9 @@ export function LeasesPage() {
     const index = ids?.findIndex((id) => hexId(id) === selected) ?? -1;
     if (list.current && index > 0) list.current.scrollTop = index * ROW_HEIGHT;
   }, [isLoaded, selected]);
-  if (ids === null) return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
+  if (ids === null) {
+    return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
+  }
   return (
     <div class="page full">
       <h1>Leases</h1>
@@ -40,7 +42,9 @@ export function LeasesPage() {
         list={list}
         row={(index) => {
           const id = ids[index] as string;
-          return <LeaseRow key={id} id={id} isSelected={hexId(id) === selected} onRevoke={setRevoked} />;
+          return (
+            <LeaseRow key={id} id={id} isSelected={hexId(id) === selected} onRevoke={setRevoked} />
+          );
         }}
         attributes={{ role: 'list', 'aria-label': 'Leases', tabIndex: 0 }}
       />
@@ -75,7 +79,11 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
   const { value: lease } = useLoaded((signal) => readLease(id, signal), [id], REFRESH_MS);
   const [first] = lease?.keys ?? [];
   return (
-    <div role="listitem" class={`lease ${isSelected ? 'current' : ''}`} style={{ height: `${ROW_HEIGHT}px` }}>
+    <div
+      role="listitem"
+      class={`lease ${isSelected ? 'current' : ''}`}
+      style={{ height: `${ROW_HEIGHT}px` }}
+    >
       <code>{hexId(id)}</code>
       {lease && (
         <>
@@ -86,7 +94,8 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
               value={lease.remainingSeconds}
               aria-label="Remaining time"
             />{' '}
-            {duration(lease.remainingSeconds)} <span class="muted">of {duration(lease.grantedSeconds)}</span>
+            {duration(lease.remainingSeconds)}{' '}
+            <span class="muted">of {duration(lease.grantedSeconds)}</span>
           </span>
           <span class="keys-of-lease" title={lease.keys.map(showKey).join('\n')}>
             {first === undefined ? (
@@ -94,7 +103,9 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
             ) : (
               <Link to={linkTo('keys', { key: showKey(first) })}>{showKeyStart(first)}</Link>
             )}
-            {lease.keys.length > 1 && <span class="muted"> and {count(lease.keys.length - 1, 'more key')}</span>}
+            {lease.keys.length > 1 && (
+              <span class="muted"> and {count(lease.keys.length - 1, 'more key')}</span>
+            )}
           </span>
           {!isReadOnly && <button onClick={() => onRevoke(lease)}>Revoke</button>}
         </>

@@ -19,13 +19,17 @@ export function LocksPage() {
   const [reader] = useState(() => new CoordinationReader());
   const { value, failure, reload } = useLoaded((signal) => reader.read(signal), [], REFRESH_MS);
   const [released, setReleased] = useState<Participant | null>(null);
-  if (value === null) return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
+  if (value === null) {
+    return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
+  }
   const { queues, registrations, unread } = value;
   return (
     <div class="page">
       <h1>Locks and elections</h1>
       {failure !== null && <p class="failure">{failure}</p>}
-      {unread > 0 && <p class="notice">{count(unread, 'more lease')} will be searched for locks …</p>}
+      {unread > 0 && (
+        <p class="notice">{count(unread, 'more lease')} will be searched for locks …</p>
+      )}
       {queues.length === 0 && (
         <p class="muted">
           Nobody holds a lock or leads. Try <code>raftkv lock my-lock sleep 60</code> in a terminal.
@@ -43,7 +47,9 @@ export function LocksPage() {
         {registrations.map(({ key, lease }) => (
           <li key={key}>
             <Link to={linkTo('keys', { key: showKey(key) })}>{showKeyStart(key)}</Link>{' '}
-            <span class="muted">deleted after {duration(lease.grantedSeconds)} without renewal</span>
+            <span class="muted">
+              deleted after {duration(lease.grantedSeconds)} without renewal
+            </span>
           </li>
         ))}
       </ul>
@@ -105,8 +111,8 @@ function Client({ participant: { entry, lease } }: { readonly participant: Parti
       <span class="muted">
         since revision {entry.createRevision}
         {seconds >= 10 ? ` (more than ${duration(seconds)})` : ''},{' '}
-        <Link to={linkTo('leases', { lease: hexId(lease.id) })}>lease</Link> ends in {duration(lease.remainingSeconds)}{' '}
-        unless renewed
+        <Link to={linkTo('leases', { lease: hexId(lease.id) })}>lease</Link> ends in{' '}
+        {duration(lease.remainingSeconds)} unless renewed
       </span>
     </span>
   );
@@ -127,10 +133,17 @@ function Release({
     }
   };
   return (
-    <FormDialog title="Release by force" onClose={onClose} action="Release it anyway" isDangerous onSubmit={release}>
+    <FormDialog
+      title="Release by force"
+      onClose={onClose}
+      action="Release it anyway"
+      isDangerous
+      onSubmit={release}
+    >
       <p>
-        <strong>The client may still be working</strong>, and is not informed. The next one in the queue then works at
-        the same time. Stop the client first; its lock is released when its lease ends.
+        <strong>The client may still be working</strong>, and is not informed. The next one in the
+        queue then works at the same time. Stop the client first; its lock is released when its
+        lease ends.
       </p>
     </FormDialog>
   );

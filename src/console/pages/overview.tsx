@@ -15,7 +15,7 @@ import { duration, number, size } from '../data/format.js';
 import { collectSamples, samples } from '../data/metrics.js';
 import { isReadOnly } from '../data/settings.js';
 import { Chart } from '../parts/chart.js';
-import { FormDialog, Equivalent } from '../parts/dialog.js';
+import { Equivalent, FormDialog } from '../parts/dialog.js';
 import { Fact } from '../parts/fact.js';
 
 type Action =
@@ -68,11 +68,20 @@ export function OverviewPage() {
 
 const REMEDIES: Readonly<Record<string, string>> = {
   NOSPACE:
-    'The store has reached its quota, the memory for keys is used up, or a disk is full. Writes are rejected, deletions are possible. Delete keys or free disk space; the alarm then ends by itself.',
-  CORRUPT: 'The data of this member differ from the others. Replace the member, then disarm the alarm.',
+    'The store has reached its quota, the memory for keys is used up, or a disk is full. ' +
+    'Writes are rejected, deletions are possible. Delete keys or free disk space; ' +
+    'the alarm then ends by itself.',
+  CORRUPT:
+    'The data of this member differ from the others. Replace the member, then disarm the alarm.',
 };
 
-function AlarmNotice({ alarm, onDisarm }: { readonly alarm: Alarm; readonly onDisarm: () => void }) {
+function AlarmNotice({
+  alarm,
+  onDisarm,
+}: {
+  readonly alarm: Alarm;
+  readonly onDisarm: () => void;
+}) {
   return (
     <section class="state bad" role="alert">
       <h2>
@@ -84,7 +93,10 @@ function AlarmNotice({ alarm, onDisarm }: { readonly alarm: Alarm; readonly onDi
   );
 }
 
-/** The members respond at slightly different times, and a busy cluster always has entries in progress. */
+/**
+ * The members respond at slightly different times, and a busy cluster always has entries in
+ * progress.
+ */
 const IN_PROGRESS = 100;
 
 interface MemberCardProps {
@@ -97,7 +109,13 @@ function MemberCard({ member, onAction }: MemberCardProps) {
   const isLeader = member === leader.value;
   const lag = Math.max(0, (leader.value?.status?.commitIndex ?? 0) - (status?.appliedIndex ?? 0));
   const isServing = member.id === cluster.value?.servingId;
-  const role = isLeader ? 'leader' : member.isLearner ? 'learner' : status ? status.role : 'no response';
+  const role = isLeader
+    ? 'leader'
+    : member.isLearner
+      ? 'learner'
+      : status
+        ? status.role
+        : 'no response';
   return (
     <article class={`card ${status ? '' : 'down'}`} aria-label={member.name || hexId(member.id)}>
       <header>
@@ -122,7 +140,8 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         </dl>
       ) : (
         <p class="muted">
-          It has stopped, or this member cannot reach it. If its data are lost, use <code>raftkv member replace</code>.
+          It has stopped, or this member cannot reach it. If its data are lost, use{' '}
+          <code>raftkv member replace</code>.
         </p>
       )}
       <p class="muted address" title={`ID ${hexId(member.id)}`}>
@@ -152,8 +171,16 @@ function Charts() {
         unit="/s"
         times={times}
         series={[
-          { label: 'reads', color: '--accent', values: all.map(({ readsPerSecond }) => readsPerSecond) },
-          { label: 'writes', color: '--second', values: all.map(({ writesPerSecond }) => writesPerSecond) },
+          {
+            label: 'reads',
+            color: '--accent',
+            values: all.map(({ readsPerSecond }) => readsPerSecond),
+          },
+          {
+            label: 'writes',
+            color: '--second',
+            values: all.map(({ writesPerSecond }) => writesPerSecond),
+          },
         ]}
       />
       <Chart
@@ -188,7 +215,13 @@ function LeaderChanges() {
   );
 }
 
-function ActionDialog({ action, onClose }: { readonly action: Action; readonly onClose: () => void }) {
+function ActionDialog({
+  action,
+  onClose,
+}: {
+  readonly action: Action;
+  readonly onClose: () => void;
+}) {
   const send = (path: string, request: object) => () => call(path, request).then(refreshCluster);
   switch (action.kind) {
     case 'lead':
@@ -202,7 +235,10 @@ function ActionDialog({ action, onClose }: { readonly action: Action; readonly o
         >
           <p>Writes wait for a moment while the members elect it.</p>
           <Equivalent
-            command={`raftkv --endpoints ${leader.value?.clientUrls[0] ?? 'LEADER'} move-leader ${hexId(action.member.id)}`}
+            command={
+              `raftkv --endpoints ${leader.value?.clientUrls[0] ?? 'LEADER'} move-leader ` +
+              `${hexId(action.member.id)}`
+            }
           />
         </FormDialog>
       );
@@ -216,7 +252,9 @@ function ActionDialog({ action, onClose }: { readonly action: Action; readonly o
 
           onSubmit={send('cluster/member/remove', { ID: action.member.id })}
         >
-          <p>The member leaves the cluster for good. It cannot join again with its data directory.</p>
+          <p>
+            The member leaves the cluster for good. It cannot join again with its data directory.
+          </p>
           <Equivalent command={`raftkv member remove ${hexId(action.member.id)}`} />
         </FormDialog>
       );
@@ -249,16 +287,25 @@ function Backup({ onClose }: { readonly onClose: () => void }) {
   const save = async (): Promise<void> => {
     const parts: Blob[] = [];
     let total = 0;
-    for await (const { blob } of stream<{ readonly blob: string }>('maintenance/snapshot', [{}], closed.signal)) {
+    for await (const { blob } of stream<{ readonly blob: string }>(
+      'maintenance/snapshot',
+      [{}],
+      closed.signal,
+    )) {
       const part = Uint8Array.from(atob(blob), (byte) => byte.charCodeAt(0));
       parts.push(new Blob([part]));
       setBytes((total += part.length));
     }
-    download(new Blob(parts), `raftkv-${new Date().toISOString().slice(0, 16).replace(':', '')}.db`);
+    download(
+      new Blob(parts),
+      `raftkv-${new Date().toISOString().slice(0, 16).replace(':', '')}.db`,
+    );
   };
   return (
     <FormDialog title="Download a backup" onClose={onClose} action="Download" onSubmit={save}>
-      <p>All keys with their history, leases, users and roles, from the member that serves this page.</p>
+      <p>
+        All keys with their history, leases, users and roles, from the member that serves this page.
+      </p>
       <Equivalent command="raftkv snapshot save backup.db" />
       {bytes > 0 && <p aria-live="polite">{size(bytes)} received …</p>}
     </FormDialog>

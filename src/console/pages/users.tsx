@@ -2,7 +2,15 @@ import { useState } from 'preact/hooks';
 import { call } from '../data/api.js';
 import { endOfPrefix, parseKey } from '../data/bytes.js';
 import { isReadOnly } from '../data/settings.js';
-import { describeRange, permits, type Permission, readUsers, type Role, type User, type Users } from '../data/users.js';
+import {
+  describeRange,
+  type Permission,
+  permits,
+  readUsers,
+  type Role,
+  type User,
+  type Users,
+} from '../data/users.js';
 import { FormDialog, textIn } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
 
@@ -24,8 +32,8 @@ export function UsersPage() {
       <h1>Users and roles</h1>
       {!isEnabled && (
         <p class="notice">
-          Authentication is disabled: everybody who reaches this cluster may do everything. Add the user{' '}
-          <code>root</code>, then run <code>raftkv auth enable</code>.
+          Authentication is disabled: everybody who reaches this cluster may do everything. Add the
+          user <code>root</code>, then run <code>raftkv auth enable</code>.
         </p>
       )}
       <PermissionCheck users={value} />
@@ -75,7 +83,8 @@ export function UsersPage() {
           <ul class="plain">
             {role.permissions.map((permission) => (
               <li key={`${permission.key} ${permission.end}`}>
-                <span class="tag">{ACCESS[permission.type]}</span> <code>{describeRange(permission)}</code>{' '}
+                <span class="tag">{ACCESS[permission.type]}</span>{' '}
+                <code>{describeRange(permission)}</code>{' '}
                 {!isReadOnly && role.name !== 'root' && (
                   <button class="quiet" onClick={() => setChange(revoke(role, permission))}>
                     Revoke
@@ -140,7 +149,8 @@ const addUser = (): Change => ({
       <PasswordField />
     </>
   ),
-  onSubmit: (fields) => call('auth/user/add', { name: textIn(fields, 'name'), password: textIn(fields, 'password') }),
+  onSubmit: (fields) =>
+    call('auth/user/add', { name: textIn(fields, 'name'), password: textIn(fields, 'password') }),
 });
 
 const changePassword = ({ name }: User): Change => ({
@@ -224,7 +234,12 @@ const revoke = ({ name }: Role, permission: Permission): Change => ({
   action: 'Revoke',
   isDangerous: true,
   children: <code>{describeRange(permission)}</code>,
-  onSubmit: () => call('auth/role/revoke', { role: name, key: btoa(permission.key), range_end: btoa(permission.end) }),
+  onSubmit: () =>
+    call('auth/role/revoke', {
+      role: name,
+      key: btoa(permission.key),
+      range_end: btoa(permission.end),
+    }),
 });
 
 interface FieldProps {

@@ -45,9 +45,14 @@ export function WatchPage() {
         fromRevision.current = revision + 1;
       }
       setFailure(null);
-      for await (const batch of watchKeys({ ...range, fromRevision: fromRevision.current }, signal)) {
+      for await (const batch of watchKeys(
+        { ...range, fromRevision: fromRevision.current },
+        signal,
+      )) {
         const time = new Date().toLocaleTimeString('en-GB');
-        const seen = batch.map((event) => ({ ...event, number: lastNumber.current++, time })).reverse();
+        const seen = batch
+          .map((event) => ({ ...event, number: lastNumber.current++, time }))
+          .reverse();
         fromRevision.current = (seen[0]?.entry.modRevision ?? 0) + 1;
         held.current = newest([...seen, ...held.current]);
         if (!pausedNow.current) setEvents(held.current);
@@ -59,7 +64,9 @@ export function WatchPage() {
   };
   useFollowed(follow, [prefix]);
 
-  const shown = events.filter(({ entry }) => filter === '' || `${showKey(entry.key)} ${entry.value}`.includes(filter));
+  const shown = events.filter(
+    ({ entry }) => filter === '' || `${showKey(entry.key)} ${entry.value}`.includes(filter),
+  );
   const togglePause = (): void => {
     if (isPaused) setEvents(held.current);
     setPaused(!isPaused);
@@ -99,7 +106,9 @@ export function WatchPage() {
               {isDelete ? 'deleted' : entry.version === 1 ? 'new' : 'changed'}
             </span>
             <span>
-              <Link to={linkTo('keys', { key: showKey(entry.key) })}>{showKeyStart(entry.key)}</Link>
+              <Link to={linkTo('keys', { key: showKey(entry.key) })}>
+                {showKeyStart(entry.key)}
+              </Link>
               {!isDelete && <code>{summary(entry.value)}</code>}
             </span>
           </li>

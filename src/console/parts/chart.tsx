@@ -25,7 +25,11 @@ export function Chart({ title, unit, times, series }: ChartProps) {
   useEffect(() => {
     const container = ref.current as HTMLDivElement;
     const color = (name: string): string => resolvedColor(container, name);
-    const axis = { stroke: color('--muted'), grid: { stroke: color('--line'), width: 1 }, ticks: { show: false } };
+    const axis = {
+      stroke: color('--muted'),
+      grid: { stroke: color('--line'), width: 1 },
+      ticks: { show: false },
+    };
     const created = new uPlot(
       {
         width: container.clientWidth,
@@ -34,26 +38,40 @@ export function Chart({ title, unit, times, series }: ChartProps) {
         cursor: { show: false },
         scales: { y: { range: (_plot, _low, high) => [0, Math.max(high * 1.1, 1)] } },
         axes: [
-          { ...axis, space: 80, values: (plot, ticks) => (plot.data[0].length === 0 ? [] : ticks.map(timeOfDay)) },
+          {
+            ...axis,
+            space: 80,
+            values: (plot, ticks) => (plot.data[0].length === 0 ? [] : ticks.map(timeOfDay)),
+          },
           { ...axis, size: 44 },
         ],
         series: [
           {},
-          ...series.map((one) => ({ label: one.label, stroke: color(one.color), width: 1.5, points: { show: false } })),
+          ...series.map((one) => ({
+            label: one.label,
+            stroke: color(one.color),
+            width: 1.5,
+            points: { show: false },
+          })),
         ],
       },
       [[], ...series.map(() => [])],
       container,
     );
     plot.current = created;
-    const resizing = new ResizeObserver(() => created.setSize({ width: container.clientWidth, height: HEIGHT }));
+    const resizing = new ResizeObserver(() =>
+      created.setSize({ width: container.clientWidth, height: HEIGHT }),
+    );
     resizing.observe(container);
     return () => {
       resizing.disconnect();
       created.destroy();
     };
   }, []);
-  useEffect(() => plot.current?.setData([[...times], ...series.map(({ values }) => [...values])]), [times]);
+  useEffect(
+    () => plot.current?.setData([[...times], ...series.map(({ values }) => [...values])]),
+    [times],
+  );
   return (
     <figure class="chart">
       <figcaption>

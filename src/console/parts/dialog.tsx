@@ -41,7 +41,13 @@ interface ActionFormProps {
 }
 
 /** Fields, and a button that does something. */
-export function ActionForm({ children, action, isDangerous = false, onSubmit, onCancel }: ActionFormProps) {
+export function ActionForm({
+  children,
+  action,
+  isDangerous = false,
+  onSubmit,
+  onCancel,
+}: ActionFormProps) {
   const [failure, setFailure] = useState<string | null>(null);
   const [isBusy, setBusy] = useState(false);
   const submit = async (event: SubmitEvent): Promise<void> => {
@@ -79,10 +85,19 @@ export function ActionForm({ children, action, isDangerous = false, onSubmit, on
 }
 
 /** A dialog with a form. It closes when the action has succeeded. */
-export function FormDialog({ title, onClose, onSubmit, ...form }: DialogProps & Omit<ActionFormProps, 'onCancel'>) {
+export function FormDialog({
+  title,
+  onClose,
+  onSubmit,
+  ...form
+}: DialogProps & Omit<ActionFormProps, 'onCancel'>) {
   return (
     <Dialog title={title} onClose={onClose}>
-      <ActionForm {...form} onSubmit={(fields) => onSubmit(fields).then(onClose)} onCancel={onClose} />
+      <ActionForm
+        {...form}
+        onSubmit={(fields) => onSubmit(fields).then(onClose)}
+        onCancel={onClose}
+      />
     </Dialog>
   );
 }

@@ -18,7 +18,9 @@ export function Differences({ before, after }: DifferencesProps) {
     return diffLines(ended(before), ended(after), { timeout: MAX_COMPARISON_MS });
   }, [before, after]);
   if (parts === undefined) return <p class="muted">The values are too large to compare here.</p>;
-  if (parts.every(({ added, removed }) => !added && !removed)) return <p class="muted">No difference.</p>;
+  if (parts.every(({ added, removed }) => !added && !removed)) {
+    return <p class="muted">No difference.</p>;
+  }
   return (
     <pre class="differences" tabIndex={0}>
       {parts.map(({ value, added, removed }, position) => {

@@ -37,19 +37,33 @@ export function History({ path, current, onRestored }: HistoryProps) {
       <ol aria-label="Versions">
         {versions.map((version, position) => (
           <li key={version.entry.modRevision}>
-            <button class="quiet" aria-pressed={position === at} onClick={() => setSelected(version.entry.modRevision)}>
+            <button
+              class="quiet"
+              aria-pressed={position === at}
+              onClick={() => setSelected(version.entry.modRevision)}
+            >
               <span>Revision {number(version.entry.modRevision)}</span>
-              <span class="muted">{version.isDelete ? 'deleted' : size(version.entry.value.length)}</span>
+              <span class="muted">
+                {version.isDelete ? 'deleted' : size(version.entry.value.length)}
+              </span>
             </button>
           </li>
         ))}
       </ol>
       {shown && (
-        <Version shown={shown} before={versions[at + 1]} path={path} current={current} onRestored={onRestored} />
+        <Version
+          shown={shown}
+          before={versions[at + 1]}
+          path={path}
+          current={current}
+          onRestored={onRestored}
+        />
       )}
       <p class="muted">
         {versions.length === 0 ? 'There are no earlier versions. ' : ''}
-        {versions.length === MAX_VERSIONS ? `Only the latest ${MAX_VERSIONS} versions are shown. ` : ''}
+        {versions.length === MAX_VERSIONS
+          ? `Only the latest ${MAX_VERSIONS} versions are shown. `
+          : ''}
         {compacted > 0 ? `Versions before revision ${number(compacted)} were compacted.` : ''}
       </p>
     </div>
@@ -64,16 +78,29 @@ interface VersionProps extends HistoryProps {
 function Version({ shown: { entry, isDelete }, before, path, current, onRestored }: VersionProps) {
   const restore = async (): Promise<void> => {
     const result = await saveKey(path, entry.value, current?.modRevision ?? 0, current?.lease);
-    if (!result.isSaved) throw new Error('The key has just changed. Look at the new version first.');
+    if (!result.isSaved) {
+      throw new Error('The key has just changed. Look at the new version first.');
+    }
     onRestored();
   };
   const textOf = (value: Bytes): string => present(value, formatOf(value)).text;
   const isCurrent = entry.modRevision === current?.modRevision;
   return (
     <section>
-      <h2>{isDelete ? 'Deleted' : before && !before.isDelete ? 'Changes in this revision' : 'First value'}</h2>
-      <Differences before={before && !before.isDelete ? textOf(before.entry.value) : ''} after={textOf(entry.value)} />
-      {!isDelete && !isCurrent && !isReadOnly && <ActionForm action="Restore this version" onSubmit={restore} />}
+      <h2>
+        {isDelete
+          ? 'Deleted'
+          : before && !before.isDelete
+            ? 'Changes in this revision'
+            : 'First value'}
+      </h2>
+      <Differences
+        before={before && !before.isDelete ? textOf(before.entry.value) : ''}
+        after={textOf(entry.value)}
+      />
+      {!isDelete && !isCurrent && !isReadOnly && (
+        <ActionForm action="Restore this version" onSubmit={restore} />
+      )}
     </section>
   );
 }

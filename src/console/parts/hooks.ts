@@ -8,14 +8,17 @@ export interface Loaded<Value> {
   readonly reload: () => void;
 }
 
-/** The pause between two loads, as a multiple of the time of a load. Many leases need many requests. */
+/**
+ * The pause between two loads, as a multiple of the time of a load. Many leases need many requests.
+ */
 const PAUSE = 4;
 
 /** Time between two attempts to load or to follow something. */
 const RETRY_MS = 2_000;
 
 /**
- * Loads a value when the component appears, and again when one of `inputs` changes, or after a failure.
+ * Loads a value when the component appears, and again when one of `inputs` changes, or after a
+ * failure.
  *
  * @param intervalMs also load it again and again, at most this often
  */
@@ -43,7 +46,10 @@ export function useLoaded<Value>(
         pauseMs = Math.max(intervalMs, RETRY_MS);
       }
       if (pauseMs === 0 || stop.signal.aborted) return;
-      timer = setTimeout(() => void run(), Math.max(pauseMs, PAUSE * (performance.now() - begunAt)));
+      timer = setTimeout(
+        () => void run(),
+        Math.max(pauseMs, PAUSE * (performance.now() - begunAt)),
+      );
     };
     void run();
     return () => {
@@ -55,10 +61,14 @@ export function useLoaded<Value>(
 }
 
 /**
- * Runs `follow` while the component is there, and again when it ends or fails. It is interrupted while the page is hidden: a browser opens
- * only six connections to a member, for all its pages together.
+ * Runs `follow` while the component is there, and again when it ends or fails. It is interrupted
+ * while the page is hidden: a browser opens only six connections to a member, for all its pages
+ * together.
  */
-export function useFollowed(follow: (signal: AbortSignal) => Promise<void>, inputs: readonly unknown[]): void {
+export function useFollowed(
+  follow: (signal: AbortSignal) => Promise<void>,
+  inputs: readonly unknown[],
+): void {
   useEffect(() => {
     let stop = new AbortController();
     const run = async ({ signal }: AbortController): Promise<void> => {

@@ -3,15 +3,22 @@ import { call, messageOf } from '../data/api.js';
 import { type Bytes, parseKey, showKey } from '../data/bytes.js';
 import { hexId } from '../data/cluster.js';
 import { duration, number, size } from '../data/format.js';
-import { deleteKey, type Entry, followKey, type KeyState, renameKey, saveKey } from '../data/keys.js';
+import {
+  deleteKey,
+  type Entry,
+  followKey,
+  type KeyState,
+  renameKey,
+  saveKey,
+} from '../data/keys.js';
 import { isReadOnly } from '../data/settings.js';
 import { type Format, formatOf, FORMATS, present } from '../data/values.js';
-import { linkTo, Link, setParameters } from '../router.js';
+import { Link, linkTo, setParameters } from '../router.js';
 import { FormDialog, textIn } from './dialog.js';
 import { Differences } from './differences.js';
+import { Fact } from './fact.js';
 import { History } from './history.js';
 import { useFollowed, useLoaded } from './hooks.js';
-import { Fact } from './fact.js';
 
 interface FollowedKey {
   /** Undefined: not read yet. Null: the key does not exist. */
@@ -35,7 +42,8 @@ function useKey(path: Bytes): FollowedKey {
     }
   };
   useFollowed(follow, [path]);
-  const onSeen = (next: KeyState): void => setState((last) => (last && last.revision >= next.revision ? last : next));
+  const onSeen = (next: KeyState): void =>
+    setState((last) => (last && last.revision >= next.revision ? last : next));
   return { current: state === null ? undefined : state.entry, failure, onSeen };
 }
 
@@ -44,14 +52,23 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
   const { current, failure, onSeen } = useKey(path);
   const [view, setView] = useState<'value' | 'history'>('value');
   /** With the version of the key for which the dialog was opened. */
-  const [dialog, setDialog] = useState<{ readonly kind: 'rename' | 'delete'; readonly entry: Entry } | null>(null);
+  const [dialog, setDialog] = useState<{
+    readonly kind: 'rename' | 'delete';
+    readonly entry: Entry;
+  } | null>(null);
   const close = (): void => setDialog(null);
   const leave = (): void => setParameters({ key: null });
   return (
     <article class="key-panel">
       <header>
         <h1>{showKey(path)}</h1>
-        <button class="quiet" aria-label="Close" title="Close (Esc)" data-shortcut="Escape" onClick={leave}>
+        <button
+          class="quiet"
+          aria-label="Close"
+          title="Close (Esc)"
+          data-shortcut="Escape"
+          onClick={leave}
+        >
           ✕
         </button>
       </header>
@@ -62,7 +79,12 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
         <div class="toolbar">
           <div role="tablist" aria-label="View" class="tabs">
             {(['value', 'history'] as const).map((one) => (
-              <button key={one} role="tab" aria-selected={view === one} onClick={() => setView(one)}>
+              <button
+                key={one}
+                role="tab"
+                aria-selected={view === one}
+                onClick={() => setView(one)}
+              >
                 {one === 'value' ? 'Value' : 'History'}
               </button>
             ))}
@@ -86,7 +108,9 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
         </div>
       )}
       {dialog?.kind === 'rename' && <Rename entry={dialog.entry} onClose={close} />}
-      {dialog?.kind === 'delete' && <Delete entry={dialog.entry} onClose={close} onDeleted={leave} />}
+      {dialog?.kind === 'delete' && (
+        <Delete entry={dialog.entry} onClose={close} onDeleted={leave} />
+      )}
     </article>
   );
 }
@@ -134,7 +158,10 @@ interface EditorProps {
   readonly onSeen: (state: KeyState) => void;
 }
 
-/** The value as text. Saving succeeds only if the key still is as shown; otherwise both versions are compared. */
+/**
+ * The value as text. Saving succeeds only if the key still is as shown; otherwise both versions are
+ * compared.
+ */
 function Editor({ path, current, onSeen }: EditorProps) {
   const [edit, setEdit] = useState<Edit | null>(null);
   const [isSaving, setSaving] = useState(false);
@@ -177,7 +204,14 @@ function Editor({ path, current, onSeen }: EditorProps) {
       const version = (base?.version ?? 0) + 1;
       const createRevision = base?.createRevision ?? result.revision;
       const lease = base?.lease ?? '0';
-      const entry = { key: path, value, modRevision: result.revision, createRevision, version, lease };
+      const entry = {
+        key: path,
+        value,
+        modRevision: result.revision,
+        createRevision,
+        version,
+        lease,
+      };
       onSeen({ entry, revision: result.revision });
       setEdit(null);
     } catch (error) {
@@ -241,7 +275,12 @@ function Editor({ path, current, onSeen }: EditorProps) {
         {edit && !isReadOnly && (
           <>
             <button onClick={reset}>Discard</button>
-            <button class="primary" title="Ctrl+S" disabled={hasChanged} onClick={() => void save()}>
+            <button
+              class="primary"
+              title="Ctrl+S"
+              disabled={hasChanged}
+              onClick={() => void save()}
+            >
               Save
             </button>
           </>
@@ -263,8 +302,10 @@ function Conflict({ mine, theirs, onKeepMine, onTakeTheirs }: ConflictProps) {
   return (
     <div class="conflict" role="alert">
       <p>
-        <strong>{theirs === null ? 'Somebody deleted this key' : 'Somebody changed this key'}</strong> while you were
-        editing it. Nothing was overwritten.
+        <strong>
+          {theirs === null ? 'Somebody deleted this key' : 'Somebody changed this key'}
+        </strong>{' '}
+        while you were editing it. Nothing was overwritten.
       </p>
       {theirs !== null && (
         <div class="versions">
@@ -295,7 +336,9 @@ function Rename({ entry, onClose }: EntryDialogProps) {
   const rename = async (fields: FormData): Promise<void> => {
     const name = textIn(fields, 'key');
     const result = await renameKey(entry, parseKey(name));
-    if (!result.isSaved) throw new Error('The key has changed, or a key with the new name exists already.');
+    if (!result.isSaved) {
+      throw new Error('The key has changed, or a key with the new name exists already.');
+    }
     setParameters({ key: name });
   };
   return (
@@ -304,15 +347,23 @@ function Rename({ entry, onClose }: EntryDialogProps) {
         New name
         <input name="key" value={showKey(entry.key)} required autofocus spellcheck={false} />
       </label>
-      <p class="muted">The value is written to the new key and the old key is deleted, in one transaction.</p>
+      <p class="muted">
+        The value is written to the new key and the old key is deleted, in one transaction.
+      </p>
     </FormDialog>
   );
 }
 
-function Delete({ entry, onClose, onDeleted }: EntryDialogProps & { readonly onDeleted: () => void }) {
+function Delete({
+  entry,
+  onClose,
+  onDeleted,
+}: EntryDialogProps & { readonly onDeleted: () => void }) {
   const remove = async (): Promise<void> => {
     const result = await deleteKey(entry.key, entry.modRevision);
-    if (!result.isSaved) throw new Error('The key has changed in the meantime, so it was not deleted.');
+    if (!result.isSaved) {
+      throw new Error('The key has changed in the meantime, so it was not deleted.');
+    }
     onDeleted();
   };
   return (

@@ -27,7 +27,9 @@ export function Tree({ prefix, separator }: TreeProps) {
   const { value: changes } = tree.changes;
   const position = usePosition(tree, list, focus, changes);
   useLayoutEffect(() => {
-    if (selected !== '' && parseKey(selected).startsWith(prefix)) position.show(tree.reveal(parseKey(selected)));
+    if (selected !== '' && parseKey(selected).startsWith(prefix)) {
+      position.show(tree.reveal(parseKey(selected)));
+    }
   }, [selected]);
   const length = tree.rowCount;
   const focused = focus.value === null ? -1 : tree.indexOf(focus.value);
@@ -38,11 +40,15 @@ export function Tree({ prefix, separator }: TreeProps) {
   return (
     <>
       {isTooBusy && (
-        <p class="notice">Too many changes to show them as they happen. Search again to see the current keys.</p>
+        <p class="notice">
+          Too many changes to show them as they happen. Search again to see the current keys.
+        </p>
       )}
       {length === 0 ? (
         <p class="muted">
-          {prefix === '' ? 'There are no keys yet. “New key” creates the first one.' : 'No key begins with this text.'}
+          {prefix === ''
+            ? 'There are no keys yet. “New key” creates the first one.'
+            : 'No key begins with this text.'}
         </p>
       ) : (
         <VirtualList
@@ -113,7 +119,8 @@ function usePosition(
     const first = Math.min(Math.floor(scrollTop / ROW_HEIGHT), tree.rowCount - 1);
     const place = focus.peek();
     const focused = place && tree.has(place) ? tree.indexOf(place) : -1;
-    const index = focused >= first && focused * ROW_HEIGHT < scrollTop + clientHeight ? focused : first;
+    const index =
+      focused >= first && focused * ROW_HEIGHT < scrollTop + clientHeight ? focused : first;
     anchor.current = { place: tree.placeOf(tree.row(index)), index };
     if (scrollTop > 0) awaited.current = null;
   };
@@ -139,7 +146,10 @@ function usePosition(
   return { keep, show };
 }
 
-/** Handles a key press in the tree. Returns the row that gets the focus; null: the key has no meaning here. */
+/**
+ * Handles a key press in the tree. Returns the row that gets the focus; null: the key has no
+ * meaning here.
+ */
 function moved(tree: KeyTree, at: number, pressed: string): number | null {
   const last = tree.rowCount - 1;
   const row = tree.row(at);
@@ -167,7 +177,9 @@ function moved(tree: KeyTree, at: number, pressed: string): number | null {
         return at;
       }
       const { parent } = row;
-      return parent.parent ? tree.indexOf({ parent: parent.parent.prefix, path: parent.prefix }) : at;
+      return parent.parent
+        ? tree.indexOf({ parent: parent.parent.prefix, path: parent.prefix })
+        : at;
     }
     case 'Enter':
     case ' ':
@@ -252,7 +264,9 @@ function MoreRow({ tree, folder, style }: MoreRowProps) {
   );
 }
 
-/** More changes per second than this are not shown: they would only flicker, and load the member. */
+/**
+ * More changes per second than this are not shown: they would only flicker, and load the member.
+ */
 const MAX_CHANGES_PER_SECOND = 500;
 
 /** Time until children that could not be loaded are requested again. */

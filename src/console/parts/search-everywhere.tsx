@@ -65,11 +65,15 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
       </div>
       {progress && (
         <>
-          <progress max={Math.max(progress.total, 1)} value={progress.seen} aria-label="Keys searched" />
+          <progress
+            max={Math.max(progress.total, 1)}
+            value={progress.seen}
+            aria-label="Keys searched"
+          />
           <p class="muted" aria-live="polite">
             {number(progress.found.length)}
-            {progress.found.length === MAX_RESULTS ? ' or more' : ''} found in {number(progress.seen)} of{' '}
-            {number(progress.total)} keys
+            {progress.found.length === MAX_RESULTS ? ' or more' : ''} found in{' '}
+            {number(progress.seen)} of {number(progress.total)} keys
           </p>
           <ul class="results">
             {progress.found.map((key) => (
@@ -87,7 +91,11 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
   );
 }
 
-async function* findAll(wanted: Bytes, withValues: boolean, signal: AbortSignal): AsyncGenerator<Progress, void> {
+async function* findAll(
+  wanted: Bytes,
+  withValues: boolean,
+  signal: AbortSignal,
+): AsyncGenerator<Progress, void> {
   const limit = withValues ? VALUES_PER_REQUEST : KEYS_PER_REQUEST;
   const found: Bytes[] = [];
   let seen = 0;
@@ -97,7 +105,9 @@ async function* findAll(wanted: Bytes, withValues: boolean, signal: AbortSignal)
     total = Math.max(total, page.count + seen);
     seen += page.entries.length;
     for (const { key, value } of page.entries) {
-      if (found.length < MAX_RESULTS && (key.includes(wanted) || value.includes(wanted))) found.push(key);
+      if (found.length < MAX_RESULTS && (key.includes(wanted) || value.includes(wanted))) {
+        found.push(key);
+      }
     }
     const last = page.entries.at(-1);
     from = page.hasMore && last && found.length < MAX_RESULTS ? `${last.key}\0` : null;

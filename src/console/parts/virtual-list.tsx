@@ -13,7 +13,10 @@ interface VirtualListProps {
 /** Rows are added and removed in groups of this size, so that most scroll events change nothing. */
 const GROUP = 8;
 
-/** A list of any length, of which only the rows near the visible ones are drawn. All rows have the same height. */
+/**
+ * A list of any length, of which only the rows near the visible ones are drawn. All rows have the
+ * same height.
+ */
 export function VirtualList({ length, rowHeight, row, list, attributes = {} }: VirtualListProps) {
   /** Groups. */
   const [first, setFirst] = useState(0);
@@ -21,7 +24,9 @@ export function VirtualList({ length, rowHeight, row, list, attributes = {} }: V
   useLayoutEffect(() => {
     const element = list.current as HTMLDivElement;
     const onScroll = (): void => setFirst(Math.floor(element.scrollTop / rowHeight / GROUP));
-    const resizing = new ResizeObserver(() => setVisible(Math.ceil(element.clientHeight / rowHeight / GROUP)));
+    const resizing = new ResizeObserver(() =>
+      setVisible(Math.ceil(element.clientHeight / rowHeight / GROUP)),
+    );
     element.addEventListener('scroll', onScroll, { passive: true });
     resizing.observe(element);
     return () => {
@@ -33,7 +38,10 @@ export function VirtualList({ length, rowHeight, row, list, attributes = {} }: V
   const to = Math.min(length, (first + visible + 2) * GROUP);
   return (
     <div ref={list} class="list" {...attributes}>
-      <div role="presentation" style={{ height: `${length * rowHeight}px`, paddingTop: `${from * rowHeight}px` }}>
+      <div
+        role="presentation"
+        style={{ height: `${length * rowHeight}px`, paddingTop: `${from * rowHeight}px` }}
+      >
         {Array.from({ length: Math.max(0, to - from) }, (_, position) => row(from + position))}
       </div>
     </div>

@@ -2,9 +2,12 @@ import { opPut } from '../../client/messages.js';
 import { type Context, run } from '../context.js';
 import type { Call } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import { waitUntil, type WaitOptions } from './watch.js';
+import { type WaitOptions, waitUntil } from './watch.js';
 
-/** Blocks waiting clients until it is lifted. It is a key without a lease, so it remains after a crash of its owner. */
+/**
+ * Blocks waiting clients until it is lifted. It is a key without a lease, so it remains after a
+ * crash of its owner.
+ */
 export class Barrier {
   constructor(
     private readonly context: Context,
@@ -22,7 +25,11 @@ export class Barrier {
 
   wait(options: WaitOptions = {}): Promise<void> {
     const { name } = this;
-    const awaited = { what: `barrier ${name} was not lifted`, range: { key: name }, filter: { noPut: true } };
+    const awaited = {
+      what: `barrier ${name} was not lifted`,
+      range: { key: name },
+      filter: { noPut: true },
+    };
     return waitUntil(this.context, options, awaited, async ({ request }) => {
       const { header, kvs } = await this.context.client.get(name, {}, request);
       return kvs.length === 0 ? { found: undefined } : { nothingAt: header.revision };

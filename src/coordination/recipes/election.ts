@@ -4,8 +4,8 @@ import { type Context, iterate, type Operation, run } from '../context.js';
 import { leaseLost } from '../errors.js';
 import type { Call, LeadOptions } from '../types.js';
 import { isCreatedAt, prefixRange } from '../values.js';
-import { exclusive } from './lock-queue.js';
 import { acquire, type Lock } from './lock.js';
+import { exclusive } from './lock-queue.js';
 import { untilEvent } from './watch.js';
 
 export async function lead(
@@ -60,7 +60,9 @@ export class LeaderTerm {
       this.#over.abort(reason);
     };
     this.#removeListeners = [
-      ...[context.closing, ...(signal ? [signal] : [])].map((one) => onAbort(one, () => cancel(one))),
+      ...[context.closing, ...(signal ? [signal] : [])].map((one) =>
+        onAbort(one, () => cancel(one)),
+      ),
       onAbort(lock.signal, () => this.#over.abort(lock.signal.reason)),
     ];
   }
@@ -75,7 +77,9 @@ export class LeaderTerm {
     return this.#isCancelled;
   }
 
-  /** Fires when the leadership is lost, before its lease can expire, and when lead() is cancelled. */
+  /**
+   * Fires when the leadership is lost, before its lease can expire, and when lead() is cancelled.
+   */
   get signal(): AbortSignal {
     // Reading the lock's signal checks the clock, which may abort `#over`.
     void this.#lock.signal;
@@ -91,8 +95,13 @@ export class LeaderTerm {
   async proclaim(value: string, call: Call = {}): Promise<void> {
     this.throwIfLost();
     const { key, token, lease } = this.#lock;
-    const txn = { compare: [isCreatedAt(key, token)], success: [opPut(key, value, { lease: lease.leaseId })] };
-    const { succeeded } = await run(this.#context, call, ({ request }) => this.#context.client.txn(txn, request));
+    const txn = {
+      compare: [isCreatedAt(key, token)],
+      success: [opPut(key, value, { lease: lease.leaseId })],
+    };
+    const { succeeded } = await run(this.#context, call, ({ request }) =>
+      this.#context.client.txn(txn, request),
+    );
     if (!succeeded) throw leaseLost(`key ${key} was deleted`);
     this.#value = value;
   }
@@ -107,7 +116,11 @@ export class LeaderTerm {
 /** The leader as observers see it. Undefined: no leader. */
 export type ElectedLeader = { readonly value: string; readonly token: number } | undefined;
 
-export function leader(context: Context, name: string, call: Call = {}): AsyncIterable<ElectedLeader> {
+export function leader(
+  context: Context,
+  name: string,
+  call: Call = {},
+): AsyncIterable<ElectedLeader> {
   return iterate(context, call, (operation) => observe(context, operation, name));
 }
 
@@ -118,7 +131,12 @@ async function* observe(
   name: string,
 ): AsyncGenerator<ElectedLeader, void, void> {
   const range = prefixRange(exclusive(name).prefix);
-  const oldest = { rangeEnd: range.rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit: 1 } as const;
+  const oldest = {
+    rangeEnd: range.rangeEnd,
+    sortTarget: 'CREATE',
+    sortOrder: 'ASCEND',
+    limit: 1,
+  } as const;
   /** The revision of the last yielded value. 0: no leader. */
   let yielded: number | null = null;
   for (;;) {

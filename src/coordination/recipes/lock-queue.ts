@@ -4,25 +4,32 @@ import type { Bytes, GetOptions, KeyValue, Txn, TxnResponse } from '../../client
 import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
- * etcd's recipe for locks and elections: each client creates a key with its lease below a common prefix. The keys form a
- * queue, ordered by create revision. A key leaves the queue when it is deleted or its lease expires.
+ * etcd's recipe for locks and elections: each client creates a key with its lease below a common
+ * prefix. The keys form a queue, ordered by create revision. A key leaves the queue when it is
+ * deleted or its lease expires.
  *
- * The recipes of the coordinator use it over a client, and the server's services Lock and Election inside a member.
+ * The recipes of the coordinator use it over a client, and the server's services Lock and Election
+ * inside a member.
  */
 
 /** The key space, as the queue uses it. */
 export interface QueueStore {
   /**
-   * Whether a serializable read shows who owns a lock. It needs no message to other members. Followers, new leaders and
-   * leaders that were paused can be so far behind that they still have the key of a client whose lease has expired.
+   * Whether a serializable read shows who owns a lock. It needs no message to other members.
+   * Followers, new leaders and leaders that were paused can be so far behind that they still have
+   * the key of a client whose lease has expired.
    */
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
-   * Resolves after a deletion in `range` for which `isLast` returns true, from `startRevision` on. Also resolves when the
-   * start revision was compacted.
+   * Resolves after a deletion in `range` for which `isLast` returns true, from `startRevision` on.
+   * Also resolves when the start revision was compacted.
    */
-  untilDeleted(range: KeySelector, startRevision: number, isLast: (key: Buffer) => boolean): Promise<void>;
+  untilDeleted(
+    range: KeySelector,
+    startRevision: number,
+    isLast: (key: Buffer) => boolean,
+  ): Promise<void>;
 }
 
 /** Determines which keys a client waits for. */
@@ -35,7 +42,10 @@ export interface QueueRules {
   readonly permits: number;
 }
 
-/** Locks and elections have one owner. These are the keys of etcd's services, etcdctl and Go's `concurrency` package. */
+/**
+ * Locks and elections have one owner. These are the keys of etcd's services, etcdctl and Go's
+ * `concurrency` package.
+ */
 export function exclusive(name: Bytes): QueueRules {
   const prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
   return { prefix, blockedBy: prefix, permits: 1 };
@@ -62,7 +72,10 @@ export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
   return Buffer.concat([toBuffer(prefix), Buffer.from(lease.toString(16))]);
 }
 
-/** Creates the key at the end of the queue, or finds it there: a repeated call does not create it again. */
+/**
+ * Creates the key at the end of the queue, or finds it there: a repeated call does not create it
+ * again.
+ */
 export async function enqueue(
   store: Pick<QueueStore, 'txn'>,
   rule: QueueRules,
@@ -84,9 +97,9 @@ export async function enqueue(
 }
 
 /**
- * Waits until the key owns the lock. Returns the revision at which this was read, or null if the key was deleted meanwhile.
- * With one permit, it waits only for the previous key; `readsAll` reads all older keys nevertheless. `onWaiting` is called
- * with the older keys, the newest first.
+ * Waits until the key owns the lock. Returns the revision at which this was read, or null if the
+ * key was deleted meanwhile. With one permit, it waits only for the previous key; `readsAll` reads
+ * all older keys nevertheless. `onWaiting` is called with the older keys, the newest first.
  */
 export async function waitForOwnership(
   store: QueueStore,
@@ -107,7 +120,9 @@ export async function waitForOwnership(
     const [previous] = found;
     if (previous === undefined || found.length < rule.permits) return header.revision;
     onWaiting(found);
-    const waitedFor = new Set((rule.permits === 1 ? [previous] : found).map((kv) => kv.key.toString('latin1')));
+    const waitedFor = new Set(
+      (rule.permits === 1 ? [previous] : found).map((kv) => kv.key.toString('latin1')),
+    );
     const range = rule.permits === 1 ? { key: previous.key } : prefixRange(rule.blockedBy);
     await store.untilDeleted(range, header.revision + 1, (deleted) => {
       waitedFor.delete(deleted.toString('latin1'));

@@ -14,14 +14,18 @@ import {
 import { untilEvent } from './watch.js';
 
 /*
- * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl and Go's `concurrency`
- * package, and read-write locks the same as Go's recipe, so that different clients can share them.
+ * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
+ * and Go's `concurrency` package, and read-write locks the same as Go's recipe, so that different
+ * clients can share them.
  */
 
 /** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
 export class Lock implements AsyncDisposable {
   readonly key: string;
-  /** The fencing token: greater than that of every earlier owner. Resources must reject writes with a smaller token. */
+  /**
+   * The fencing token: greater than that of every earlier owner. Resources must reject writes with
+   * a smaller token.
+   */
   readonly token: number;
 
   /** @param position the position of its key, which was read after the lease was granted */
@@ -36,7 +40,10 @@ export class Lock implements AsyncDisposable {
     void this.#watchKey(context, position.revision + 1);
   }
 
-  /** Fires when the lock is lost or released, and before its lease can expire. Reason: COORDINATION_LEASE_LOST. */
+  /**
+   * Fires when the lock is lost or released, and before its lease can expire. Reason:
+   * COORDINATION_LEASE_LOST.
+   */
   get signal(): AbortSignal {
     return this.lease.signal;
   }
@@ -46,7 +53,10 @@ export class Lock implements AsyncDisposable {
     this.lease.throwIfLost();
   }
 
-  /** Takes at most two seconds and never rejects: otherwise the lock is free after its TTL. Can be called twice. */
+  /**
+   * Takes at most two seconds and never rejects: otherwise the lock is free after its TTL. Can be
+   * called twice.
+   */
   release(): Promise<void> {
     return this.lease.close();
   }
@@ -70,7 +80,9 @@ export class Lock implements AsyncDisposable {
       this.lease.lose(`key ${this.key} was deleted`);
     } catch (thrown) {
       // When the coordinator is closed, it revokes the lease.
-      if (!context.closing.aborted) this.lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
+      if (!context.closing.aborted) {
+        this.lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
+      }
     } finally {
       operation.end();
     }
@@ -105,7 +117,8 @@ export class Semaphore {
 
   constructor(context: Context, name: string, permits: number) {
     if (!(permits >= 1)) throw badArgument(`a semaphore of ${permits} permits`);
-    this.#acquire = (options) => acquire(context, name, { ...exclusive(name), permits }, '', options);
+    this.#acquire = (options) =>
+      acquire(context, name, { ...exclusive(name), permits }, '', options);
   }
 
   /** Acquires one of the permits. */
@@ -134,15 +147,21 @@ export class ReadWriteLock {
 
   write(options?: LockOptions): Promise<Lock> {
     const { name } = this;
-    return acquire(this.context, name, { prefix: `${name}/write/`, blockedBy: `${name}/`, permits: 1 }, '', options);
+    return acquire(
+      this.context,
+      name,
+      { prefix: `${name}/write/`, blockedBy: `${name}/`, permits: 1 },
+      '',
+      options,
+    );
   }
 }
 
 const DEFAULT_TTL_MS = 10_000;
 
 /**
- * Grants a lease, creates a key with it, and waits until the key is the oldest. If the lease is lost while it waits, starts
- * again at the end of the queue. Deletes the key if it fails.
+ * Grants a lease, creates a key with it, and waits until the key is the oldest. If the lease is
+ * lost while it waits, starts again at the end of the queue. Deletes the key if it fails.
  */
 export async function acquire(
   context: Context,
@@ -151,14 +170,20 @@ export async function acquire(
   value: Bytes,
   options: LockOptions = {},
 ): Promise<Lock> {
-  const { ttlMs = DEFAULT_TTL_MS, waitMs = Infinity, timeoutMs = context.defaultTimeoutMs, signal } = options;
+  const {
+    ttlMs = DEFAULT_TTL_MS,
+    waitMs = Infinity,
+    timeoutMs = context.defaultTimeoutMs,
+    signal,
+  } = options;
   const until = context.clock.now() + waitMs;
   for (;;) {
     // `waitMs` includes times without a quorum.
     const call = { signal, timeoutMs: Math.max(timeoutMs, until - context.clock.now()) };
     const lease = await run(context, call, (operation) => Lease.grant(context, ttlMs, operation));
     try {
-      const takePlace = (operation: Operation) => enqueue(queueStore(context, operation), rules, lease.leaseId, value);
+      const takePlace = (operation: Operation) =>
+        enqueue(queueStore(context, operation), rules, lease.leaseId, value);
       const position = await run(context, call, takePlace, lease.signal);
       const revision = position.isOwner
         ? position.revision
@@ -168,7 +193,9 @@ export async function acquire(
     } catch (thrown) {
       const leaving = lease.close();
       // The next attempt must not find this key.
-      if (thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LOCK_TIMEOUT') await leaving;
+      if (thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LOCK_TIMEOUT') {
+        await leaving;
+      }
       // The caller's signal can have the same reason: the loss of another lease.
       const isCancelled = signal?.aborted === true || context.closing.aborted;
       if (isCancelled || !(isLeaseLost(thrown) || isLeaseNotFound(thrown))) throw thrown;
@@ -197,12 +224,21 @@ async function waitInQueue(
   };
   const timeoutError = (): CoordinationError => {
     const blocker = blockers.find(isPlain) ?? blockers[0];
-    const why = blocker && isPlain(blocker) ? ', and has no lease: it stays until a client deletes it' : '';
-    const message = `${name} was not free within ${waitMs} ms: key ${blocker?.key.toString()} is in front${why}`;
+    const why =
+      blocker && isPlain(blocker) ? ', and has no lease: it stays until a client deletes it' : '';
+    const message =
+      `${name} was not free within ${waitMs} ms: ` +
+      `key ${blocker?.key.toString()} is in front${why}`;
     return new CoordinationError('COORDINATION_LOCK_TIMEOUT', message, { retryable: true });
   };
   const untilOwner = (operation: Operation) =>
-    waitForOwnership(queueStore(context, operation), rules, position, onWaiting, onPlainKey !== undefined);
+    waitForOwnership(
+      queueStore(context, operation),
+      rules,
+      position,
+      onWaiting,
+      onPlainKey !== undefined,
+    );
   const revision = await within(context, until - context.clock.now(), timeoutError, (late) =>
     run(context, { signal, timeoutMs: Infinity }, untilOwner, lease.signal, late),
   );
@@ -216,7 +252,9 @@ function queueStore(context: Context, operation: Operation): QueueStore {
     isUpToDate: false, // requests may go to any member
     txn: (txn) => context.client.txn(txn, operation.repeatable),
     async untilDeleted(range, startRevision, isLast) {
-      await untilEvent(context, operation, range, { startRevision, noPut: true }, ({ kv }) => isLast(kv.key));
+      await untilEvent(context, operation, range, { startRevision, noPut: true }, ({ kv }) =>
+        isLast(kv.key),
+      );
     },
   };
 }

@@ -11,7 +11,11 @@ import { type ChangeEvent, changes, type Step, toEvent } from './watch.js';
 const PROGRESS_INTERVAL_MS = 100;
 
 /** Opens a mirror and waits for its first snapshot. */
-export async function mirror<T>(context: Context, prefix: Key, options: MirrorOptions = {}): Promise<LiveMap<T>> {
+export async function mirror<T>(
+  context: Context,
+  prefix: Key,
+  options: MirrorOptions = {},
+): Promise<LiveMap<T>> {
   const map = new LiveMap<T>(context, prefix, options);
   try {
     await map.waitFor(0, options);
@@ -48,7 +52,11 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #revision = 0;
   #watcher: Watcher | null = null;
 
-  constructor(context: Context, prefix: Key, { encoding = context.encoding, onUnreadable = warn }: MirrorOptions) {
+  constructor(
+    context: Context,
+    prefix: Key,
+    { encoding = context.encoding, onUnreadable = warn }: MirrorOptions,
+  ) {
     this.#context = context;
     this.#encoding = encoding;
     this.#onUnreadable = onUnreadable;
@@ -60,7 +68,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#revision;
   }
 
-  /** Fires when updates end: the map was closed, or the cluster rejected the watch. The map keeps its last state. */
+  /**
+   * Fires when updates end: the map was closed, or the cluster rejected the watch. The map keeps
+   * its last state.
+   */
   get signal(): AbortSignal {
     return this.#over.signal;
   }
@@ -106,7 +117,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     for (const [key, value] of this) visit(value, key, this);
   }
 
-  /** Calls `listener` after every change. Returns a function that removes it. Its errors become uncaught exceptions. */
+  /**
+   * Calls `listener` after every change. Returns a function that removes it. Its errors become
+   * uncaught exceptions.
+   */
   onChange(listener: (event: WatchEvent<T>) => void): () => void {
     const own = (event: WatchEvent<T>) => listener(event);
     this.#listeners.add(own);
@@ -125,7 +139,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         // If no key changes, only a progress notification reports the new revision.
         this.#watcher?.requestProgress();
         const woken = new AbortController();
-        const pause = this.#context.clock.sleep(Math.min(PROGRESS_INTERVAL_MS, operation.leftMs), woken.signal);
+        const pause = this.#context.clock.sleep(
+          Math.min(PROGRESS_INTERVAL_MS, operation.leftMs),
+          woken.signal,
+        );
         await Promise.race([this.#changed.wait(), pause]);
         woken.abort(null);
         operation.signal.throwIfAborted();
@@ -145,7 +162,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
 
   async #follow(prefix: Key): Promise<void> {
     const operation = new Operation(this.#context, { timeoutMs: Infinity }, this.#closed.signal);
-    const options = { from: 'snapshot', onWatcher: (watcher: Watcher) => (this.#watcher = watcher) } as const;
+    const options = {
+      from: 'snapshot',
+      onWatcher: (watcher: Watcher) => (this.#watcher = watcher),
+    } as const;
     try {
       for await (const step of changes(this.#context, operation, prefixRange(prefix), options)) {
         this.#applyStep(step);
@@ -160,10 +180,15 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   #applyStep(step: Step): void {
-    if (step.type === 'page') for (const kv of step.kvs) this.#addEntry(this.#incoming ?? this.#content, kv);
-    else if (step.type === 'changes') this.#apply(step.events, step.revision);
-    else if (step.type === 'synced') this.#replace(step.revision);
-    else this.#incoming = emptyContent();
+    if (step.type === 'page') {
+      for (const kv of step.kvs) this.#addEntry(this.#incoming ?? this.#content, kv);
+    } else if (step.type === 'changes') {
+      this.#apply(step.events, step.revision);
+    } else if (step.type === 'synced') {
+      this.#replace(step.revision);
+    } else {
+      this.#incoming = emptyContent();
+    }
   }
 
   #addEntry({ entries, unreadable }: Content<T>, kv: KeyValue): void {
@@ -172,7 +197,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     else entries.set(read.key, read);
   }
 
-  /** Replaces the content with a complete snapshot. Missing keys are reported as deleted at its revision. */
+  /**
+   * Replaces the content with a complete snapshot. Missing keys are reported as deleted at its
+   * revision.
+   */
   #replace(revision: number): void {
     const before = this.#content;
     const after = this.#incoming ?? before;
@@ -213,11 +241,15 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content.unreadable.set(key, error);
     this.#call(() => this.#onUnreadable(error, key));
     const previous = this.#content.entries.get(key);
-    return previous === undefined ? null : { type: 'delete', key, revision: kv.modRevision, previous };
+    return previous === undefined
+      ? null
+      : { type: 'delete', key, revision: kv.modRevision, previous };
   }
 
   #notify(events: readonly WatchEvent<T>[]): void {
-    for (const event of events) for (const listener of [...this.#listeners]) this.#call(() => listener(event));
+    for (const event of events) {
+      for (const listener of [...this.#listeners]) this.#call(() => listener(event));
+    }
   }
 
   /** Errors of the application's callbacks become uncaught exceptions. They do not stop the map. */

@@ -5,14 +5,17 @@ import { hexId } from '../../lib/ids.js';
 import { type Context, type Operation, run } from '../context.js';
 import type { Call, Encoding } from '../types.js';
 import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
-import { waitUntil, type WaitOptions } from './watch.js';
+import { type WaitOptions, waitUntil } from './watch.js';
 
-/** How many of the oldest items one request reads. If another client takes the first one, the next one is tried. */
+/**
+ * How many of the oldest items one request reads. If another client takes the first one, the next
+ * one is tried.
+ */
 const READ_ITEMS = 16;
 
 /**
- * A first-in, first-out queue. Each item is delivered at most once: it is lost if its receiver crashes. Items are keys
- * `<name>/<16 random hexadecimal digits>`, ordered by create revision.
+ * A first-in, first-out queue. Each item is delivered at most once: it is lost if its receiver
+ * crashes. Items are keys `<name>/<16 random hexadecimal digits>`, ordered by create revision.
  */
 export class Queue<T> {
   constructor(
@@ -24,20 +27,26 @@ export class Queue<T> {
   async add(item: T, call: Call = {}): Promise<void> {
     const { client, random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
-    // Not repeated if the outcome is unknown: the item could have been taken already, and would be delivered twice.
+    // Not repeated if the outcome is unknown: the item could have been taken already, and would be
+    // delivered twice.
     await run(this.context, call, async ({ request }) =>
       client.put(`${this.name}/${hexId(id)}`, encodeValue(item, this.encoding), {}, request),
     );
   }
 
   /**
-   * Waits for an item. Rejects with COORDINATION_TIMEOUT after `waitMs`. After an error with `maybeApplied`, an item may be
-   * lost.
+   * Waits for an item. Rejects with COORDINATION_TIMEOUT after `waitMs`. After an error with
+   * `maybeApplied`, an item may be lost.
    */
   take(options: WaitOptions = {}): Promise<T> {
     const range = prefixRange(`${this.name}/`);
     const { key, rangeEnd } = range;
-    const oldest = { rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit: READ_ITEMS } as const;
+    const oldest = {
+      rangeEnd,
+      sortTarget: 'CREATE',
+      sortOrder: 'ASCEND',
+      limit: READ_ITEMS,
+    } as const;
     const awaited = { what: `queue ${this.name} had nothing`, range, filter: { noDelete: true } };
     return waitUntil<T>(this.context, options, awaited, async (operation) => {
       for (;;) {
@@ -54,18 +63,27 @@ export class Queue<T> {
   }
 
   /**
-   * Deletes the item, unless another client did. The caller's signal does not abort this request, because the item could be
-   * deleted without being delivered.
+   * Deletes the item, unless another client did. The caller's signal does not abort this request,
+   * because the item could be deleted without being delivered.
    */
-  async #isTaken({ key, createRevision }: KeyValue, taking: Operation, timeoutMs?: number): Promise<boolean> {
+  async #isTaken(
+    { key, createRevision }: KeyValue,
+    taking: Operation,
+    timeoutMs?: number,
+  ): Promise<boolean> {
     const txn = { compare: [isCreatedAt(key, createRevision)], success: [opDelete(key)] };
     for (;;) {
       taking.signal.throwIfAborted();
       try {
-        return (await run(this.context, { timeoutMs }, ({ request }) => this.context.client.txn(txn, request)))
-          .succeeded;
+        return (
+          await run(this.context, { timeoutMs }, ({ request }) =>
+            this.context.client.txn(txn, request),
+          )
+        ).succeeded;
       } catch (thrown) {
-        if (!(thrown instanceof ClientError) || !thrown.retryable || taking.leftMs <= 0) throw thrown;
+        if (!(thrown instanceof ClientError) || !thrown.retryable || taking.leftMs <= 0) {
+          throw thrown;
+        }
       }
     }
   }

@@ -23,7 +23,12 @@ export async function register(
     const lease = await Lease.grant(context, ttlMs, operation);
     try {
       // No comparison: the latest registration wins.
-      const { header } = await context.client.put(key, bytes, { lease: lease.leaseId }, operation.repeatable);
+      const { header } = await context.client.put(
+        key,
+        bytes,
+        { lease: lease.leaseId },
+        operation.repeatable,
+      );
       return new Registration(context, key, { bytes, encoding, ttlMs }, lease, header.revision);
     } catch (thrown) {
       void lease.close();
@@ -39,8 +44,8 @@ interface RegisteredValue {
 }
 
 /**
- * A key that exists as long as this process. The latest registration of a key wins, so a restarted process takes over its
- * old key. A registration ends when another client puts its key.
+ * A key that exists as long as this process. The latest registration of a key wins, so a restarted
+ * process takes over its old key. A registration ends when another client puts its key.
  */
 export class Registration implements AsyncDisposable {
   readonly key: string;
@@ -50,7 +55,10 @@ export class Registration implements AsyncDisposable {
   readonly #over = new AbortController();
   readonly #finished: Promise<void>;
   #lease: Lease;
-  /** The IDs of all leases that the key had. A lost lease, and the key with it, can still exist for a while. */
+  /**
+   * The IDs of all leases that the key had. A lost lease, and the key with it, can still exist for
+   * a while.
+   */
   readonly #ownLeases: Set<bigint>;
 
   constructor(context: Context, key: Key, value: RegisteredValue, lease: Lease, revision: number) {
@@ -63,7 +71,10 @@ export class Registration implements AsyncDisposable {
     this.#finished = this.#run(revision);
   }
 
-  /** Fires when closed, and with COORDINATION_CONFLICT when another client has put the key. Not after a lost lease. */
+  /**
+   * Fires when closed, and with COORDINATION_CONFLICT when another client has put the key. Not
+   * after a lost lease.
+   */
   get signal(): AbortSignal {
     return this.#over.signal;
   }
@@ -76,13 +87,17 @@ export class Registration implements AsyncDisposable {
     try {
       await run(this.#context, call, (operation) => this.#update(operation), this.#over.signal);
     } catch (thrown) {
-      if (thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED') this.#value.bytes = before;
+      if (thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED') {
+        this.#value.bytes = before;
+      }
       throw thrown;
     }
   }
 
   async close(): Promise<void> {
-    this.#over.abort(new CoordinationError('COORDINATION_CLOSED', `registration ${this.key} is closed`));
+    this.#over.abort(
+      new CoordinationError('COORDINATION_CLOSED', `registration ${this.key} is closed`),
+    );
     await this.#finished;
   }
 
@@ -103,21 +118,29 @@ export class Registration implements AsyncDisposable {
     }
   }
 
-  /** Puts the key if it is absent or ours. Returns the revision. Rejects with COORDINATION_CONFLICT. */
+  /**
+   * Puts the key if it is absent or ours. Returns the revision. Rejects with COORDINATION_CONFLICT.
+   */
   async #putIfOwn(operation: Operation): Promise<number> {
     const { client } = this.#context;
     const lease = this.#lease;
     for (;;) {
       const [kv] = (await client.get(this.#rawKey, {}, operation.request)).kvs;
       if (kv !== undefined && !this.#ownLeases.has(kv.lease)) {
-        const conflict = new CoordinationError('COORDINATION_CONFLICT', `another has put key ${this.key}`);
+        const conflict = new CoordinationError(
+          'COORDINATION_CONFLICT',
+          `another has put key ${this.key}`,
+        );
         this.#over.abort(conflict);
         throw conflict;
       }
       const compared = compare(this.#rawKey, 'modRevision', '=', kv?.modRevision ?? 0);
       const put = opPut(this.#rawKey, this.#value.bytes, { lease: lease.leaseId });
       try {
-        const { succeeded, header } = await client.txn({ compare: [compared], success: [put] }, operation.repeatable);
+        const { succeeded, header } = await client.txn(
+          { compare: [compared], success: [put] },
+          operation.repeatable,
+        );
         if (succeeded) return header.revision;
       } catch (thrown) {
         if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
@@ -126,7 +149,9 @@ export class Registration implements AsyncDisposable {
     }
   }
 
-  /** Registers the key again when it is deleted or its lease is lost, until another client puts it. */
+  /**
+   * Registers the key again when it is deleted or its lease is lost, until another client puts it.
+   */
   async #run(revision: number): Promise<void> {
     const operation = new Operation(this.#context, { timeoutMs: Infinity }, this.#over.signal);
     try {
@@ -154,7 +179,8 @@ export class Registration implements AsyncDisposable {
   /** Resolves when the key has changed without our doing, or when its lease is lost. */
   async #untilChanged({ signal }: Operation, startRevision: number): Promise<void> {
     const lease = this.#lease;
-    const isChanged = ({ type, kv }: WatchEvent) => type === 'delete' || !this.#ownLeases.has(kv.lease);
+    const isChanged = ({ type, kv }: WatchEvent) =>
+      type === 'delete' || !this.#ownLeases.has(kv.lease);
     const event = (operation: Operation) =>
       untilEvent(this.#context, operation, { key: this.#rawKey }, { startRevision }, isChanged);
     try {

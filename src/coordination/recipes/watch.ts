@@ -1,6 +1,11 @@
 import { ClientError } from '../../client/errors.js';
 import { pagesOf } from '../../client/ranges.js';
-import type { KeyValue, Watcher, WatchEvent as RawEvent, WatchOptions as RawWatchOptions } from '../../client/types.js';
+import type {
+  KeyValue,
+  Watcher,
+  WatchEvent as RawEvent,
+  WatchOptions as RawWatchOptions,
+} from '../../client/types.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
 import { CoordinationError } from '../errors.js';
@@ -12,13 +17,23 @@ export function watch<T>(
   target: Key | { readonly key: Key },
   options: WatchOptions = {},
 ): AsyncIterable<WatchEvent<T>> {
-  const { encoding = context.encoding, keysOnly = false, from = 'now', withPrevious = false } = options;
-  const range = typeof target === 'object' && 'key' in target ? { key: target.key } : prefixRange(target);
+  const {
+    encoding = context.encoding,
+    keysOnly = false,
+    from = 'now',
+    withPrevious = false,
+  } = options;
+  const range =
+    typeof target === 'object' && 'key' in target ? { key: target.key } : prefixRange(target);
   return iterate(context, options, async function* (operation) {
     for await (const step of changes(context, operation, range, { from, prevKv: withPrevious })) {
-      if (step.type === 'page') for (const kv of step.kvs) yield toPut(toEntry<T>(kv, encoding, keysOnly));
-      else if (step.type !== 'changes') yield step;
-      else for (const event of step.events) yield toEvent<T>(event, encoding, keysOnly);
+      if (step.type === 'page') {
+        for (const kv of step.kvs) yield toPut(toEntry<T>(kv, encoding, keysOnly));
+      } else if (step.type !== 'changes') {
+        yield step;
+      } else {
+        for (const event of step.events) yield toEvent<T>(event, encoding, keysOnly);
+      }
     }
   });
 }
@@ -31,7 +46,11 @@ function toPut<T>(entry: Entry<T>): WatchEvent<T> & { readonly type: 'put' } {
 export type ChangeEvent<T> = Extract<WatchEvent<T>, { readonly type: 'put' | 'delete' }>;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function toEvent<T>({ type, kv, prevKv }: RawEvent, encoding: Encoding, keysOnly = false): ChangeEvent<T> {
+export function toEvent<T>(
+  { type, kv, prevKv }: RawEvent,
+  encoding: Encoding,
+  keysOnly = false,
+): ChangeEvent<T> {
   const previous = prevKv && { previous: toEntry<T>(prevKv, encoding, keysOnly) };
   return type === 'put'
     ? { ...toPut(toEntry<T>(kv, encoding, keysOnly)), ...previous }
@@ -52,8 +71,8 @@ export interface ChangesOptions {
 }
 
 /**
- * Watches a range until the operation ends, and then throws its error. If revisions were compacted before the watch received
- * them, yields `resync` and a new snapshot.
+ * Watches a range until the operation ends, and then throws its error. If revisions were compacted
+ * before the watch received them, yields `resync` and a new snapshot.
  */
 export async function* changes(
   { client }: Context,
@@ -71,10 +90,17 @@ export async function* changes(
         }
         yield { type: 'synced', revision: startRevision - 1 };
       }
-      const watcher = client.watch(key, { rangeEnd, startRevision, prevKv, signal: operation.signal });
+      const watcher = client.watch(key, {
+        rangeEnd,
+        startRevision,
+        prevKv,
+        signal: operation.signal,
+      });
       onWatcher?.(watcher);
       if (startRevision === 0) yield { type: 'synced', revision: await watcher.created };
-      for await (const { events, header } of watcher) yield { type: 'changes', events, revision: header.revision };
+      for await (const { events, header } of watcher) {
+        yield { type: 'changes', events, revision: header.revision };
+      }
       throw operation.signal.reason;
     } catch (thrown) {
       const revision = compactRevisionOf(thrown);
@@ -86,12 +112,14 @@ export async function* changes(
 
 /** The first revision that is left. Null: the error has another reason. */
 function compactRevisionOf(thrown: unknown): number | null {
-  return thrown instanceof ClientError && thrown.message.includes(EtcdError.compacted) ? thrown.compactRevision : null;
+  return thrown instanceof ClientError && thrown.message.includes(EtcdError.compacted)
+    ? thrown.compactRevision
+    : null;
 }
 
 /**
- * Waits for an event that `isWanted`. Returns false if the start revision was compacted: the caller must read the keys again.
- * Rejects like the operation, and with CLIENT_REJECTED.
+ * Waits for an event that `isWanted`. Returns false if the start revision was compacted: the caller
+ * must read the keys again. Rejects like the operation, and with CLIENT_REJECTED.
  */
 export async function untilEvent(
   { client }: Context,
@@ -118,8 +146,8 @@ export type WaitOptions = Call & { readonly waitMs?: number };
 export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };
 
 /**
- * Calls `read` until it finds something, and waits for an event in `range` in between, for at most `waitMs`. This includes
- * times without a quorum. Each `read` has at least `timeoutMs`.
+ * Calls `read` until it finds something, and waits for an event in `range` in between, for at most
+ * `waitMs`. This includes times without a quorum. Each `read` has at least `timeoutMs`.
  */
 export async function waitUntil<T>(
   context: Context,
@@ -131,7 +159,9 @@ export async function waitUntil<T>(
   const until = context.clock.now() + waitMs;
   const leftMs = (): number => until - context.clock.now();
   const timeoutError = () =>
-    new CoordinationError('COORDINATION_TIMEOUT', `${awaited.what} within ${waitMs} ms`, { retryable: true });
+    new CoordinationError('COORDINATION_TIMEOUT', `${awaited.what} within ${waitMs} ms`, {
+      retryable: true,
+    });
   for (;;) {
     const result = await run(context, { signal, timeoutMs: Math.max(timeoutMs, leftMs()) }, read);
     if ('found' in result) return result.found;

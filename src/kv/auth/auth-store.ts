@@ -1,7 +1,12 @@
-import { AuthSettings, type Permission, Role, User as StoredUser } from '../../rpc/generated/raftkv.store.js';
-import type { KvWrite } from '../ports.js';
+import {
+  AuthSettings,
+  type Permission,
+  Role,
+  User as StoredUser,
+} from '../../rpc/generated/raftkv.store.js';
 import type { KeyRange } from '../key.js';
 import { KeySet } from '../key-set.js';
+import type { KvWrite } from '../ports.js';
 
 /** The name of the administrator, and of the role that permits everything. */
 export const ROOT = 'root';
@@ -27,7 +32,10 @@ interface UserRanges {
   readonly write: KeySet;
 }
 
-/** Users, roles and their permissions. Only commands change them. Changes take effect immediately and cannot be rolled back. */
+/**
+ * Users, roles and their permissions. Only commands change them. Changes take effect immediately
+ * and cannot be rolled back.
+ */
 export class AuthStore {
   readonly #users = new Map<string, User>();
   readonly #roles = new Map<string, Role>();
@@ -49,7 +57,10 @@ export class AuthStore {
     return this.#settings.isEnabled;
   }
 
-  /** The auth revision, as in etcd: increases with each change of users and roles, but not when authentication is enabled. */
+  /**
+   * The auth revision, as in etcd: increases with each change of users and roles, but not when
+   * authentication is enabled.
+   */
   get revision(): number {
     return this.#settings.revision;
   }
@@ -116,7 +127,10 @@ export class AuthStore {
     this.#write(roleKey(name), null);
   }
 
-  /** Must follow every change. From now on, requests that were authenticated at an earlier auth revision are rejected. */
+  /**
+   * Must follow every change. From now on, requests that were authenticated at an earlier auth
+   * revision are rejected.
+   */
   raiseRevision(): void {
     this.#ranges.clear();
     this.#setSettings({ ...this.#settings, revision: this.#settings.revision + 1 });
@@ -145,7 +159,9 @@ export class AuthStore {
     if (user === undefined) return undefined;
     const permissions = user.roles.flatMap((role) => this.#roles.get(role)?.permissions ?? []);
     const rangesOf = (type: number) =>
-      new KeySet(permissions.filter((it) => it.type === type || it.type === PermissionType.readWrite));
+      new KeySet(
+        permissions.filter((it) => it.type === type || it.type === PermissionType.readWrite),
+      );
     const ranges = { read: rangesOf(PermissionType.read), write: rangesOf(PermissionType.write) };
     this.#ranges.set(name, ranges);
     return ranges;
@@ -167,12 +183,22 @@ export class AuthStore {
 /** The methods that change nothing. */
 export type AuthView = Pick<
   AuthStore,
-  'isEnabled' | 'revision' | 'user' | 'role' | 'userNames' | 'roleNames' | 'hasRole' | 'mayRead' | 'mayWrite'
+  | 'isEnabled'
+  | 'revision'
+  | 'user'
+  | 'role'
+  | 'userNames'
+  | 'roleNames'
+  | 'hasRole'
+  | 'mayRead'
+  | 'mayWrite'
 >;
 
 export { AuthSettings, type Permission, Role };
 
-/** authpb.Permission.Type. An entry can contain another number. Such a permission permits nothing. */
+/**
+ * authpb.Permission.Type. An entry can contain another number. Such a permission permits nothing.
+ */
 export const PermissionType = { read: 0, write: 1, readWrite: 2 } as const;
 
 export interface User {
@@ -216,7 +242,9 @@ export type AuthRecord =
 export function decodeAuthRecord(key: Buffer, record: Buffer): AuthRecord {
   if (key.equals(SETTINGS_KEY)) return { kind: 'settings', settings: AuthSettings.decode(record) };
   const isUser = key.toString('latin1', 0, 1) === USER_PREFIX;
-  return isUser ? { kind: 'user', user: decodeUser(record) } : { kind: 'role', role: Role.decode(record) };
+  return isUser
+    ? { kind: 'user', user: decodeUser(record) }
+    : { kind: 'role', role: Role.decode(record) };
 }
 
 function decodeUser(content: Buffer): User {

@@ -1,17 +1,22 @@
+import type {
+  DeleteRangeRequest,
+  PutRequest,
+  TxnRequest,
+} from '../../rpc/generated/etcdserverpb.js';
+import { oldAuthRevision, permissionDenied, userEmpty } from '../errors.js';
 import type { Key, KeyRange } from '../key.js';
 import { type LeaseTable, NO_LEASE } from '../lease-table.js';
-import type { DeleteRangeRequest, PutRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type AuthView, ROOT } from './auth-store.js';
 import { CheckedKeys } from './checked-keys.js';
 import { type Credentials, TRUSTED } from './permissions.js';
-import { oldAuthRevision, permissionDenied, userEmpty } from '../errors.js';
 
 /** Most leases have few keys. They are checked each time, which needs no memory. */
 const FEW_KEYS = 32;
 
 /**
- * Checks what one caller may do while authentication is enabled. Each method throws KvError KV_USER_EMPTY, KV_AUTH_OLD_REVISION or
- * KV_PERMISSION_DENIED if the caller may not, and changes nothing.
+ * Checks what one caller may do while authentication is enabled. Each method throws KvError
+ * KV_USER_EMPTY, KV_AUTH_OLD_REVISION or KV_PERMISSION_DENIED if the caller may not, and changes
+ * nothing.
  */
 export class CallerPermissions {
   constructor(
@@ -26,7 +31,10 @@ export class CallerPermissions {
     if (this.view.user(this.#userName()) === undefined) throw permissionDenied();
   }
 
-  /** Requires the role root. Accepts an old auth revision, as in etcd: requests that need root change the revision themselves. */
+  /**
+   * Requires the role root. Accepts an old auth revision, as in etcd: requests that need root
+   * change the revision themselves.
+   */
   checkRoot(): void {
     if (!this.view.hasRole(this.#userName(), ROOT)) throw permissionDenied();
   }
@@ -39,7 +47,10 @@ export class CallerPermissions {
     if (!this.view.mayWrite(this.#currentUserName(), range)) throw permissionDenied();
   }
 
-  /** The end of a lease deletes its keys. So a caller that attaches a key must be allowed to write all keys of the lease. */
+  /**
+   * The end of a lease deletes its keys. So a caller that attaches a key must be allowed to write
+   * all keys of the lease.
+   */
   checkPut({ key, lease, prevKv }: PutRequest): void {
     this.checkWrite({ key, rangeEnd: '' });
     if (lease !== NO_LEASE) this.checkWriteLease(lease);
@@ -51,7 +62,10 @@ export class CallerPermissions {
     if (request.prevKv) this.checkRead(request);
   }
 
-  /** Checks both branches and all nested transactions, because the selected branch reveals the result of the conditions. */
+  /**
+   * Checks both branches and all nested transactions, because the selected branch reveals the
+   * result of the conditions.
+   */
   checkTxn(txn: TxnRequest): void {
     // Thousands of puts can name the same lease. Its keys are checked once.
     const leases = new Set<bigint>();
@@ -75,7 +89,10 @@ export class CallerPermissions {
     const user = this.#currentUserName();
     if (this.view.hasRole(user, ROOT)) return;
     const { revision } = this.view;
-    const checked = lease.checked?.authRevision === revision ? lease.checked : new CheckedKeys(lease.keys, revision);
+    const checked =
+      lease.checked?.authRevision === revision
+        ? lease.checked
+        : new CheckedKeys(lease.keys, revision);
     if (lease.keys.size > FEW_KEYS) lease.checked = checked;
     const isAllowed = (key: Key) => this.view[permission](user, { key, rangeEnd: '' });
     if (!checked.every(`${permission} ${user}`, isAllowed)) throw permissionDenied();
@@ -85,10 +102,13 @@ export class CallerPermissions {
   #checkKeys({ compare, success, failure }: TxnRequest, leases: Set<bigint>): void {
     for (const condition of compare) this.checkRead(condition);
     for (const { request } of [...success, ...failure]) {
-      if (request?.case === 'requestRange') this.checkRead(request.value);
-      else if (request?.case === 'requestDeleteRange') this.checkDeleteRange(request.value);
-      else if (request?.case === 'requestTxn') this.#checkKeys(request.value, leases);
-      else if (request?.case === 'requestPut') {
+      if (request?.case === 'requestRange') {
+        this.checkRead(request.value);
+      } else if (request?.case === 'requestDeleteRange') {
+        this.checkDeleteRange(request.value);
+      } else if (request?.case === 'requestTxn') {
+        this.#checkKeys(request.value, leases);
+      } else if (request?.case === 'requestPut') {
         this.checkPut({ ...request.value, lease: NO_LEASE });
         leases.add(request.value.lease);
       }
@@ -105,7 +125,9 @@ export class CallerPermissions {
   #currentUserName(): string {
     const user = this.#userName();
     const revision = this.caller?.revision ?? null;
-    if (revision !== null && revision < this.view.revision) throw oldAuthRevision(revision, this.view.revision);
+    if (revision !== null && revision < this.view.revision) {
+      throw oldAuthRevision(revision, this.view.revision);
+    }
     return user;
   }
 }

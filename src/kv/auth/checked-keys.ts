@@ -1,11 +1,14 @@
 import type { Key } from '../key.js';
 
 /**
- * Remembers how far the keys of one lease were checked for each user. Each renewal and each put with the lease needs this check, which
- * takes 8 ms for 100,000 keys. The result is always that of checking every key, so it is the same on all members.
+ * Remembers how far the keys of one lease were checked for each user. Each renewal and each put
+ * with the lease needs this check, which takes 8 ms for 100,000 keys. The result is always that of
+ * checking every key, so it is the same on all members.
  */
 export class CheckedKeys {
-  /** The keys in the order in which they were attached, including those that were detached since. */
+  /**
+   * The keys in the order in which they were attached, including those that were detached since.
+   */
   readonly #attached: Key[];
   /** For each subject, the position in #attached before which no key is forbidden. */
   readonly #positions = new Map<string, number>();
@@ -30,7 +33,11 @@ export class CheckedKeys {
     this.#attached.push(key);
   }
 
-  /** Whether all keys are allowed. @param subject identifies `isAllowed`: the permission and the user */
+  /**
+   * Whether all keys are allowed.
+   *
+   * @param subject identifies `isAllowed`: the permission and the user
+   */
   every(subject: string, isAllowed: (key: Key) => boolean): boolean {
     let position = this.#positions.get(subject) ?? 0;
     for (; position < this.#attached.length; position++) {

@@ -1,18 +1,4 @@
 import {
-  authFailed,
-  authNotEnabled,
-  invalidAuthManagement,
-  KvError,
-  oldAuthRevision,
-  roleNotFound,
-  userEmpty,
-  userNotFound,
-} from '../errors.js';
-import { FROM_KEY } from '../key.js';
-import { EMPTY_BODY } from '../wire/responses.js';
-import { AuthOperation, decodeAuthCommand } from '../commands.js';
-import { type AuthStore, bytewise, type Permission, type Role, ROOT, type User } from './auth-store.js';
-import {
   AuthRoleAddRequest,
   AuthRoleDeleteRequest,
   AuthRoleGrantPermissionRequest,
@@ -24,6 +10,27 @@ import {
   AuthUserRevokeRoleRequest,
 } from '../../rpc/generated/etcdserverpb.js';
 import { Authenticate } from '../../rpc/generated/raftkv.commands.js';
+import { AuthOperation, decodeAuthCommand } from '../commands.js';
+import {
+  authFailed,
+  authNotEnabled,
+  invalidAuthManagement,
+  KvError,
+  oldAuthRevision,
+  roleNotFound,
+  userEmpty,
+  userNotFound,
+} from '../errors.js';
+import { FROM_KEY } from '../key.js';
+import { EMPTY_BODY } from '../wire/responses.js';
+import {
+  type AuthStore,
+  bytewise,
+  type Permission,
+  type Role,
+  ROOT,
+  type User,
+} from './auth-store.js';
 
 /**
  * Executes a command that changes users and roles. The caller has checked the permissions.
@@ -80,13 +87,19 @@ export function executeAuth(store: AuthStore, bytes: Buffer): Buffer {
 
 function enable(store: AuthStore): void {
   if (store.isEnabled) return;
-  if (store.user(ROOT) === undefined) throw new KvError('KV_ROOT_USER_NOT_FOUND', 'add the user root first');
-  if (!store.hasRole(ROOT, ROOT))
+  if (store.user(ROOT) === undefined) {
+    throw new KvError('KV_ROOT_USER_NOT_FOUND', 'add the user root first');
+  }
+  if (!store.hasRole(ROOT, ROOT)) {
     throw new KvError('KV_ROOT_ROLE_NOT_GRANTED', 'grant the role root to the user root first');
+  }
   store.setEnabled(true);
 }
 
-/** The member that proposed the command has verified the password. Users and roles must not have changed since. */
+/**
+ * The member that proposed the command has verified the password. Users and roles must not have
+ * changed since.
+ */
 function authenticate(store: AuthStore, request: Buffer): void {
   const { name, digest, revision } = Authenticate.decode(request);
   if (!store.isEnabled) throw authNotEnabled();
@@ -99,14 +112,17 @@ function addUser(store: AuthStore, request: Buffer): void {
   const { name, options, hashedPassword } = AuthUserAddRequest.decode(request);
   const noPassword = options?.noPassword === true;
   if (name === '') throw userEmpty();
-  if (store.user(name) !== undefined) throw new KvError('KV_USER_EXISTS', 'the user already exists');
+  if (store.user(name) !== undefined) {
+    throw new KvError('KV_USER_EXISTS', 'the user already exists');
+  }
   const passwordHash = noPassword ? '' : hashedPassword;
   store.setUser({ name, passwordHash, hasPassword: !noPassword, roles: [] });
 }
 
 function deleteUser(store: AuthStore, name: string): void {
-  if (store.isEnabled && name === ROOT)
+  if (store.isEnabled && name === ROOT) {
     throw invalidAuthManagement('the user root cannot be deleted while authentication is enabled');
+  }
   requireUser(store, name);
   store.removeUser(name);
   store.listener?.onTokensRevoked(name);
@@ -120,7 +136,10 @@ function changePassword(store: AuthStore, request: Buffer): void {
   store.listener?.onTokensRevoked(name);
 }
 
-/** The role root can be granted even if it does not exist. Returns false if the user already has the role. */
+/**
+ * The role root can be granted even if it does not exist. Returns false if the user already has the
+ * role.
+ */
 function grantRole(store: AuthStore, request: Buffer): boolean {
   const { user: name, role } = AuthUserGrantRoleRequest.decode(request);
   const user = requireUser(store, name);
@@ -133,7 +152,9 @@ function grantRole(store: AuthStore, request: Buffer): boolean {
 function revokeRole(store: AuthStore, request: Buffer): void {
   const { name, role } = AuthUserRevokeRoleRequest.decode(request);
   if (store.isEnabled && name === ROOT && role === ROOT) {
-    throw invalidAuthManagement('the role root cannot be revoked from the user root while authentication is enabled');
+    throw invalidAuthManagement(
+      'the role root cannot be revoked from the user root while authentication is enabled',
+    );
   }
   const user = requireUser(store, name);
   const roles = user.roles.filter((granted) => granted !== role);
@@ -145,28 +166,36 @@ function revokeRole(store: AuthStore, request: Buffer): void {
 
 function addRole(store: AuthStore, name: string): void {
   if (name === '') throw new KvError('KV_ROLE_EMPTY', 'the role name is empty');
-  if (store.role(name) !== undefined) throw new KvError('KV_ROLE_EXISTS', 'the role already exists');
+  if (store.role(name) !== undefined) {
+    throw new KvError('KV_ROLE_EXISTS', 'the role already exists');
+  }
   store.setRole({ name, permissions: [] });
 }
 
 function deleteRole(store: AuthStore, name: string): void {
-  if (store.isEnabled && name === ROOT)
+  if (store.isEnabled && name === ROOT) {
     throw invalidAuthManagement('the role root cannot be deleted while authentication is enabled');
+  }
   requireRole(store, name);
   store.removeRole(name);
   for (const userName of store.userNames()) {
     const user = requireUser(store, userName);
-    if (user.roles.includes(name)) store.setUser({ ...user, roles: user.roles.filter((granted) => granted !== name) });
+    if (user.roles.includes(name)) {
+      store.setUser({ ...user, roles: user.roles.filter((granted) => granted !== name) });
+    }
   }
 }
 
 function grantPermission(store: AuthStore, request: Buffer): void {
   const { name, perm } = AuthRoleGrantPermissionRequest.decode(request);
-  if (perm === undefined) throw new KvError('KV_PERMISSION_NOT_GIVEN', 'the request contains no permission');
+  if (perm === undefined) {
+    throw new KvError('KV_PERMISSION_NOT_GIVEN', 'the request contains no permission');
+  }
   const permission = { type: perm.permType, key: perm.key, rangeEnd: perm.rangeEnd };
   if (!containsKeys(permission)) throw invalidAuthManagement('the permission contains no keys');
   const role = requireRole(store, name);
-  const isSame = (given: Permission) => given.key === permission.key && given.rangeEnd === permission.rangeEnd;
+  const isSame = (given: Permission) =>
+    given.key === permission.key && given.rangeEnd === permission.rangeEnd;
   const permissions = role.permissions.some(isSame)
     ? role.permissions.map((given) => (isSame(given) ? permission : given))
     : inserted(role.permissions, permission);
@@ -180,13 +209,17 @@ function containsKeys({ key, rangeEnd }: Permission): boolean {
 /** Keeps the permissions sorted by key. A new one follows those with the same key. */
 function inserted(permissions: readonly Permission[], permission: Permission): Permission[] {
   const position = permissions.findIndex(({ key }) => key > permission.key);
-  return position < 0 ? [...permissions, permission] : permissions.toSpliced(position, 0, permission);
+  return position < 0
+    ? [...permissions, permission]
+    : permissions.toSpliced(position, 0, permission);
 }
 
 function revokePermission(store: AuthStore, request: Buffer): void {
   const { role: name, key, rangeEnd } = AuthRoleRevokePermissionRequest.decode(request);
   const role = requireRole(store, name);
-  const permissions = role.permissions.filter((given) => given.key !== key || given.rangeEnd !== rangeEnd);
+  const permissions = role.permissions.filter(
+    (given) => given.key !== key || given.rangeEnd !== rangeEnd,
+  );
   if (permissions.length === role.permissions.length) {
     throw new KvError('KV_PERMISSION_NOT_GRANTED', 'the role does not have that permission');
   }

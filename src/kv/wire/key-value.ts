@@ -1,18 +1,19 @@
-import type { Key } from '../key.js';
 import {
-  DELIMITED,
-  VARINT,
-  WireReader,
   bigVarintSize,
+  DELIMITED,
   tagOf,
+  VARINT,
   varintSize,
+  WireReader,
   writeBigVarint,
   writeVarint,
 } from '../../rpc/wire.js';
+import type { Key } from '../key.js';
 
 /*
- * The state machine stores each revision of a key as an encoded mvccpb.KeyValue. So a read copies the bytes into the response without
- * decoding them. All field numbers are below 16, so each tag needs one byte.
+ * The state machine stores each revision of a key as an encoded mvccpb.KeyValue. So a read copies
+ * the bytes into the response without decoding them. All field numbers are below 16, so each tag
+ * needs one byte.
  */
 
 const KEY = tagOf(1, DELIMITED);
@@ -100,7 +101,10 @@ export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   return { key, createRevision, modRevision, version, value, lease };
 }
 
-/** If an encoded KeyValue is a deletion: a view of it with the key alone, as etcd stores it. Otherwise null. */
+/**
+ * If an encoded KeyValue is a deletion: a view of it with the key alone, as etcd stores it.
+ * Otherwise null.
+ */
 export function deletedKeyOf(kv: Buffer): Buffer | null {
   const reader = new WireReader(kv);
   reader.skip(reader.tag('KeyValue'));

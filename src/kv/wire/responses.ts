@@ -30,7 +30,9 @@ const MAX_HEADER_BYTES = 44;
 /** Bodies that have MAX_HEADER_BYTES of unused memory before them. */
 const withHeaderRoom = new WeakSet<Uint8Array>();
 
-/** Joins the parts of a large body. In steps, because new memory takes about a millisecond per MiB. */
+/**
+ * Joins the parts of a large body. In steps, because new memory takes about a millisecond per MiB.
+ */
 export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
   const size = parts.reduce((sum, part) => sum + part.length, 0);
   if (size <= ENCODE_AFTER_BYTES) return Buffer.concat(parts, size);
@@ -52,10 +54,15 @@ export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
   return body;
 }
 
-/** A response whose first `headerBytes` the caller must fill, followed by `body`. Does not copy a result of joinInSteps(). */
+/**
+ * A response whose first `headerBytes` the caller must fill, followed by `body`. Does not copy a
+ * result of joinInSteps().
+ */
 export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
   const size = headerBytes + body.length;
-  if (withHeaderRoom.delete(body)) return Buffer.from(body.buffer, body.byteOffset - headerBytes, size);
+  if (withHeaderRoom.delete(body)) {
+    return Buffer.from(body.buffer, body.byteOffset - headerBytes, size);
+  }
   const response = Buffer.allocUnsafe(size);
   response.set(body, headerBytes);
   return response;
@@ -117,7 +124,10 @@ const RESPONSE_OP_FIELD = { range: 1, put: 2, deleteRange: 3, txn: 4 } as const;
 
 const SUCCEEDED = Buffer.from([tagOf(2, VARINT), 1]);
 
-/** Builds a TxnResponse. Collects its parts and copies them once at the end, because transactions can be large and deeply nested. */
+/**
+ * Builds a TxnResponse. Collects its parts and copies them once at the end, because transactions
+ * can be large and deeply nested.
+ */
 export class TxnBody {
   readonly #parts: Uint8Array[] = [];
   #size = 0;
@@ -148,7 +158,10 @@ export class TxnBody {
   }
 }
 
-/** The bytes before an encoded response: tags and lengths of ResponseOp and of the response, and its header. */
+/**
+ * The bytes before an encoded response: tags and lengths of ResponseOp and of the response, and its
+ * header.
+ */
 function responsePrefix(field: number, revision: number, bodyBytes: number): Buffer {
   const headerBytes = revision === 0 ? 0 : 1 + varintSize(revision);
   const memberBytes = 1 + varintSize(headerBytes) + headerBytes + bodyBytes;

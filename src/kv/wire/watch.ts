@@ -1,4 +1,4 @@
-import { DELIMITED, VARINT, WireWriter, tagOf, varintSize, writeVarint } from '../../rpc/wire.js';
+import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
 
 /*
  * Encodes WatchResponse without its header, in parts: the watch id, then events or a notice.

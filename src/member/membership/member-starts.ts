@@ -14,14 +14,17 @@ export interface StartStore {
 }
 
 /**
- * A member whose data directory was emptied, or put back from an older copy, has forgotten votes and entries that it has acknowledged. With
- * a copy of a directory that is in use, the same member votes twice. Such a member must not take part in consensus.
+ * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
+ * and entries that it has acknowledged. With a copy of a directory that is in use, the same member
+ * votes twice. Such a member must not take part in consensus.
  *
- * Therefore each start of a member has a number and a random id, which the member publishes to the cluster (runPublisher). When two members
- * connect, each names its start, and the latest start of the other one that it knows of. A member that learns of a later start of itself stops.
+ * Therefore each start of a member has a number and a random id, which the member publishes to the
+ * cluster (runPublisher). When two members connect, each names its start, and the latest start of
+ * the other one that it knows of. A member that learns of a later start of itself stops.
  *
- * The data directory records a number just before it is published. So the next start of this directory has a higher number than the cluster
- * knows, and is accepted. A start that was not published does not count: an old directory does not reach the published number by restarts.
+ * The data directory records a number just before it is published. So the next start of this
+ * directory has a higher number than the cluster knows, and is accepted. A start that was not
+ * published does not count: an old directory does not reach the published number by restarts.
  */
 export class MemberStarts implements StartCheck {
   readonly own: Start;
@@ -41,8 +44,8 @@ export class MemberStarts implements StartCheck {
   }
 
   /**
-   * Connects to the peers, which then compare the starts. The member takes part in consensus when all have answered or cannot be reached. This
-   * does not delay its first election.
+   * Connects to the peers, which then compare the starts. The member takes part in consensus when
+   * all have answered or cannot be reached. This does not delay its first election.
    */
   async introduce(peerClient: PeerClient): Promise<void> {
     const { memberId: originId, node } = this.member;
@@ -51,14 +54,17 @@ export class MemberStarts implements StartCheck {
     const request = { case: 'status', value: {} } as const;
     raft.isParticipating = false;
     const peers = this.member.peersAndSelf().filter(({ id }) => id !== originId);
-    await Promise.all(peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)));
+    await Promise.all(
+      peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)),
+    );
     raft.participate();
   }
 
   /**
    * Entries that are not applied count too: after a crash, those that the key space has not stored
-   * are applied again only when there is a leader, and this check decides who may elect it. They need
-   * not be committed, because the directory of a member records a start before it is published.
+   * are applied again only when there is a leader, and this check decides who may elect it. They
+   * need not be committed, because the directory of a member records a start before it is
+   * published.
    */
   latestOf(peer: bigint): Start | undefined {
     const { log } = this.member.node.raft;
@@ -77,7 +83,10 @@ export class MemberStarts implements StartCheck {
     if (isSuperseded(this.own, knownStart)) this.#stop();
     if (this.member.node.raft.stopped) return false;
     if (!isSuperseded(start, this.latestOf(peer))) return true;
-    this.member.logger.error({ peer: peer.toString(16) }, 'refused a member, because a later start of it is known');
+    this.member.logger.error(
+      { peer: peer.toString(16) },
+      'refused a member, because a later start of it is known',
+    );
     return false;
   }
 
@@ -89,10 +98,15 @@ export class MemberStarts implements StartCheck {
   /** Called before this start is published. */
   async record(): Promise<void> {
     const { starts } = this.store;
-    if (starts.published < this.own.number) await this.store.saveStarts({ ...starts, published: this.own.number });
+    if (starts.published < this.own.number) {
+      await this.store.saveStarts({ ...starts, published: this.own.number });
+    }
   }
 
-  /** The directory records the refusal: at the next start, the peers that know the later start may be down. */
+  /**
+   * The directory records the refusal: at the next start, the peers that know the later start may
+   * be down.
+   */
   #stop(): void {
     const { node, logger } = this.member;
     if (node.raft.stopped) return;
@@ -100,7 +114,10 @@ export class MemberStarts implements StartCheck {
     const { starts } = this.store;
     const onRecorded = (): void => this.member.leave(refusalOf(starts));
     this.store.saveStarts({ ...starts, isRefused: true }).then(onRecorded, (thrown: unknown) => {
-      logger.error({ err: asError(thrown) }, 'the data directory does not record that it was refused');
+      logger.error(
+        { err: asError(thrown) },
+        'the data directory does not record that it was refused',
+      );
       onRecorded();
     });
   }
@@ -109,12 +126,15 @@ export class MemberStarts implements StartCheck {
 function refusalOf({ published }: StartRecord): MemberError {
   if (published > 0) {
     const text =
-      'the cluster knows a later start of this member: this data directory is a copy, or was put back from an older one. Keep the copy ' +
+      'the cluster knows a later start of this member: this data directory is a copy, ' +
+      'or was put back from an older one. Keep the copy ' +
       'that is in use; if none is, see docs/operating.md, "A copy of a data directory"';
     return new MemberError('MEMBER_DATA_COPIED', text);
   }
   const text =
-    'the cluster knows an earlier start of this member with another data directory. This one lacks the votes and entries that the member has ' +
-    'acknowledged. Restore the other data directory, or remove this member from the cluster and add a new one';
+    'the cluster knows an earlier start of this member with another data directory. ' +
+    'This one lacks the votes and entries that the member has ' +
+    'acknowledged. Restore the other data directory, ' +
+    'or remove this member from the cluster and add a new one';
   return new MemberError('MEMBER_DATA_LOST', text);
 }

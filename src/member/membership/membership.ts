@@ -1,5 +1,10 @@
 import { type Command, decodeCommand } from '../../kv/commands.js';
-import { decodeMemberChange, memberChangeMessage, type MemberRecord, membersText } from '../../kv/members.js';
+import {
+  decodeMemberChange,
+  memberChangeMessage,
+  type MemberRecord,
+  membersText,
+} from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/leader-state.js';
 import type { RaftNode } from '../../raft/node.js';
@@ -7,6 +12,7 @@ import type { PeerAddress } from '../../raft/ports.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { type CallContext, type MemberChange, promised } from '../api.js';
 import { MemberError } from '../errors.js';
+import type { Member } from '../member.js';
 import { type PendingProposals, writeRefusal } from '../proposals.js';
 import { readChangeRequest } from './received-changes.js';
 import {
@@ -16,7 +22,6 @@ import {
   type ReconfigurationPolicy,
   ReconfigurationQueue,
 } from './reconfiguration.js';
-import type { Member } from '../member.js';
 
 /** How often a membership change without a response is sent to the leader again, in ms. */
 const RETRY_MS = 50;
@@ -25,7 +30,10 @@ const LEADERLESS_TIMEOUTS = 2;
 
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
 
-/** Handles membership changes: requests of clients, requests that followers forward to this leader, and the removal of this member itself. */
+/**
+ * Handles membership changes: requests of clients, requests that followers forward to this leader,
+ * and the removal of this member itself.
+ */
 export class Membership {
   readonly #queue: ReconfigurationQueue;
   readonly #peerAddresses: PeerAddresses;
@@ -63,28 +71,40 @@ export class Membership {
   }
 
   /**
-   * Changes the members of the cluster, and resolves to the new list. The leader checks first whether the cluster would keep its
-   * majority. Rejects with one of CHANGE_REFUSALS, or as a write does.
+   * Changes the members of the cluster, and resolves to the new list. The leader checks first
+   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
+   * does.
    */
-  async change(change: MemberChange, { remainingMs = Infinity }: CallContext = {}): Promise<readonly MemberRecord[]> {
+  async change(
+    change: MemberChange,
+    { remainingMs = Infinity }: CallContext = {},
+  ): Promise<readonly MemberRecord[]> {
     const { clock, timeoutMs, node, term } = this.member;
     const refusal = writeRefusal(node, 0, this.pending.size, Infinity);
     if (refusal) throw refusal;
     const now = clock.now();
     await promised((done) => {
       const sequence = this.pending.add(done, now + timeoutMs, term);
-      node.raft.spawn(() => this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)));
+      node.raft.spawn(() =>
+        this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)),
+      );
     });
     return this.member.members();
   }
 
-  /** Answers a request that a peer has forwarded to this member as leader. Rejects with MalformedMessageError. */
+  /**
+   * Answers a request that a peer has forwarded to this member as leader. Rejects with
+   * MalformedMessageError.
+   */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
     const answer = await this.#queue.decide(readChangeRequest(request));
     return answer ? { result: answer } : null;
   }
 
-  /** Called after each applied membership change. The argument is null after a snapshot was installed. */
+  /**
+   * Called after each applied membership change. The argument is null after a snapshot was
+   * installed.
+   */
   onApplied(command: Command | null): void {
     if (command) this.#queue.onApplied(command);
     this.#peerAddresses.refresh();
@@ -101,10 +121,13 @@ export class Membership {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
     const { node, clock, electionTimeoutMs } = this.member;
-    // Until then, clients of this member get their responses, and its last messages reach the peers.
+    // Until then, clients of this member get their responses, and its last messages reach the
+    // peers.
     node.raft.spawn(async () => {
       await clock.sleep(electionTimeoutMs);
-      if (!this.member.isStopped) this.member.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
+      if (!this.member.isStopped) {
+        this.member.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
+      }
     });
   }
 
@@ -117,21 +140,41 @@ export class Membership {
     this.#peerAddresses.expire(now);
   }
 
-  /** Sends a change to the leader until there is a response. Does not wait for its commit; the pending proposal does. */
-  async #repeatUntilAnswered(sequence: number, change: MemberChange, deadline: number): Promise<void> {
+  /**
+   * Sends a change to the leader until there is a response. Does not wait for its commit; the
+   * pending proposal does.
+   */
+  async #repeatUntilAnswered(
+    sequence: number,
+    change: MemberChange,
+    deadline: number,
+  ): Promise<void> {
     const { clock, node, electionTimeoutMs } = this.member;
     const leaderlessUntil = clock.now() + LEADERLESS_TIMEOUTS * electionTimeoutMs;
     let isRepeated = false;
     while (!this.member.isStopped && this.pending.has(sequence) && clock.now() < deadline) {
       if (node.raft.leaderId !== null) {
-        const answer = await this.#requestChange({ bootId: this.pending.bootId, sequence, isRepeated, change });
+        const answer = await this.#requestChange({
+          bootId: this.pending.bootId,
+          sequence,
+          isRepeated,
+          change,
+        });
         if (answer) {
           this.#onAnswer(sequence, answer, isRepeated);
           return;
         }
         isRepeated = true;
-      } else if (!isRepeated && change.kind === 'add' && this.policy.isStrict && clock.now() >= leaderlessUntil) {
-        this.pending.settle(sequence, new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'));
+      } else if (
+        !isRepeated &&
+        change.kind === 'add' &&
+        this.policy.isStrict &&
+        clock.now() >= leaderlessUntil
+      ) {
+        this.pending.settle(
+          sequence,
+          new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'),
+        );
         return;
       }
       await clock.sleep(RETRY_MS);
@@ -151,21 +194,30 @@ export class Membership {
 
   #onAnswer(sequence: number, answer: ChangeAnswer, isRepeated: boolean): void {
     if (answer.case === 'refusal') {
-      this.pending.settle(sequence, new MemberError(answer.value, 'the leader rejected the membership change'));
+      this.pending.settle(
+        sequence,
+        new MemberError(answer.value, 'the leader rejected the membership change'),
+      );
     } else if (answer.case === 'done') {
       this.member.barrier.pass((error) => {
         if (!error) this.pending.settle(sequence, null);
       });
     } else if (!isRepeated) {
-      // If the request was repeated, another copy of the entry may be committed although this one is lost.
+      // If the request was repeated, another copy of the entry may be committed although this one
+      // is lost.
       this.pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
   }
 }
 
-/** Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not become leader in time. */
+/**
+ * Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not
+ * become leader in time.
+ */
 export async function transferLeadership(node: RaftNode, target?: bigint): Promise<void> {
-  if (node.raft.role !== 'leader') throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
+  if (node.raft.role !== 'leader') {
+    throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
+  }
   if (target !== undefined && !node.raft.configuration.voters.includes(target)) {
     throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${target.toString(16)} cannot lead`);
   }
@@ -177,8 +229,9 @@ export async function transferLeadership(node: RaftNode, target?: bigint): Promi
 }
 
 /**
- * The peer URLs of all other members. Contains members whose addition is not committed yet, because their votes may be needed for it.
- * Removed members stay for some election timeouts, so that they learn of their removal.
+ * The peer URLs of all other members. Contains members whose addition is not committed yet, because
+ * their votes may be needed for it. Removed members stay for some election timeouts, so that they
+ * learn of their removal.
  */
 class PeerAddresses {
   #current: readonly PeerAddress[] | null = null;
@@ -197,10 +250,18 @@ class PeerAddresses {
     const members = this.#members();
     for (const address of this.#current ?? []) {
       if (members.has(address.id) || this.#removed.has(address.id)) continue;
-      this.#removed.set(address.id, { address, until: clock.now() + (REMOVED_PEER_TIMEOUTS + 1) * electionTimeoutMs });
+      this.#removed.set(address.id, {
+        address,
+        until: clock.now() + (REMOVED_PEER_TIMEOUTS + 1) * electionTimeoutMs,
+      });
     }
-    for (const [id, { until }] of this.#removed) if (members.has(id) || until <= clock.now()) this.#removed.delete(id);
-    const peers = [...members.values(), ...[...this.#removed.values()].map(({ address }) => address)];
+    for (const [id, { until }] of this.#removed) {
+      if (members.has(id) || until <= clock.now()) this.#removed.delete(id);
+    }
+    const peers = [
+      ...members.values(),
+      ...[...this.#removed.values()].map(({ address }) => address),
+    ];
     if (this.#current && membersText(this.#current) === membersText(peers)) return;
     this.#current = peers;
     this.onChange(peers);
@@ -217,7 +278,8 @@ class PeerAddresses {
     for (const { id, peerURLs } of this.member.peersAndSelf()) peers.set(id, { id, peerURLs });
     for (const { payload } of node.raft.log.changesAfter(applier.lastApplied)) {
       const change = decodeMemberChange(decodeCommand(payload).request);
-      // A member keeps its old URLs until the update is committed. Otherwise it could not receive the entry.
+      // A member keeps its old URLs until the update is committed. Otherwise it could not receive
+      // the entry.
       if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });
     }
     peers.delete(memberId);

@@ -22,12 +22,24 @@ import { type ChangeRequest, configurationOf } from './reconfiguration.js';
 const MAX_BOOT_ID = 2 ** 48 - 1;
 
 /** Reads a change that a follower has forwarded. @throws MalformedMessageError */
-export function readChangeRequest({ bootId, sequence, isRepeated, change }: MemberChangeRequest): ChangeRequest {
+export function readChangeRequest({
+  bootId,
+  sequence,
+  isRepeated,
+  change,
+}: MemberChangeRequest): ChangeRequest {
   if (bootId > MAX_BOOT_ID || sequence < 0 || !Number.isSafeInteger(sequence)) {
-    throw new MalformedMessageError(`forwarded change: boot id ${bootId} or sequence ${sequence} is out of range`);
+    throw new MalformedMessageError(
+      `forwarded change: boot id ${bootId} or sequence ${sequence} is out of range`,
+    );
   }
   if (!change) throw new MalformedMessageError('forwarded change: the request contains no change');
-  return { bootId, sequence, isRepeated, change: readChange('forwarded change', () => memberChangeOf(change)) };
+  return {
+    bootId,
+    sequence,
+    isRepeated,
+    change: readChange('forwarded change', () => memberChangeOf(change)),
+  };
 }
 
 /**
@@ -37,18 +49,33 @@ export function readChangeRequest({ bootId, sequence, isRepeated, change }: Memb
  * @param removed members whose removal is applied here
  * @throws MalformedMessageError
  */
-export function checkChangeEntry(entry: Entry, before: Configuration, removed: ReadonlySet<bigint>): void {
+export function checkChangeEntry(
+  entry: Entry,
+  before: Configuration,
+  removed: ReadonlySet<bigint>,
+): void {
   const { index, payload, configuration } = entry;
   if (isMemberChange(payload) !== (configuration !== null)) {
-    throw new MalformedMessageError(`entry ${index} has only one of membership change and configuration`);
+    throw new MalformedMessageError(
+      `entry ${index} has only one of membership change and configuration`,
+    );
   }
   if (configuration === null) return;
-  const change = readChange(`entry ${index}`, () => decodeMemberChange(decodeCommand(payload).request));
+  const change = readChange(`entry ${index}`, () =>
+    decodeMemberChange(decodeCommand(payload).request),
+  );
   const members = membersOf(before);
   const isPossible = problemOf(change, { members, removed }, Infinity) === null;
-  if (isPossible && textOf(configurationOf(changedMembers(members, change))) === textOf(configuration)) return;
+  if (
+    isPossible &&
+    textOf(configurationOf(changedMembers(members, change))) === textOf(configuration)
+  ) {
+    return;
+  }
   const what = `${change.kind} ${change.id.toString(16)}`;
-  throw new MalformedMessageError(`entry ${index}: the change "${what}" does not lead to its configuration`);
+  throw new MalformedMessageError(
+    `entry ${index}: the change "${what}" does not lead to its configuration`,
+  );
 }
 
 function readChange(source: string, decode: () => MemberChange): MemberChange {
@@ -59,7 +86,9 @@ function readChange(source: string, decode: () => MemberChange): MemberChange {
     const refusal = asKvError(error);
     throw refusal ? new MalformedMessageError(`${source}: ${refusal.message}`) : error;
   }
-  if (change.kind === 'add' && change.id === 0n) throw new MalformedMessageError(`${source}: no member has id 0`);
+  if (change.kind === 'add' && change.id === 0n) {
+    throw new MalformedMessageError(`${source}: no member has id 0`);
+  }
   return change;
 }
 

@@ -4,15 +4,15 @@ import {
   type ChangeProblem,
   encodeMemberChange,
   type MemberChange,
+  type MemberList,
   type MemberRecord,
   problemOf,
-  type MemberList,
 } from '../../kv/members.js';
+import { majorityOf } from '../../raft/configuration.js';
+import type { Progress } from '../../raft/leader-state.js';
 import { beginRound, changeConfiguration, changeRefusal } from '../../raft/membership.js';
 import type { Configuration } from '../../raft/messages.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
-import type { Progress } from '../../raft/leader-state.js';
-import { majorityOf } from '../../raft/configuration.js';
 import type { MemberErrorCode } from '../errors.js';
 import type { Member } from '../member.js';
 
@@ -43,7 +43,9 @@ export type ChangeAnswer =
 const POLL_MS = 20;
 /** Changes that may wait at a leader. */
 export const MAX_WAITING_CHANGES = 100;
-/** Outcomes that a leader keeps for repeated requests, and applied changes that a member remembers. */
+/**
+ * Outcomes that a leader keeps for repeated requests, and applied changes that a member remembers.
+ */
 const MAX_REMEMBERED_CHANGES = 1000;
 /** A learner that holds this part of the leader's log can be promoted, as in etcd. */
 const IN_SYNC_PART = 0.9;
@@ -55,8 +57,9 @@ export interface ReconfigurationPolicy {
 }
 
 /**
- * The leader's queue of membership changes. It appends one after the other, each after the one before was applied here, so
- * that the members it checks are the ones in force. A request that is repeated in the same term gets the same answer.
+ * The leader's queue of membership changes. It appends one after the other, each after the one
+ * before was applied here, so that the members it checks are the ones in force. A request that is
+ * repeated in the same term gets the same answer.
  */
 export class ReconfigurationQueue {
   #term = 0;
@@ -72,7 +75,9 @@ export class ReconfigurationQueue {
     private readonly policy: ReconfigurationPolicy,
   ) {}
 
-  /** Resolves to null when this member does not lead, or stops leading before there is an answer. */
+  /**
+   * Resolves to null when this member does not lead, or stops leading before there is an answer.
+   */
   decide(request: ChangeRequest): Promise<ChangeAnswer | null> {
     const { raft } = this.member.node;
     if (raft.role !== 'leader') return Promise.resolve(null);
@@ -81,11 +86,14 @@ export class ReconfigurationQueue {
     const name = nameOf(request);
     const known = this.#outcomes.get(name);
     if (known) return known;
-    if (this.#waiting >= MAX_WAITING_CHANGES)
+    if (this.#waiting >= MAX_WAITING_CHANGES) {
       return Promise.resolve({ case: 'refusal', value: 'MEMBER_TOO_MANY_REQUESTS' });
+    }
     this.#waiting++;
     const term = raft.currentTerm;
-    const outcome = this.#last.then(() => this.#decideNext(request, term)).finally(() => this.#waiting--);
+    const outcome = this.#last
+      .then(() => this.#decideNext(request, term))
+      .finally(() => this.#waiting--);
     this.#last = Promise.allSettled([outcome]);
     this.#outcomes.set(name, outcome);
     forgetOldest(this.#outcomes);
@@ -117,7 +125,11 @@ export class ReconfigurationQueue {
   #canAppend(): boolean {
     const { node, applier } = this.member;
     const { raft } = node;
-    return changeRefusal(raft) === null && !applier.isInstalling && raft.log.configurationIndex <= applier.lastApplied;
+    return (
+      changeRefusal(raft) === null &&
+      !applier.isInstalling &&
+      raft.log.configurationIndex <= applier.lastApplied
+    );
   }
 
   /** Null while it depends on members that may still answer `round`. */
@@ -126,8 +138,12 @@ export class ReconfigurationQueue {
     const { kv } = this.member.applier;
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
-    if (this.#applied.has(nameOf(request)) || (isRepeated && isAlreadyApplied(change, membership)))
+    if (
+      this.#applied.has(nameOf(request)) ||
+      (isRepeated && isAlreadyApplied(change, membership))
+    ) {
       return { case: 'done', value: true };
+    }
 
     const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
     if (refusal) {
@@ -140,9 +156,16 @@ export class ReconfigurationQueue {
     const next = configurationOf(changedMembers(membership.members, change));
     // Without a voter nothing could be committed.
     if (next.voters.length === 0) return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
-    const payload = encodeCommand(CommandKind.changeMember, bootId, sequence, encodeMemberChange(change));
+    const payload = encodeCommand(
+      CommandKind.changeMember,
+      bootId,
+      sequence,
+      encodeMemberChange(change),
+    );
     const entry = changeConfiguration(raft, next, payload);
-    if (typeof entry === 'string') throw new Error(`a change that was found possible was refused: ${entry}`);
+    if (typeof entry === 'string') {
+      throw new Error(`a change that was found possible was refused: ${entry}`);
+    }
     return { case: 'appended', value: { index: entry.index, term: entry.term } };
   }
 
@@ -153,7 +176,8 @@ export class ReconfigurationQueue {
     const view: ClusterView = {
       members: applier.kv.members(),
       lastIndex: log.lastIndex,
-      matchIndexOf: (id) => (id === memberId ? log.lastIndex : (progress.get(id)?.matchIndex ?? null)),
+      matchIndexOf: (id) =>
+        id === memberId ? log.lastIndex : (progress.get(id)?.matchIndex ?? null),
       isHealthy: (id) => {
         const peer = progress.get(id);
         return id === memberId || (peer !== undefined && peer.matchIndex > 0 && isAlive(peer));
@@ -174,12 +198,18 @@ export interface ClusterView {
 }
 
 /**
- * Why a change would endanger the cluster: etcd's strict reconfig check, in its order. Null when it would not. Unlike etcd it
- * also requires of a promotion that the new configuration has a healthy majority.
+ * Why a change would endanger the cluster: etcd's strict reconfig check, in its order. Null when it
+ * would not. Unlike etcd it also requires of a promotion that the new configuration has a healthy
+ * majority.
  */
-export function checkReconfiguration(change: MemberChange, view: ClusterView, isStrict: boolean): RefusalCode | null {
+export function checkReconfiguration(
+  change: MemberChange,
+  view: ClusterView,
+  isStrict: boolean,
+): RefusalCode | null {
   if (change.kind === 'promote') {
-    // The leader still sends the log to a member that was just removed, but that one cannot be promoted.
+    // The leader still sends the log to a member that was just removed, but that one cannot be
+    // promoted.
     if (!view.members.some(({ id }) => id === change.id)) return 'MEMBER_NOT_FOUND';
     if (!isInSync(change.id, view)) return 'MEMBER_LEARNER_NOT_READY';
   }
@@ -197,28 +227,43 @@ export function checkReconfiguration(change: MemberChange, view: ClusterView, is
   }
 }
 
-function checkAddition(isLearner: boolean, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
+function checkAddition(
+  isLearner: boolean,
+  voters: readonly MemberRecord[],
+  view: ClusterView,
+): RefusalCode | null {
   const started = countStarted(voters, view);
   // A single voter may add a second one, although commits then wait for it.
   const isSecond = started === 1 && voters.length === 1;
-  if (!isLearner && !isSecond && started < majorityOf(voters.length + 1)) return 'MEMBER_NOT_ENOUGH_STARTED';
+  if (!isLearner && !isSecond && started < majorityOf(voters.length + 1)) {
+    return 'MEMBER_NOT_ENOUGH_STARTED';
+  }
   // Counts the new member as a voter that is down. A learner too, because it will be promoted.
   const needed = Math.min(majorityOf(voters.length + 1), voters.length);
   return countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
 }
 
-function checkPromotion(id: bigint, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
+function checkPromotion(
+  id: bigint,
+  voters: readonly MemberRecord[],
+  view: ClusterView,
+): RefusalCode | null {
   const majority = majorityOf(voters.length + 1);
   // The learner has started, or it would not be in sync.
   if (countStarted(voters, view) + 1 < majority) return 'MEMBER_NOT_ENOUGH_STARTED';
-  if (!view.members.some((member) => member.id === id && member.isLearner)) return null; // refused for that reason later
-  // The learner may lack a tenth of the log. So that writes need not wait for it, the others must be a majority without it;
-  // only a lone voter cannot be.
+  // Refused for that reason later.
+  if (!view.members.some((member) => member.id === id && member.isLearner)) return null;
+  // The learner may lack a tenth of the log. So that writes need not wait for it, the others must
+  // be a majority without it; only a lone voter cannot be.
   const needed = Math.min(majority, voters.length);
   return view.isHealthy(id) && countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
 }
 
-function checkRemoval(id: bigint, voters: readonly MemberRecord[], view: ClusterView): RefusalCode | null {
+function checkRemoval(
+  id: bigint,
+  voters: readonly MemberRecord[],
+  view: ClusterView,
+): RefusalCode | null {
   if (view.members.some((member) => member.id === id && member.isLearner)) return null;
   const remaining = voters.filter((voter) => voter.id !== id);
   const majority = majorityOf(remaining.length);
@@ -231,7 +276,10 @@ function isInSync(id: bigint, view: ClusterView): boolean {
   return match === null || match >= IN_SYNC_PART * view.lastIndex;
 }
 
-/** A member publishes its name when it starts for the first time. One that answers has started, published or not. */
+/**
+ * A member publishes its name when it starts for the first time. One that answers has started,
+ * published or not.
+ */
 function countStarted(members: readonly MemberRecord[], view: ClusterView): number {
   return members.filter(({ id, name }) => name !== '' || view.isHealthy(id)).length;
 }
@@ -268,7 +316,13 @@ function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList
   return known.peerURLs.join() === change.peerURLs.join();
 }
 
-function nameOf({ bootId, sequence }: { readonly bootId: number; readonly sequence: number }): string {
+function nameOf({
+  bootId,
+  sequence,
+}: {
+  readonly bootId: number;
+  readonly sequence: number;
+}): string {
   return `${bootId}/${sequence}`;
 }
 

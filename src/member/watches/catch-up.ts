@@ -1,6 +1,12 @@
 import type { ChangeLog } from '../../kv/change-log.js';
-import { hasLargePrevKvs, type HubWatch, type RecentEvents, SharedEvent, type Slice } from './watch.js';
 import type { Member } from '../member.js';
+import {
+  hasLargePrevKvs,
+  type HubWatch,
+  type RecentEvents,
+  SharedEvent,
+  type Slice,
+} from './watch.js';
 
 /** The most revisions in one notification, as in etcd. */
 const MAX_SLICE_REVISIONS = 1000;
@@ -26,7 +32,8 @@ export class TurnBudget {
 }
 
 /**
- * Reads the next events of a watch from history: as many as the budget permits, but at least one revision.
+ * Reads the next events of a watch from history: as many as the budget permits, but at least one
+ * revision.
  *
  * @param current the current revision, at least `watch.next`
  * @returns null if the revision `watch.next` is large, and must be sent in parts
@@ -46,7 +53,8 @@ export function readSlice(
 
 /** Reads the changes of one key through its index, without reading the changes of other keys. */
 function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnBudget): Slice {
-  // At least one change, even if the budget is spent: an empty slice means that there are no more changes.
+  // At least one change, even if the budget is spent: an empty slice means that there are no more
+  // changes.
   const limit = Math.max(1, Math.min(MAX_SLICE_REVISIONS, budget.changes));
   const { changes, isAll } = log.of(watch.request.key, watch.next, limit, budget.bytes);
   const events: SharedEvent[] = [];
@@ -54,7 +62,9 @@ function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnB
   let through = 0;
   for (const change of changes) {
     // A slice contains complete revisions only.
-    if (prevKv && budget.bytes <= 0 && through > 0 && change.revision > through) return { events, through };
+    if (prevKv && budget.bytes <= 0 && through > 0 && change.revision > through) {
+      return { events, through };
+    }
     through = change.revision;
     const event = new SharedEvent(change, log);
     budget.spend(1, event.sizeBytes);
@@ -89,11 +99,16 @@ function readRange(
       events.push(event);
     }
     if (matching.length > 0) revisions++;
-    if (revision >= current || revisions >= MAX_SLICE_REVISIONS || budget.isSpent) return { events, through: revision };
+    if (revision >= current || revisions >= MAX_SLICE_REVISIONS || budget.isSpent) {
+      return { events, through: revision };
+    }
   }
 }
 
-/** Runs as long as the member: sends events from history to unsynced watches, a few in each turn of the event loop. */
+/**
+ * Runs as long as the member: sends events from history to unsynced watches, a few in each turn of
+ * the event loop.
+ */
 export async function runWatchCatchUp(member: Member): Promise<void> {
   const { clock, watches } = member;
   while (!member.isStopped) {

@@ -65,7 +65,12 @@ export class WatchHub {
   readonly #now: () => number;
 
   constructor(kv: KvStateMachine, options: HubOptions = {}) {
-    const { maxWatchBytes = MAX_WATCH_BYTES, random = null, clock, turnChanges = TURN_CHANGES } = options;
+    const {
+      maxWatchBytes = MAX_WATCH_BYTES,
+      random = null,
+      clock,
+      turnChanges = TURN_CHANGES,
+    } = options;
     this.#maxWatchBytes = maxWatchBytes;
     this.#recent = new RecentEvents(turnChanges);
     this.#large = new LargeRevisions(
@@ -100,7 +105,8 @@ export class WatchHub {
     if (this.#watchBytes + watch.sizeBytes > this.#maxWatchBytes) {
       throw new MemberError(
         'MEMBER_TOO_MANY_WATCHES',
-        `this member's watches take ${this.#watchBytes} bytes already, at most ${this.#maxWatchBytes}`,
+        `this member's watches take ${this.#watchBytes} bytes already, ` +
+          `at most ${this.#maxWatchBytes}`,
       );
     }
     this.#watchBytes += watch.sizeBytes;
@@ -162,7 +168,10 @@ export class WatchHub {
     this.#large.interrupt();
   }
 
-  /** Synced watches that miss events of the snapshot become unsynced, and receive them from its history. */
+  /**
+   * Synced watches that miss events of the snapshot become unsynced, and receive them from its
+   * history.
+   */
   onInstalled(kv: KvStateMachine): void {
     const syncedRevision = this.notifiedRevision;
     this.#kv = kv;
@@ -182,7 +191,12 @@ export class WatchHub {
   close(): void {
     this.#isClosed = true;
     const stopped = new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    const all = [...this.#synced.watches(), ...this.#unsynced, ...this.#slow, ...this.#large.watches()];
+    const all = [
+      ...this.#synced.watches(),
+      ...this.#unsynced,
+      ...this.#slow,
+      ...this.#large.watches(),
+    ];
     for (const watch of all) this.#fail(watch, stopped);
     this.#large.interrupt();
     this.#notifying = null;
@@ -197,10 +211,16 @@ export class WatchHub {
   }
 
   get hasWork(): boolean {
-    return (this.#unsynced.size > 0 || this.#large.hasWork || this.#synced.needsSweep) && this.#kv !== null;
+    return (
+      (this.#unsynced.size > 0 || this.#large.hasWork || this.#synced.needsSweep) &&
+      this.#kv !== null
+    );
   }
 
-  /** Sends events from history to unsynced watches, one after the other, until the budget of this turn is spent. */
+  /**
+   * Sends events from history to unsynced watches, one after the other, until the budget of this
+   * turn is spent.
+   */
   catchUp(): void {
     const kv = this.#kv;
     if (kv === null) return;
@@ -251,7 +271,8 @@ export class WatchHub {
 
   /** See PartReceiver. */
   #deliverPart(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void {
-    const isTaken = events.length === 0 || this.#notify(watch, events, watch.next, nextSub !== null);
+    const isTaken =
+      events.length === 0 || this.#notify(watch, events, watch.next, nextSub !== null);
     if (watch.state !== 'large') return;
     if (isTaken && nextSub !== null) {
       watch.nextSub = nextSub;
@@ -273,7 +294,9 @@ export class WatchHub {
     if (events === null) return yield* this.#unsyncMatching(log, revision);
     if (events.length === 1) {
       const { key, isDelete } = events[0]!;
-      for (const group of this.#synced.groupsOf(key, isDelete)) yield* this.#notifyGroup(group, events, revision);
+      for (const group of this.#synced.groupsOf(key, isDelete)) {
+        yield* this.#notifyGroup(group, events, revision);
+      }
       return;
     }
     // Only the first and the last event of a group are kept: each may match all events.
@@ -288,7 +311,9 @@ export class WatchHub {
     }
     for (const [group, { first, last }] of spans) {
       const [example] = group.watches;
-      const matching = events.slice(first, last + 1).filter(({ key, isDelete }) => example?.matches(key, isDelete));
+      const matching = events
+        .slice(first, last + 1)
+        .filter(({ key, isDelete }) => example?.matches(key, isDelete));
       yield* this.#notifyGroup(group, matching, revision);
     }
   }
@@ -333,8 +358,16 @@ export class WatchHub {
     this.#place(watch);
   }
 
-  /** An error of the listener ends its watch. It must not stop the member, which is applying an entry. */
-  #notify(watch: HubWatch, events: readonly WatchEvent[], revision: number, isPartial = false): boolean {
+  /**
+   * An error of the listener ends its watch. It must not stop the member, which is applying an
+   * entry.
+   */
+  #notify(
+    watch: HubWatch,
+    events: readonly WatchEvent[],
+    revision: number,
+    isPartial = false,
+  ): boolean {
     try {
       const isTaken = watch.listener.onEvents(events, revision, isPartial);
       if (isTaken) this.sentEvents += events.length;

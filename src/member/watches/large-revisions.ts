@@ -71,7 +71,9 @@ export class LargeRevisions {
     while (!this.#budget.isOver && this.hasWork) {
       this.#budget.spend(0);
       const { party, revision, steps } = (this.#current ??= this.#nextParty(log));
-      if (party.size === 0 || log.isCompacted(revision) || steps.next().done === true) this.interrupt();
+      if (party.size === 0 || log.isCompacted(revision) || steps.next().done === true) {
+        this.interrupt();
+      }
     }
   }
 
@@ -86,7 +88,9 @@ export class LargeRevisions {
     const { next: revision, nextSub, request, end } = example;
     const budget = this.#budget;
     const { first, last } =
-      nextSub > 0 ? { first: nextSub, last: Infinity } : yield* log.spanOf(request.key, end, revision, budget);
+      nextSub > 0
+        ? { first: nextSub, last: Infinity }
+        : yield* log.spanOf(request.key, end, revision, budget);
     let events: SharedEvent[] = [];
     let bytes = 0;
     let sub = first - 1;
@@ -110,7 +114,12 @@ export class LargeRevisions {
     yield* this.#deliver(party, events, bytes, null);
   }
 
-  *#deliver(party: ReadonlySet<HubWatch>, events: SharedEvent[], bytes: number, nextSub: number | null): Steps<void> {
+  *#deliver(
+    party: ReadonlySet<HubWatch>,
+    events: SharedEvent[],
+    bytes: number,
+    nextSub: number | null,
+  ): Steps<void> {
     for (const watch of party) {
       this.receiver.deliver(watch, events, nextSub);
       this.#budget.spend(bytes);

@@ -49,7 +49,15 @@ export class WatchIndex {
     const { key, rangeEnd, noPut, noDelete } = watch.request;
     const end = endOf(key, rangeEnd);
     const isRange = rangeEnd !== '';
-    const group: WatchGroup = { name, isRange, from: key, end, noPut, noDelete, watches: new Set([watch]) };
+    const group: WatchGroup = {
+      name,
+      isRange,
+      from: key,
+      end,
+      noPut,
+      noDelete,
+      watches: new Set([watch]),
+    };
     watch.group = group;
     if (isRange) this.#ranges.add(group);
     else this.#single.set(key, [...(this.#single.get(key) ?? []), group]);
@@ -70,7 +78,9 @@ export class WatchIndex {
   sweep(maxGroups: number): void {
     for (let left = maxGroups; left > 0 && this.needsSweep; left--) {
       const group = this.#emptied.shift()!;
-      if (group.watches.size === 0 && this.#groups.get(group.name) === group) this.#removeGroup(group);
+      if (group.watches.size === 0 && this.#groups.get(group.name) === group) {
+        this.#removeGroup(group);
+      }
     }
   }
 
@@ -131,8 +141,9 @@ interface Node<T extends Interval> {
 }
 
 /**
- * An interval tree: finds all ranges that contain a key. A treap ordered by the start of the ranges, in which each node knows the
- * highest end of its subtree. O(log n) to add and remove, O(log n + found) to visit.
+ * An interval tree: finds all ranges that contain a key. A treap ordered by the start of the
+ * ranges, in which each node knows the highest end of its subtree. O(log n) to add and remove,
+ * O(log n + found) to visit.
  */
 export class RangeTree<T extends Interval> {
   #root: Node<T> | null = null;
@@ -141,7 +152,8 @@ export class RangeTree<T extends Interval> {
 
   /**
    * @param compare a total order, first by `from`
-   * @param seed 32 bits that clients must not be able to guess. Otherwise they could choose ranges that unbalance the tree
+   * @param seed 32 bits that clients must not be able to guess. Otherwise they could choose ranges
+   *   that unbalance the tree
    */
   constructor(compare: (a: T, b: T) => number, seed = DEFAULT_SEED) {
     this.#compare = compare;
@@ -150,7 +162,13 @@ export class RangeTree<T extends Interval> {
 
   /** `item` must not be in the tree already. */
   add(item: T): void {
-    const node = { item, priority: this.#nextPriority(), left: null, right: null, maxEnd: item.end };
+    const node = {
+      item,
+      priority: this.#nextPriority(),
+      left: null,
+      right: null,
+      maxEnd: item.end,
+    };
     this.#root = this.#insert(this.#root, node);
   }
 
@@ -206,7 +224,11 @@ export class RangeTree<T extends Interval> {
   }
 }
 
-function visitNode<T extends Interval>(tree: Node<T> | null, key: Key, visitor: (item: T) => void): void {
+function visitNode<T extends Interval>(
+  tree: Node<T> | null,
+  key: Key,
+  visitor: (item: T) => void,
+): void {
   let node = tree;
   while (node !== null && isBefore(key, node.maxEnd)) {
     if (key < node.item.from) {

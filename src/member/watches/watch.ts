@@ -29,7 +29,10 @@ export class HubWatch implements Watch {
   /** The exclusive end of the range; null: no end. */
   readonly end: Key | null;
 
-  /** @param next the first revision that the watch has not received. May be too low while the watch is synced */
+  /**
+   * @param next the first revision that the watch has not received. May be too low while the watch
+   *   is synced
+   */
   constructor(
     private readonly hub: WatchHub,
     readonly request: WatchRequest,
@@ -44,12 +47,18 @@ export class HubWatch implements Watch {
   }
 
   get syncedRevision(): number {
-    return this.state === 'synced' ? Math.max(this.next - 1, this.hub.notifiedRevision) : this.next - 1;
+    return this.state === 'synced'
+      ? Math.max(this.next - 1, this.hub.notifiedRevision)
+      : this.next - 1;
   }
 
   get isCaughtUp(): boolean {
     const { revision } = this.hub;
-    return this.state !== 'over' && this.syncedRevision >= revision && this.request.startRevision <= revision;
+    return (
+      this.state !== 'over' &&
+      this.syncedRevision >= revision &&
+      this.request.startRevision <= revision
+    );
   }
 
   resume(): void {
@@ -78,7 +87,8 @@ export class SharedEvent implements WatchEvent {
 
   /**
    * @param log contains the previous value of the key
-   * @param onGrown called with the additional bytes when the previous value has been read and encoded
+   * @param onGrown called with the additional bytes when the previous value has been read and
+   *   encoded
    */
   constructor(
     private readonly change: Change,
@@ -115,7 +125,8 @@ export class SharedEvent implements WatchEvent {
 
   encoded(withPrevKv: boolean): Buffer {
     if (!withPrevKv || this.change.isCreation) return (this.#plain ??= this.#encode(null));
-    // A previous value that is compacted by now must not be returned, even if it is cached: the result would depend on earlier calls.
+    // A previous value that is compacted by now must not be returned, even if it is cached: the
+    // result would depend on earlier calls.
     if (!this.log.reachesBefore(this.change.revision)) return this.encoded(false);
     if (this.#withPrevKv === null) {
       this.#withPrevKv = this.#encodeWithPrevKv();
@@ -139,7 +150,10 @@ export const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
 
 /** Whether the previous values of these events are too large to be read at once. */
 export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {
-  return events.length > 1 && events.reduce((sum, event) => sum + event.prevKvBytes, 0) > LARGE_REVISION_BYTES;
+  return (
+    events.length > 1 &&
+    events.reduce((sum, event) => sum + event.prevKvBytes, 0) > LARGE_REVISION_BYTES
+  );
 }
 
 /** The events of complete revisions that one watch receives. */
@@ -161,8 +175,8 @@ interface Revision {
 }
 
 /**
- * Caches the events of the revisions that were read last. Watches that fell behind together catch up together, so each event is
- * read and encoded once for all of them.
+ * Caches the events of the revisions that were read last. Watches that fell behind together catch
+ * up together, so each event is read and encoded once for all of them.
  */
 export class RecentEvents {
   readonly #revisions = new Map<number, Revision>();
@@ -179,7 +193,11 @@ export class RecentEvents {
     return this.#revisions.has(revision);
   }
 
-  /** Returns the events of one revision, in order; null: it is large. @throws KvError KV_COMPACTED */
+  /**
+   * Returns the events of one revision, in order; null: it is large.
+   *
+   * @throws KvError KV_COMPACTED
+   */
   at(log: ChangeLog, revision: number): readonly SharedEvent[] | null {
     const known = this.#revisions.get(revision);
     if (known !== undefined) return known.events;

@@ -1,6 +1,12 @@
-import type { AppendEntriesArgs, AppendEntriesReply, Entry, LogIndex, MemberId } from '../messages.js';
-import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import { quorumReached } from '../configuration.js';
+import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
+import type {
+  AppendEntriesArgs,
+  AppendEntriesReply,
+  Entry,
+  LogIndex,
+  MemberId,
+} from '../messages.js';
 import { checkLeader, checkNewEntries } from '../plausibility.js';
 import type { Raft } from '../raft.js';
 import { isResponding, sendSnapshotTo } from './install-snapshot.js';
@@ -13,22 +19,28 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = raft.log.termAt(prevLogIndex);
     if (prevLogTerm === null) {
-      // The entries that the peer needs were compacted. If it is down, its next reply to a heartbeat leads here again.
+      // The entries that the peer needs were compacted. If it is down, its next reply to a
+      // heartbeat leads here again.
       if (isResponding(raft, progress)) beginSnapshot(raft, peer, progress);
       return;
     }
     const entries = raft.log.slice(progress.nextIndex, raft.options.maxAppendBytes);
     progress.inflight++;
-    if (progress.mode === 'replicate') progress.nextIndex += entries.length; // assumes that the message arrives
+    // Assumes that the message arrives.
+    if (progress.mode === 'replicate') progress.nextIndex += entries.length;
     send(raft, peer, progress, prevLogIndex, prevLogTerm, entries);
   }
 }
 
-/** Sends a message without entries: it carries the commit index and the number of the confirmation round. */
+/**
+ * Sends a message without entries: it carries the commit index and the number of the confirmation
+ * round.
+ */
 export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
-  // Starts from matchIndex, which the peer has on disk. So the peer replies at once, even if its disk is busy.
+  // Starts from matchIndex, which the peer has on disk. So the peer replies at once, even if its
+  // disk is busy.
   const term = raft.log.termAt(progress.matchIndex); // null when it was compacted
   progress.heartbeatAt = raft.ports.clock.now();
   send(raft, peer, progress, term === null ? 0 : progress.matchIndex, term ?? 0, []);
@@ -37,7 +49,10 @@ export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
 /** How long a new commit index waits for entries with which it can be sent, in ms. */
 const COMMIT_DELAY_MS = 10;
 
-/** Sends the commit index soon to the peers that do not receive it with new entries. Their watches and serializable reads wait for it. */
+/**
+ * Sends the commit index soon to the peers that do not receive it with new entries. Their watches
+ * and serializable reads wait for it.
+ */
 export function announceCommitIndex(raft: Raft): void {
   if (raft.isAnnouncingCommit) return;
   raft.isAnnouncingCommit = true;
@@ -76,7 +91,12 @@ function send(
 }
 
 /** Sender: one task per RPC. */
-async function appendEntriesTo(raft: Raft, peer: MemberId, progress: Progress, args: AppendEntriesArgs): Promise<void> {
+async function appendEntriesTo(
+  raft: Raft,
+  peer: MemberId,
+  progress: Progress,
+  args: AppendEntriesArgs,
+): Promise<void> {
   const sentAt = raft.ports.clock.now();
   const { matchIndex: acknowledged } = progress;
   const reply = await raft.ports.transport.appendEntries(peer, args);
@@ -88,7 +108,8 @@ async function appendEntriesTo(raft: Raft, peer: MemberId, progress: Progress, a
 }
 
 /**
- * The rules for leaders of Figure 2. `args` is the request of this reply: the leader's state may have changed since.
+ * The rules for leaders of Figure 2. `args` is the request of this reply: the leader's state may
+ * have changed since.
  *
  * @param acknowledged the matchIndex of the peer when the request was sent
  */
@@ -101,7 +122,8 @@ export function onAppendEntriesReply(
 ): void {
   if (isHigherTermOfRemovedPeer(raft, peer, reply.term)) return;
   if (raft.observeTerm(reply.term)) return; // this member is a follower now
-  if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return; // the reply is late
+  // The reply is late.
+  if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return;
   const progress = raft.progress.get(peer);
   if (!progress) return;
 
@@ -111,9 +133,12 @@ export function onAppendEntriesReply(
     onMatch(raft, progress, args);
     onSnapshotNeed(raft, peer, progress, reply);
   } else {
-    if (lacksAcknowledged(raft, args, reply, acknowledged)) onLostEntries(raft, peer, progress, acknowledged);
+    if (lacksAcknowledged(raft, args, reply, acknowledged)) {
+      onLostEntries(raft, peer, progress, acknowledged);
+    }
     if (!reply.needsSnapshot) onMismatch(raft, progress, args, reply);
-    else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress); // otherwise late: it has installed one since
+    // Otherwise late: it has installed one since.
+    else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
   else replicateTo(raft, peer);
@@ -130,8 +155,9 @@ function knowsItsRemoval(
 }
 
 /**
- * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A late message cannot cause this: within a
- * term the leader's log only grows, and a follower never deletes entries that match it.
+ * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A late
+ * message cannot cause this: within a term the leader's log only grows, and a follower never
+ * deletes entries that match it.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -142,8 +168,16 @@ function lacksAcknowledged(
   return log.lastIndexWithTermAtMost(hintIndex, hintTerm) < Math.min(acknowledged, prevLogIndex);
 }
 
-/** The peer's acknowledgements do not count any more. The leader searches again for the point where the logs match, and sends the entries after it. */
-function onLostEntries(raft: Raft, peer: MemberId, progress: Progress, acknowledged: LogIndex): void {
+/**
+ * The peer's acknowledgements do not count any more. The leader searches again for the point where
+ * the logs match, and sends the entries after it.
+ */
+function onLostEntries(
+  raft: Raft,
+  peer: MemberId,
+  progress: Progress,
+  acknowledged: LogIndex,
+): void {
   if (progress.matchIndex < acknowledged) return; // an earlier reply has shown it
   raft.ports.logger.error(
     { peer: peer.toString(16), acknowledgedIndex: acknowledged },
@@ -153,9 +187,16 @@ function onLostEntries(raft: Raft, peer: MemberId, progress: Progress, acknowled
 }
 
 /** A peer with a damaged state machine still receives entries, and its acknowledgements count. */
-function onSnapshotNeed(raft: Raft, peer: MemberId, progress: Progress, reply: AppendEntriesReply): void {
+function onSnapshotNeed(
+  raft: Raft,
+  peer: MemberId,
+  progress: Progress,
+  reply: AppendEntriesReply,
+): void {
   progress.needsSnapshot = reply.needsSnapshot;
-  if (reply.needsSnapshot && raft.lastApplied >= reply.hintIndex) startTransfer(raft, peer, progress);
+  if (reply.needsSnapshot && raft.lastApplied >= reply.hintIndex) {
+    startTransfer(raft, peer, progress);
+  }
 }
 
 function beginSnapshot(raft: Raft, peer: MemberId, progress: Progress): void {
@@ -180,20 +221,37 @@ function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void 
   else if (!progress.knowsCommitIndex(raft.commitIndex)) announceCommitIndex(raft);
 }
 
-/** The logs differ at prevLogIndex. Leader and follower both skip whole terms that cannot match (§5.3, README.md). */
-function onMismatch(raft: Raft, progress: Progress, args: AppendEntriesArgs, reply: AppendEntriesReply): void {
+/**
+ * The logs differ at prevLogIndex. Leader and follower both skip whole terms that cannot match
+ * (§5.3, README.md).
+ */
+function onMismatch(
+  raft: Raft,
+  progress: Progress,
+  args: AppendEntriesArgs,
+  reply: AppendEntriesReply,
+): void {
   if (progress.mode === 'snapshot') return;
   if (args.prevLogIndex <= progress.matchIndex) {
     sendAgain(progress, args); // late: the logs are known to match there
     return;
   }
-  if (progress.mode === 'probe' && progress.nextIndex !== args.prevLogIndex + 1) return; // late: another index is probed now
-  const shared = raft.log.lastIndexWithTermAtMost(Math.min(reply.hintIndex, args.prevLogIndex - 1), reply.hintTerm);
+  // late: another index is probed now.
+  if (progress.mode === 'probe' && progress.nextIndex !== args.prevLogIndex + 1) return;
+  const shared = raft.log.lastIndexWithTermAtMost(
+    Math.min(reply.hintIndex, args.prevLogIndex - 1),
+    reply.hintTerm,
+  );
   progress.backToProbe(shared + 1);
 }
 
 /** There was no reply. The entries are sent again with the next heartbeat. */
-function onAppendEntriesLost(raft: Raft, peer: MemberId, progress: Progress, args: AppendEntriesArgs): void {
+function onAppendEntriesLost(
+  raft: Raft,
+  peer: MemberId,
+  progress: Progress,
+  args: AppendEntriesArgs,
+): void {
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
 
@@ -208,7 +266,8 @@ function confirmRound(raft: Raft, progress: Progress, round: number): void {
   if (round <= progress.ackedRound) return;
   progress.ackedRound = round;
   raft.readRounds.confirm(confirmedRound(raft));
-  if (raft.readRounds.hasWaitingReads || !raft.waiting.isEmpty) raft.scheduleTurn(); // another round can begin now
+  // Another round can begin now.
+  if (raft.readRounds.hasWaitingReads || !raft.waiting.isEmpty) raft.scheduleTurn();
 }
 
 /** The latest round that a majority has replied to. The leader counts itself. */
@@ -219,9 +278,14 @@ export function confirmedRound(raft: Raft): number {
 }
 
 /** Receiver: replies when term, vote and the acknowledged entries are on disk. */
-export async function answerAppendEntries(raft: Raft, args: AppendEntriesArgs): Promise<AppendEntriesReply | null> {
+export async function answerAppendEntries(
+  raft: Raft,
+  args: AppendEntriesArgs,
+): Promise<AppendEntriesReply | null> {
   // Without a reply, the leader soon sends no more entries.
-  while (args.entries.length > 0 && raft.isApplyingTooSlowly && !raft.stopped) await raft.applied.wait();
+  while (args.entries.length > 0 && raft.isApplyingTooSlowly && !raft.stopped) {
+    await raft.applied.wait();
+  }
   checkLeader(raft, args.term, args.leaderId);
   if (wouldAppend(raft, args)) checkNewEntries(raft, args);
   const decision = raft.guard(() => handleAppendEntries(raft, args));
@@ -234,10 +298,17 @@ export async function answerAppendEntries(raft: Raft, args: AppendEntriesArgs): 
 /** Whether handleAppendEntries would accept the entries. */
 function wouldAppend(raft: Raft, args: AppendEntriesArgs): boolean {
   if (args.entries.length === 0 || args.term < raft.currentTerm) return false;
-  return raft.pendingInstall === null && !raft.isAwaitingFirstSnapshot && findMismatch(raft, args) === null;
+  return (
+    raft.pendingInstall === null &&
+    !raft.isAwaitingFirstSnapshot &&
+    findMismatch(raft, args) === null
+  );
 }
 
-/** The AppendEntries box of Figure 2. Null: there is no reply. `saved` settles when the reply may be sent. */
+/**
+ * The AppendEntries box of Figure 2. Null: there is no reply. `saved` settles when the reply may be
+ * sent.
+ */
 export function handleAppendEntries(
   raft: Raft,
   args: AppendEntriesArgs,
@@ -254,7 +325,10 @@ export function handleAppendEntries(
   }
   const mismatch = findMismatch(raft, args);
   if (mismatch) {
-    return { reply: rejection(raft, mismatch.index, mismatch.term), saved: raft.disk.untilHardStateSaved() };
+    return {
+      reply: rejection(raft, mismatch.index, mismatch.term),
+      saved: raft.disk.untilHardStateSaved(),
+    };
   }
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
@@ -273,30 +347,49 @@ export function handleAppendEntries(
   };
 }
 
-/** The log is about to be replaced, so entries are ignored. Heartbeats get a reply, which the leader's quorum check needs. */
+/**
+ * The log is about to be replaced, so entries are ignored. Heartbeats get a reply, which the
+ * leader's quorum check needs.
+ */
 function handleWhileInstalling(
   raft: Raft,
   args: AppendEntriesArgs,
 ): { readonly reply: AppendEntriesReply; readonly saved: Promise<void> | null } | null {
   if (args.entries.length > 0) return null;
-  const reply = rejection(raft, args.prevLogIndex, args.prevLogTerm); // nothing that it has acknowledged is lost
+  // Nothing that it has acknowledged is lost.
+  const reply = rejection(raft, args.prevLogIndex, args.prevLogTerm);
   return { reply, saved: raft.disk.untilHardStateSaved() };
 }
 
-function rejection(raft: Raft, hintIndex: LogIndex, hintTerm: number, needsSnapshot = false): AppendEntriesReply {
+function rejection(
+  raft: Raft,
+  hintIndex: LogIndex,
+  hintTerm: number,
+  needsSnapshot = false,
+): AppendEntriesReply {
   return { term: raft.currentTerm, success: false, hintIndex, hintTerm, needsSnapshot };
 }
 
-/** Null when the log contains (prevLogTerm, prevLogIndex). Otherwise the conflict hint: the last index that may match, and its term. */
-function findMismatch(raft: Raft, args: AppendEntriesArgs): { readonly index: LogIndex; readonly term: number } | null {
+/**
+ * Null when the log contains (prevLogTerm, prevLogIndex). Otherwise the conflict hint: the last
+ * index that may match, and its term.
+ */
+function findMismatch(
+  raft: Raft,
+  args: AppendEntriesArgs,
+): { readonly index: LogIndex; readonly term: number } | null {
   const { log } = raft;
-  if (args.prevLogIndex <= log.marker.index) return null; // committed, so it is the same on all members
+  // committed, so it is the same on all members.
+  if (args.prevLogIndex <= log.marker.index) return null;
   if (log.termAt(args.prevLogIndex) === args.prevLogTerm) return null;
   const index = log.lastIndexWithTermAtMost(args.prevLogIndex, args.prevLogTerm);
   return { index, term: log.termAt(index) ?? 0 };
 }
 
-/** Appends new entries. Deletes only from the first conflicting entry on: a late message must not undo a later one. */
+/**
+ * Appends new entries. Deletes only from the first conflicting entry on: a late message must not
+ * undo a later one.
+ */
 function appendNew(raft: Raft, entries: readonly Entry[]): void {
   const { log } = raft;
   for (const entry of entries) {

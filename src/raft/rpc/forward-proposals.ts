@@ -1,10 +1,11 @@
 import { NotLeaderError, OverloadedError } from '../errors.js';
 import type { ForwardProposalsArgs, ForwardProposalsReply, MemberId } from '../messages.js';
-import type { WaitingProposal } from '../waiting-requests.js';
 import { proposalRefusal } from '../proposals.js';
 import type { Raft } from '../raft.js';
+import type { WaitingProposal } from '../waiting-requests.js';
 
-const LEADER_OVERLOADED = 'the leader has too many proposals that are not committed yet; try again later';
+const LEADER_OVERLOADED =
+  'the leader has too many proposals that are not committed yet; try again later';
 
 /** Follower: forwards the waiting proposals to the leader, in as few messages as possible. */
 export function forwardWaiting(raft: Raft, leader: MemberId): void {
@@ -16,7 +17,11 @@ export function forwardWaiting(raft: Raft, leader: MemberId): void {
   }
 }
 
-function takeBatch(proposals: readonly WaitingProposal[], from: number, maxBytes: number): WaitingProposal[] {
+function takeBatch(
+  proposals: readonly WaitingProposal[],
+  from: number,
+  maxBytes: number,
+): WaitingProposal[] {
   const batch: WaitingProposal[] = [];
   let bytes = 0;
   for (const proposal of proposals.slice(from)) {
@@ -31,17 +36,26 @@ function takeBatch(proposals: readonly WaitingProposal[], from: number, maxBytes
  * Sender: one task per RPC. When the term ends before the reply, the outcome is unknown: the
  * leader may be frozen, and the log of the next one shows whether it has appended the proposals.
  */
-async function forwardProposalsTo(raft: Raft, leader: MemberId, batch: readonly WaitingProposal[]): Promise<void> {
+async function forwardProposalsTo(
+  raft: Raft,
+  leader: MemberId,
+  batch: readonly WaitingProposal[],
+): Promise<void> {
   const term = raft.currentTerm;
   const proposals = batch.map(({ payload }) => payload);
   const args: ForwardProposalsArgs = { term, originId: raft.id, proposals };
   const reply = await raft.replyInTerm(raft.ports.transport.forwardProposals(leader, args));
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   for (const [position, proposal] of batch.entries()) {
-    if (!reply) proposal.done({ kind: 'unknown', term });
-    else if (reply.firstIndex > 0) proposal.done({ kind: 'appended', index: reply.firstIndex + position, term });
-    else if (reply.notLeader) waitForLeader(raft, proposal);
-    else proposal.done({ kind: 'refused', error: new OverloadedError(LEADER_OVERLOADED) });
+    if (!reply) {
+      proposal.done({ kind: 'unknown', term });
+    } else if (reply.firstIndex > 0) {
+      proposal.done({ kind: 'appended', index: reply.firstIndex + position, term });
+    } else if (reply.notLeader) {
+      waitForLeader(raft, proposal);
+    } else {
+      proposal.done({ kind: 'refused', error: new OverloadedError(LEADER_OVERLOADED) });
+    }
   }
 }
 
@@ -53,18 +67,24 @@ function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
 }
 
 /**
- * Receiver: replies with the position of the entries. The origin learns of their commit as every follower does. Rejects with
- * MalformedMessageError, and appends nothing, when a proposal cannot be decoded.
+ * Receiver: replies with the position of the entries. The origin learns of their commit as every
+ * follower does. Rejects with MalformedMessageError, and appends nothing, when a proposal cannot be
+ * decoded.
  */
 export async function answerForwardProposals(
   raft: Raft,
   args: ForwardProposalsArgs,
 ): Promise<ForwardProposalsReply | null> {
-  const proposals = args.proposals.map((payload) => raft.ports.stateMachine.admitProposal(payload, args.originId));
+  const proposals = args.proposals.map((payload) =>
+    raft.ports.stateMachine.admitProposal(payload, args.originId),
+  );
   return raft.guard(() => handleForwardProposals(raft, { ...args, proposals })) ?? null;
 }
 
-/** Appends all proposals or none, and only in the term of the message: after that term the origin may send them to the next leader. */
+/**
+ * Appends all proposals or none, and only in the term of the message: after that term the origin
+ * may send them to the next leader.
+ */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;
   if (args.term !== term) return { term, firstIndex: 0, notLeader: true };

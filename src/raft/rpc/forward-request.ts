@@ -1,7 +1,9 @@
 import type { ForwardedRequest, ForwardedResponse } from '../messages.js';
 import type { Raft } from '../raft.js';
 
-/** Sender: one task per RPC. Resolves to undefined when there is no other leader, or no response. */
+/**
+ * Sender: one task per RPC. Resolves to undefined when there is no other leader, or no response.
+ */
 export async function forwardRequest(
   raft: Raft,
   request: ForwardedRequest['request'],
@@ -14,8 +16,14 @@ export async function forwardRequest(
   return reply?.response;
 }
 
-/** Receiver: the response counts only if this member is leader in the term of the request, before and after it was computed. */
-export async function answerForwardRequest(raft: Raft, args: ForwardedRequest): Promise<ForwardedResponse | null> {
+/**
+ * Receiver: the response counts only if this member is leader in the term of the request, before
+ * and after it was computed.
+ */
+export async function answerForwardRequest(
+  raft: Raft,
+  args: ForwardedRequest,
+): Promise<ForwardedResponse | null> {
   const isLeader = () => raft.role === 'leader' && raft.currentTerm === args.term;
   const response = isLeader() ? await raft.ports.onForwardedRequest?.(args.request) : undefined;
   if (raft.stopped) return null;

@@ -1,34 +1,59 @@
-import type { InstallSnapshotArgs, InstallSnapshotReply, MemberId, SnapshotMarker } from '../messages.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
-import type { OutgoingSnapshot } from '../ports.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
+import type {
+  InstallSnapshotArgs,
+  InstallSnapshotReply,
+  MemberId,
+  SnapshotMarker,
+} from '../messages.js';
 import { checkLeader } from '../plausibility.js';
+import type { OutgoingSnapshot } from '../ports.js';
 import type { Raft } from '../raft.js';
 
-/** After this many chunks in a row without a reply the transfer is aborted. The next probe starts another one. */
+/**
+ * After this many chunks in a row without a reply the transfer is aborted. The next probe starts
+ * another one.
+ */
 const MAX_UNANSWERED_CHUNKS = 20;
 
-/** A peer that has not replied to anything, not even to heartbeats, for this many election timeouts is down. */
+/**
+ * A peer that has not replied to anything, not even to heartbeats, for this many election timeouts
+ * is down.
+ */
 const TIMEOUTS_UNTIL_DOWN = 3;
 
-/** Only a peer that responds gets a snapshot, because an open snapshot keeps removed data on the leader's disk. */
+/**
+ * Only a peer that responds gets a snapshot, because an open snapshot keeps removed data on the
+ * leader's disk.
+ */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
 }
 
 /** Sender: sends `peer` a copy of the state machine (Figure 13). One task per transfer. */
-export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progress): Promise<void> {
+export async function sendSnapshotTo(
+  raft: Raft,
+  peer: MemberId,
+  progress: Progress,
+): Promise<void> {
   const term = raft.currentTerm;
-  const snapshot = await raft.ports.stateMachine.openSnapshot((index) => raft.log.configurationAt(index));
+  const snapshot = await raft.ports.stateMachine.openSnapshot((index) =>
+    raft.log.configurationAt(index),
+  );
   raft.outgoingSnapshots.add(snapshot.marker);
   let installed = false;
   try {
     installed = await sendChunks(raft, peer, progress, snapshot, term);
-    if (installed && isCurrent(raft, peer, progress, term)) onInstalled(raft, progress, snapshot.marker);
+    if (installed && isCurrent(raft, peer, progress, term)) {
+      onInstalled(raft, progress, snapshot.marker);
+    }
   } catch (error) {
     if (!(error instanceof SnapshotExpiredError)) throw error;
-    raft.ports.logger.warn({ peer: peer.toString(16), reason: error.message }, 'aborted a snapshot transfer');
+    raft.ports.logger.warn(
+      { peer: peer.toString(16), reason: error.message },
+      'aborted a snapshot transfer',
+    );
   } finally {
     raft.counts.sentSnapshots[installed ? 'succeeded' : 'failed']++;
     raft.outgoingSnapshots.delete(snapshot.marker);
@@ -39,7 +64,9 @@ export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progr
     'snapshot transfer ended',
   );
   // The next transfer may fail for the same reason, so wait.
-  if (!installed && isCurrent(raft, peer, progress, term)) await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
+  if (!installed && isCurrent(raft, peer, progress, term)) {
+    await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
+  }
   if (!isCurrent(raft, peer, progress, term)) return;
   progress.isSendingSnapshot = false;
   progress.backToProbe(progress.matchIndex + 1);
@@ -48,7 +75,12 @@ export async function sendSnapshotTo(raft: Raft, peer: MemberId, progress: Progr
 
 /** Still the leader that began the transfer, in the same term. */
 function isCurrent(raft: Raft, peer: MemberId, progress: Progress, term: number): boolean {
-  return !raft.stopped && raft.role === 'leader' && raft.currentTerm === term && raft.progress.get(peer) === progress;
+  return (
+    !raft.stopped &&
+    raft.role === 'leader' &&
+    raft.currentTerm === term &&
+    raft.progress.get(peer) === progress
+  );
 }
 
 /** Resolves to whether the peer has installed the snapshot. */
@@ -79,10 +111,13 @@ async function sendChunks(
     if (!reply) {
       if (!isResponding(raft, progress)) return false;
       unansweredChunks++;
-      await raft.ports.clock.sleep(raft.options.electionTimeoutMs); // the connection to the peer may open again
+      // The connection to the peer may open again.
+      await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
       continue;
     }
-    if (isHigherTermOfRemovedPeer(raft, peer, reply.term) || raft.observeTerm(reply.term)) return false;
+    if (isHigherTermOfRemovedPeer(raft, peer, reply.term) || raft.observeTerm(reply.term)) {
+      return false;
+    }
     unansweredChunks = 0;
     progress.lastAckAt = raft.ports.clock.now();
     if (reply.installed) return true;
@@ -93,7 +128,8 @@ async function sendChunks(
     } else if (reply.nextOffset !== offset) {
       return false; // the peer has discarded the earlier chunks
     } else {
-      await raft.ports.clock.sleep(raft.options.heartbeatIntervalMs); // the peer is still writing this chunk
+      // The peer is still writing this chunk.
+      await raft.ports.clock.sleep(raft.options.heartbeatIntervalMs);
     }
   }
   return false;
@@ -118,27 +154,43 @@ export async function answerInstallSnapshot(
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
-  // Committed entries need not be on this member's disk yet, and the leader never sends them again after this reply.
-  await (reply?.installed ? raft.disk.untilSaved(args.snapshot.index) : raft.disk.untilHardStateSaved());
+  // Committed entries need not be on this member's disk yet, and the leader never sends them again
+  // after this reply.
+  await (reply?.installed
+    ? raft.disk.untilSaved(args.snapshot.index)
+    : raft.disk.untilHardStateSaved());
   return raft.stopped ? null : (reply ?? null);
 }
 
-/** The reply, or `write` when this is the next chunk. After `ignore` there is no reply, and the leader aborts the transfer. */
+/**
+ * The reply, or `write` when this is the next chunk. After `ignore` there is no reply, and the
+ * leader aborts the transfer.
+ */
 export function handleInstallSnapshot(
   raft: Raft,
   args: InstallSnapshotArgs,
 ): InstallSnapshotReply | 'write' | 'ignore' {
-  if (args.term < raft.currentTerm) return { term: raft.currentTerm, nextOffset: 0, installed: false };
+  if (args.term < raft.currentTerm) {
+    return { term: raft.currentTerm, nextOffset: 0, installed: false };
+  }
   raft.followLeader(args.term, args.leaderId);
-  if (raft.hasStateThrough(args.snapshot.index)) return { term: raft.currentTerm, nextOffset: 0, installed: true };
-  // The transfer began before the damage was found, and the snapshot lacks entries that were applied here.
+  if (raft.hasStateThrough(args.snapshot.index)) {
+    return { term: raft.currentTerm, nextOffset: 0, installed: true };
+  }
+  // The transfer began before the damage was found, and the snapshot lacks entries that were
+  // applied here.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
   const transfer = raft.incomingTransfer;
   const isCurrentTransfer = transfer?.transferId === args.transferId && transfer.term === args.term;
-  if (isCurrentTransfer)
-    return raft.isReceivingSnapshot || args.offset !== transfer.expectedOffset ? progressReply(raft, args) : 'write';
+  if (isCurrentTransfer) {
+    return raft.isReceivingSnapshot || args.offset !== transfer.expectedOffset
+      ? progressReply(raft, args)
+      : 'write';
+  }
   const mustWait = raft.isReceivingSnapshot || raft.pendingInstall !== null;
-  return args.offset !== 0 || mustWait ? { term: raft.currentTerm, nextOffset: 0, installed: false } : 'write';
+  return args.offset !== 0 || mustWait
+    ? { term: raft.currentTerm, nextOffset: 0, installed: false }
+    : 'write';
 }
 
 function progressReply(raft: Raft, args: InstallSnapshotArgs): InstallSnapshotReply {
@@ -158,7 +210,8 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
     if (transfer === null) return;
     const isWritten = await writeTo(raft, transfer, args);
     if (!isWritten || !args.done) return;
-    // Until the snapshot is installed, a repeated last chunk gets the reply that this chunk is still being written.
+    // Until the snapshot is installed, a repeated last chunk gets the reply that this chunk is
+    // still being written.
     await install(raft, transfer);
     raft.incomingTransfer = null;
   } finally {
@@ -166,17 +219,31 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
   }
 }
 
-/** Frees the disk space of an incomplete snapshot when the member has caught up without it, for example from another leader. */
+/**
+ * Frees the disk space of an incomplete snapshot when the member has caught up without it, for
+ * example from another leader.
+ */
 export function discardNeedlessTransfer(raft: Raft): void {
   const transfer = raft.incomingTransfer;
-  if (transfer === null || raft.isReceivingSnapshot || !raft.hasStateThrough(transfer.marker.index)) return;
+  if (
+    transfer === null ||
+    raft.isReceivingSnapshot ||
+    !raft.hasStateThrough(transfer.marker.index)
+  ) {
+    return;
+  }
   raft.incomingTransfer = null;
   raft.isReceivingSnapshot = true;
-  raft.chunkUnderWay = transfer.incoming.abandon().finally(() => (raft.isReceivingSnapshot = false));
+  raft.chunkUnderWay = transfer.incoming
+    .abandon()
+    .finally(() => (raft.isReceivingSnapshot = false));
   raft.spawn(() => raft.chunkUnderWay);
 }
 
-/** Called when the member stops. Waits for the chunk that is being written, and discards the snapshot. */
+/**
+ * Called when the member stops. Waits for the chunk that is being written, and discards the
+ * snapshot.
+ */
 export async function abandonTransfer(raft: Raft): Promise<void> {
   await raft.chunkUnderWay.catch(() => undefined); // answerInstallSnapshot handles the failure
   const transfer = raft.incomingTransfer;
@@ -185,10 +252,15 @@ export async function abandonTransfer(raft: Raft): Promise<void> {
 }
 
 /**
- * Writes the chunk, and verifies the snapshot after the last one. Discards the snapshot when it is damaged or the disk is full; the leader then
- * starts again. Rejects with StorageError when the disk fails.
+ * Writes the chunk, and verifies the snapshot after the last one. Discards the snapshot when it is
+ * damaged or the disk is full; the leader then starts again. Rejects with StorageError when the
+ * disk fails.
  */
-async function writeTo(raft: Raft, transfer: IncomingTransfer, args: InstallSnapshotArgs): Promise<boolean> {
+async function writeTo(
+  raft: Raft,
+  transfer: IncomingTransfer,
+  args: InstallSnapshotArgs,
+): Promise<boolean> {
   try {
     await transfer.incoming.write(args.data);
     if (args.done) await transfer.incoming.finish();
@@ -202,24 +274,39 @@ async function writeTo(raft: Raft, transfer: IncomingTransfer, args: InstallSnap
   }
 }
 
-/** Logs why a snapshot was discarded. @throws the error if the disk has failed: the member then stops */
+/**
+ * Logs why a snapshot was discarded.
+ *
+ * @throws the error if the disk has failed: the member then stops
+ */
 function logUnlessDiskFailed(raft: Raft, error: unknown, { index }: SnapshotMarker): void {
   if (error instanceof StorageError && !error.isFull) throw error;
-  raft.ports.logger.warn({ err: error, index }, 'discarded a snapshot, the leader sends another one');
+  raft.ports.logger.warn(
+    { err: error, index },
+    'discarded a snapshot, the leader sends another one',
+  );
 }
 
 /** The current transfer, or a new one. Null when the disk is full. */
-async function transferFor(raft: Raft, args: InstallSnapshotArgs): Promise<IncomingTransfer | null> {
+async function transferFor(
+  raft: Raft,
+  args: InstallSnapshotArgs,
+): Promise<IncomingTransfer | null> {
   const current = raft.incomingTransfer;
   if (current?.transferId === args.transferId && current.term === args.term) return current;
   raft.incomingTransfer = null;
   if (current) await current.incoming.abandon();
-  const incoming = await raft.ports.stateMachine.receiveSnapshot(args.snapshot).catch((error: unknown) => {
-    logUnlessDiskFailed(raft, error, args.snapshot);
-    return null;
-  });
+  const incoming = await raft.ports.stateMachine
+    .receiveSnapshot(args.snapshot)
+    .catch((error: unknown) => {
+      logUnlessDiskFailed(raft, error, args.snapshot);
+      return null;
+    });
   if (incoming === null) return null;
-  raft.ports.logger.info({ index: args.snapshot.index, leaderId: args.leaderId.toString(16) }, 'receiving snapshot');
+  raft.ports.logger.info(
+    { index: args.snapshot.index, leaderId: args.leaderId.toString(16) },
+    'receiving snapshot',
+  );
   raft.incomingTransfer = new IncomingTransfer(args.transferId, args.term, args.snapshot, incoming);
   return raft.incomingTransfer;
 }

@@ -1,12 +1,12 @@
-import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
-import type { WaitingRead } from '../waiting-requests.js';
 import { MAX_READ_ROUNDS, type ReadIndexDone } from '../leader-state.js';
+import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
 import type { Raft } from '../raft.js';
+import type { WaitingRead } from '../waiting-requests.js';
 import { confirmedRound, sendHeartbeatTo } from './append-entries.js';
 
 /**
- * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an entry of its own term (§8), they stay in the
- * waiting, which ends them at their deadline.
+ * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an
+ * entry of its own term (§8), they stay in the waiting, which ends them at their deadline.
  */
 export function beginReadRound(raft: Raft): void {
   // A member whose reply was missing may have been removed.
@@ -27,15 +27,25 @@ function confirmOrWaitOn(raft: Raft, read: WaitingRead): ReadIndexDone {
   };
 }
 
-/** Follower: one request to the leader serves all waiting reads. While too many have no reply, further reads wait for the next one. */
+/**
+ * Follower: one request to the leader serves all waiting reads. While too many have no reply,
+ * further reads wait for the next one.
+ */
 export function requestReadIndex(raft: Raft, leader: MemberId): void {
   if (raft.openReadIndexRequests >= MAX_READ_ROUNDS) return;
   const reads = raft.waiting.takeReads();
   if (reads.length > 0) raft.spawn(() => readIndexFrom(raft, leader, reads));
 }
 
-/** Sender: one task per RPC. The reply is valid only for reads that waited before the request was sent. */
-async function readIndexFrom(raft: Raft, leader: MemberId, reads: readonly WaitingRead[]): Promise<void> {
+/**
+ * Sender: one task per RPC. The reply is valid only for reads that waited before the request was
+ * sent.
+ */
+async function readIndexFrom(
+  raft: Raft,
+  leader: MemberId,
+  reads: readonly WaitingRead[],
+): Promise<void> {
   const args: ReadIndexArgs = { term: raft.currentTerm, originId: raft.id };
   raft.openReadIndexRequests++;
   const reply = await raft.replyInTerm(raft.ports.transport.readIndex(leader, args));
@@ -54,7 +64,10 @@ async function readIndexFrom(raft: Raft, leader: MemberId, reads: readonly Waiti
 }
 
 /** Receiver: replies when a majority has confirmed this leader, or could not. */
-export async function answerReadIndex(raft: Raft, args: ReadIndexArgs): Promise<ReadIndexReply | null> {
+export async function answerReadIndex(
+  raft: Raft,
+  args: ReadIndexArgs,
+): Promise<ReadIndexReply | null> {
   if (raft.stopped) return null;
   const readIndex = await new Promise<number | null>((done) => {
     addForwardedRead(raft, args, done);
@@ -77,7 +90,10 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
   raft.scheduleTurn();
 }
 
-/** A client of `peer` waits until `index` is applied there, so the peer must learn of the commit at once. */
+/**
+ * A client of `peer` waits until `index` is applied there, so the peer must learn of the commit at
+ * once.
+ */
 function awaitCommitAt(raft: Raft, peer: MemberId, index: number): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;

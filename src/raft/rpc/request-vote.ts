@@ -1,5 +1,5 @@
-import type { MemberId, RequestVoteArgs, RequestVoteReply } from '../messages.js';
 import { hasQuorum } from '../configuration.js';
+import type { MemberId, RequestVoteArgs, RequestVoteReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 
 /** Starts an election (§5.2), with a pre-vote unless the leader has asked for the election. */
@@ -13,7 +13,10 @@ export function startElection(raft: Raft, leadershipTransfer = false): void {
   campaign(raft, leadershipTransfer);
 }
 
-/** Begins a new term. The member counts its own vote and asks the others when term and vote are on disk. */
+/**
+ * Begins a new term. The member counts its own vote and asks the others when term and vote are on
+ * disk.
+ */
 function campaign(raft: Raft, leadershipTransfer: boolean): void {
   raft.becomeCandidate();
   const term = raft.currentTerm;
@@ -24,12 +27,18 @@ function campaign(raft: Raft, leadershipTransfer: boolean): void {
 }
 
 function onOwnVoteSaved(raft: Raft, term: number, leadershipTransfer: boolean): void {
-  if (raft.stopped || raft.role !== 'candidate' || raft.currentTerm !== term) return; // the term has moved on
+  // The term has moved on.
+  if (raft.stopped || raft.role !== 'candidate' || raft.currentTerm !== term) return;
   countVote(raft, raft.id);
   if (raft.role === 'candidate') askForVotes(raft, term, false, leadershipTransfer);
 }
 
-function askForVotes(raft: Raft, term: number, preVote: boolean, leadershipTransfer: boolean): void {
+function askForVotes(
+  raft: Raft,
+  term: number,
+  preVote: boolean,
+  leadershipTransfer: boolean,
+): void {
   const { lastIndex, lastTerm } = raft.log;
   const args = {
     term,
@@ -48,12 +57,20 @@ async function requestVoteFrom(raft: Raft, peer: MemberId, args: RequestVoteArgs
   if (reply && !raft.stopped) onRequestVoteReply(raft, peer, args, reply);
 }
 
-export function onRequestVoteReply(raft: Raft, peer: MemberId, args: RequestVoteArgs, reply: RequestVoteReply): void {
+export function onRequestVoteReply(
+  raft: Raft,
+  peer: MemberId,
+  args: RequestVoteArgs,
+  reply: RequestVoteReply,
+): void {
   if (raft.observeTerm(reply.term)) return;
   if (!reply.voteGranted) return;
   if (args.preVote) {
-    if (raft.role !== 'preCandidate' || raft.currentTerm + 1 !== args.term) return; // the reply is for an earlier election
-  } else if (raft.role !== 'candidate' || raft.currentTerm !== args.term) return;
+    // The reply is for an earlier election.
+    if (raft.role !== 'preCandidate' || raft.currentTerm + 1 !== args.term) return;
+  } else if (raft.role !== 'candidate' || raft.currentTerm !== args.term) {
+    return;
+  }
   countVote(raft, peer);
 }
 
@@ -66,34 +83,47 @@ function countVote(raft: Raft, voter: MemberId): void {
 }
 
 /** Receiver: replies when term and vote are on disk. */
-export async function answerRequestVote(raft: Raft, args: RequestVoteArgs): Promise<RequestVoteReply | null> {
+export async function answerRequestVote(
+  raft: Raft,
+  args: RequestVoteArgs,
+): Promise<RequestVoteReply | null> {
   const reply = raft.guard(() => handleRequestVote(raft, args));
   if (!reply) return null;
   await raft.disk.untilHardStateSaved();
-  // No reply if the term has ended during the write: a leader elected with this vote would have to step down immediately.
-  return raft.stopped || (reply.voteGranted && !args.preVote && raft.currentTerm !== args.term) ? null : reply;
+  // No reply if the term has ended during the write: a leader elected with this vote would have to
+  // step down immediately.
+  return raft.stopped || (reply.voteGranted && !args.preVote && raft.currentTerm !== args.term)
+    ? null
+    : reply;
 }
 
 /**
- * The RequestVote box of Figure 2, with pre-vote (thesis 9.6). Ignores candidates while there is a working leader (thesis 4.2.3).
+ * The RequestVote box of Figure 2, with pre-vote (thesis 9.6). Ignores candidates while there is a
+ * working leader (thesis 4.2.3).
  *
- * The configuration of this member does not matter (thesis 4.1): the candidate counts the votes of the members in its own. So a member that
- * has joined votes before it has its first snapshot, and the cluster may need that vote for a majority. It is a voter with an empty log: it
- * has acknowledged nothing, and has not voted before, because each member that is added gets a new id. Candidates whose log lacks
- * committed entries are rejected by the voters that have them, which every majority contains.
+ * The configuration of this member does not matter (thesis 4.1): the candidate counts the votes of
+ * the members in its own. So a member that has joined votes before it has its first snapshot, and
+ * the cluster may need that vote for a majority. It is a voter with an empty log: it has
+ * acknowledged nothing, and has not voted before, because each member that is added gets a new id.
+ * Candidates whose log lacks committed entries are rejected by the voters that have them, which
+ * every majority contains.
  */
 export function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
   const refusal = () => ({ term: raft.currentTerm, voteGranted: false });
   if (args.term < raft.currentTerm) return refusal();
-  if (raft.hasActiveLeader() && !args.leadershipTransfer && args.candidateId !== raft.leaderId) return refusal();
+  if (raft.hasActiveLeader() && !args.leadershipTransfer && args.candidateId !== raft.leaderId) {
+    return refusal();
+  }
   if (args.preVote) {
     // A pre-vote changes neither term nor vote nor election timeout.
-    const couldVote = args.term > raft.currentTerm || raft.votedFor === null || raft.votedFor === args.candidateId;
+    const couldVote =
+      args.term > raft.currentTerm || raft.votedFor === null || raft.votedFor === args.candidateId;
     return { term: raft.currentTerm, voteGranted: couldVote && isElectable(raft, args) };
   }
   raft.observeTerm(args.term);
   // When this term has a leader, the request is late: no other member can be elected in it.
-  const isFree = raft.votedFor === args.candidateId || (raft.votedFor === null && raft.leaderId === null);
+  const isFree =
+    raft.votedFor === args.candidateId || (raft.votedFor === null && raft.leaderId === null);
   if (!isFree || !isElectable(raft, args)) return refusal();
   if (raft.votedFor === null) {
     raft.votedFor = args.candidateId;
@@ -104,7 +134,13 @@ export function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVot
   return { term: raft.currentTerm, voteGranted: true };
 }
 
-/** A candidate must have all committed entries (§5.4.1). A member that is installing a snapshot grants no votes. */
-function isElectable(raft: Raft, { lastLogTerm: term, lastLogIndex: index }: RequestVoteArgs): boolean {
+/**
+ * A candidate must have all committed entries (§5.4.1). A member that is installing a snapshot
+ * grants no votes.
+ */
+function isElectable(
+  raft: Raft,
+  { lastLogTerm: term, lastLogIndex: index }: RequestVoteArgs,
+): boolean {
   return raft.pendingInstall === null && raft.log.isUpToDate(term, index);
 }

@@ -1,11 +1,18 @@
-import type { MemberId, TimeoutNowArgs, TimeoutNowReply } from '../messages.js';
 import { TransferError } from '../errors.js';
 import type { Progress } from '../leader-state.js';
+import type { MemberId, TimeoutNowArgs, TimeoutNowReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 import { startElection } from './request-vote.js';
 
-/** Transfers leadership to `target` (thesis 3.10). The leader appends no proposals until `settle` is called. */
-export function transferLeadership(raft: Raft, target: MemberId | null, settle: (error: Error | null) => void): void {
+/**
+ * Transfers leadership to `target` (thesis 3.10). The leader appends no proposals until `settle` is
+ * called.
+ */
+export function transferLeadership(
+  raft: Raft,
+  target: MemberId | null,
+  settle: (error: Error | null) => void,
+): void {
   if (raft.role !== 'leader' || raft.stopped) {
     settle(new TransferError('this member is not the leader'));
   } else if (target === null) {
@@ -15,7 +22,11 @@ export function transferLeadership(raft: Raft, target: MemberId | null, settle: 
   } else if (!raft.configuration.voters.includes(target)) {
     settle(new TransferError(`member ${target.toString(16)} is not a voter of this cluster`));
   } else if (raft.progress.get(target)?.needsSnapshot) {
-    settle(new TransferError(`the data of member ${target.toString(16)} are damaged, and being replaced`));
+    settle(
+      new TransferError(
+        `the data of member ${target.toString(16)} are damaged, and being replaced`,
+      ),
+    );
   } else {
     raft.transfer.begin(target, raft.ports.clock.now() + raft.options.electionTimeoutMs, settle);
     raft.scheduleTurn();
@@ -23,12 +34,15 @@ export function transferLeadership(raft: Raft, target: MemberId | null, settle: 
 }
 
 /**
- * The voter that has most of the log, and among equals the one that replied last. Null without another voter, or when this member is not the
- * leader.
+ * The voter that has most of the log, and among equals the one that replied last. Null without
+ * another voter, or when this member is not the leader.
  *
  * @param isCandidate which voters to consider
  */
-export function bestSuccessor(raft: Raft, isCandidate: (voter: MemberId) => boolean = () => true): MemberId | null {
+export function bestSuccessor(
+  raft: Raft,
+  isCandidate: (voter: MemberId) => boolean = () => true,
+): MemberId | null {
   let best: [MemberId, Progress] | null = null;
   for (const peer of raft.peers.filter(isCandidate)) {
     const progress = raft.progress.get(peer);
@@ -39,16 +53,32 @@ export function bestSuccessor(raft: Raft, isCandidate: (voter: MemberId) => bool
 }
 
 function isBetter(a: Progress, b: Progress): boolean {
-  return a.matchIndex > b.matchIndex || (a.matchIndex === b.matchIndex && a.lastAckAt > b.lastAckAt);
+  return (
+    a.matchIndex > b.matchIndex || (a.matchIndex === b.matchIndex && a.lastAckAt > b.lastAckAt)
+  );
 }
 
-/** This leader cannot apply entries, so its clients get no responses. Called again until another member leads. */
-export function transferToBestPeer(raft: Raft, reason: 'its disk does not respond' | 'its data are damaged'): void {
+/**
+ * This leader cannot apply entries, so its clients get no responses. Called again until another
+ * member leads.
+ */
+export function transferToBestPeer(
+  raft: Raft,
+  reason: 'its disk does not respond' | 'its data are damaged',
+): void {
   const target = bestSuccessor(raft);
   if (raft.transfer.underWay || target === null || !hasRepliedLately(raft, target)) return;
-  raft.ports.logger.warn({ term: raft.currentTerm, peer: target.toString(16) }, `transferring leadership, ${reason}`);
+  raft.ports.logger.warn(
+    { term: raft.currentTerm, peer: target.toString(16) },
+    `transferring leadership, ${reason}`,
+  );
   transferLeadership(raft, target, (error) => {
-    if (error) raft.ports.logger.warn({ err: error, term: raft.currentTerm }, 'leadership was not transferred');
+    if (error) {
+      raft.ports.logger.warn(
+        { err: error, term: raft.currentTerm },
+        'leadership was not transferred',
+      );
+    }
   });
 }
 
@@ -79,15 +109,22 @@ async function timeoutNowTo(raft: Raft, peer: MemberId, args: TimeoutNowArgs): P
 }
 
 /** Receiver. Ignores messages of an earlier term, and of members other than the leader. */
-export async function answerTimeoutNow(raft: Raft, args: TimeoutNowArgs): Promise<TimeoutNowReply | null> {
+export async function answerTimeoutNow(
+  raft: Raft,
+  args: TimeoutNowArgs,
+): Promise<TimeoutNowReply | null> {
   raft.guard(() => handleTimeoutNow(raft, args));
   await raft.disk.untilHardStateSaved();
   return raft.stopped ? null : { term: raft.currentTerm };
 }
 
 function handleTimeoutNow(raft: Raft, args: TimeoutNowArgs): void {
-  const isFromLeader = args.term === raft.currentTerm && raft.role === 'follower' && raft.leaderId === args.leaderId;
+  const isFromLeader =
+    args.term === raft.currentTerm && raft.role === 'follower' && raft.leaderId === args.leaderId;
   if (!isFromLeader || !raft.mayCampaign || raft.pendingInstall) return;
-  raft.ports.logger.info({ leaderId: args.leaderId.toString(16) }, 'the leader transfers leadership to this member');
+  raft.ports.logger.info(
+    { leaderId: args.leaderId.toString(16) },
+    'the leader transfers leadership to this member',
+  );
   startElection(raft, true);
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../lib/clock.js';
-import type { Machine, Scheduler } from './scheduler.js';
 import type { SeededRandom } from './random.js';
+import type { Machine, Scheduler } from './scheduler.js';
 
 export interface ClockFault {
   /** The initial time of the clock, in milliseconds. */
@@ -45,7 +45,9 @@ export class SimClock implements Clock {
   }
 }
 
-/** The exact simulated time, for code that runs on none of the simulated machines, such as clients. */
+/**
+ * The exact simulated time, for code that runs on none of the simulated machines, such as clients.
+ */
 export class SimulationClock implements Clock {
   readonly #scheduler: Scheduler;
 

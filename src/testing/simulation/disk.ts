@@ -1,15 +1,21 @@
 import { StorageError } from '../../raft/errors.js';
-import type { Database, DatabaseView, Disk, ScanRange, BatchOperation } from '../../storage/disk.js';
+import type {
+  BatchOperation,
+  Database,
+  DatabaseView,
+  Disk,
+  ScanRange,
+} from '../../storage/disk.js';
 import { damageFile } from '../../storage/disk.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
+  applyBatch,
   type Batch,
   type Pairs,
-  type StoredDatabase,
-  type Volume,
   StoredDatabase as NewDatabase,
-  applyBatch,
+  type StoredDatabase,
   toBatch,
+  type Volume,
 } from './volume.js';
 
 export interface DiskSpeed {
@@ -19,7 +25,10 @@ export interface DiskSpeed {
   readonly syncMs: number;
 }
 
-/** The disk as one process uses it. When the process crashes, Volume.crash decides about its unfinished operations. */
+/**
+ * The disk as one process uses it. When the process crashes, Volume.crash decides about its
+ * unfinished operations.
+ */
 export class SimDisk implements Disk {
   readonly path: string;
   readonly #scheduler: Scheduler;
@@ -46,9 +55,14 @@ export class SimDisk implements Disk {
       if (this.#volume.remembersWrites) stored.recent = [];
       this.#volume.databases.set(name, stored);
     }
-    if (stored.isOpen) throw new SimDiskError(`database ${this.path}/${name} is locked by an earlier open`);
-    if (stored.isDamaged)
-      throw new SimDiskError(`database ${this.path}/${name} is damaged: half of its files are gone`);
+    if (stored.isOpen) {
+      throw new SimDiskError(`database ${this.path}/${name} is locked by an earlier open`);
+    }
+    if (stored.isDamaged) {
+      throw new SimDiskError(
+        `database ${this.path}/${name} is damaged: half of its files are gone`,
+      );
+    }
     // At open, LevelDB converts its write-ahead log to a synced table.
     stored.synced = stored.visible.clone();
     stored.unsynced = [];
@@ -94,8 +108,9 @@ export class SimDisk implements Disk {
 
   async sizeOf(name: string): Promise<number> {
     let bytes = 0;
-    for (const [key, value] of this.#volume.databases.get(name)?.visible.entries() ?? [])
+    for (const [key, value] of this.#volume.databases.get(name)?.visible.entries() ?? []) {
       bytes += key.length + value.length;
+    }
     return bytes;
   }
 
@@ -113,7 +128,10 @@ export class SimDisk implements Disk {
   /** The error that the real storage reports for a full disk. */
   full(name: string): StorageError {
     const cause = new SimDiskError('no space left on device', true);
-    return new StorageError(`${this.path}/${name} cannot be written: ${cause.message}`, { isFull: true, cause });
+    return new StorageError(`${this.path}/${name} cannot be written: ${cause.message}`, {
+      isFull: true,
+      cause,
+    });
   }
 
   /** Waits for an operation of about `meanMs`. Never resolves if the process crashes first. */
@@ -127,8 +145,12 @@ export class SimDisk implements Disk {
 
   latencyMs(meanMs: number): number {
     const stallMs = Math.max(0, this.#volume.stalledUntilMs - this.#scheduler.nowMs);
-    const latencyMs = stallMs + Math.min(this.#volume.random.exponential(meanMs), this.#volume.longestMs);
-    this.#volume.busyUntilMs = Math.max(this.#volume.busyUntilMs, this.#scheduler.nowMs + latencyMs);
+    const latencyMs =
+      stallMs + Math.min(this.#volume.random.exponential(meanMs), this.#volume.longestMs);
+    this.#volume.busyUntilMs = Math.max(
+      this.#volume.busyUntilMs,
+      this.#scheduler.nowMs + latencyMs,
+    );
     return latencyMs;
   }
 
@@ -151,7 +173,9 @@ export class SimDisk implements Disk {
 
   #closed(name: string): StoredDatabase | undefined {
     const stored = this.#volume.databases.get(name);
-    if (stored?.isOpen) throw new SimDiskError(`database ${this.path}/${name} is open, expected it to be closed`);
+    if (stored?.isOpen) {
+      throw new SimDiskError(`database ${this.path}/${name} is open, expected it to be closed`);
+    }
     return stored;
   }
 }
@@ -244,8 +268,8 @@ class SimDatabase implements Database {
   }
 
   /**
-   * The first failed write stays among the unsynced ones, because it may have reached the disk. Later ones fail without
-   * reaching it.
+   * The first failed write stays among the unsynced ones, because it may have reached the disk.
+   * Later ones fail without reaching it.
    */
   #failureOf(batch: Batch): Error | null {
     const stored = this.#stored;
@@ -260,11 +284,15 @@ class SimDatabase implements Database {
       this.#volume.failNextWrite = false;
       stored.hasFailed = true;
     }
-    return stored.hasFailed ? new SimDiskError(`write to ${this.#disk.path}/${this.#name} failed: EIO`, true) : null;
+    return stored.hasFailed
+      ? new SimDiskError(`write to ${this.#disk.path}/${this.#name} failed: EIO`, true)
+      : null;
   }
 
   #checkOpen(): void {
-    if (this.#isClosed) throw new SimDiskError(`database ${this.#disk.path}/${this.#name} is closed`);
+    if (this.#isClosed) {
+      throw new SimDiskError(`database ${this.#disk.path}/${this.#name} is closed`);
+    }
   }
 }
 
@@ -281,8 +309,15 @@ class SimView implements DatabaseView {
     return valueIn(this.#pairs, key);
   }
 
-  async *pages(range: ScanRange, pageSize = 1_000): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
-    const pairs = this.#pairs.getRange(range.gte.toString('latin1'), range.lt.toString('latin1'), false);
+  async *pages(
+    range: ScanRange,
+    pageSize = 1_000,
+  ): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
+    const pairs = this.#pairs.getRange(
+      range.gte.toString('latin1'),
+      range.lt.toString('latin1'),
+      false,
+    );
     for (let start = 0; start < pairs.length; start += pageSize) {
       await this.#disk.delay(0.1, 'disk scan');
       const page = pairs.slice(start, start + pageSize);

@@ -30,7 +30,10 @@ const MAX_OVERTAKEN_MS = 500;
 const MIN_REPLAY_MS = 1_000;
 const MAX_REPLAY_MS = 180_000;
 
-/** The directed links between machines. Stores which are cut or clogged, and decides when each message arrives. */
+/**
+ * The directed links between machines. Stores which are cut or clogged, and decides when each
+ * message arrives.
+ */
 export class Links {
   faults: NetworkFaults;
   /** Number of calls of repairAll. */
@@ -66,7 +69,10 @@ export class Links {
     return this.#cut[from * this.#size + to] === 1;
   }
 
-  /** A connection carries requests in both directions, so it is enough that one of the two can open it. */
+  /**
+   * A connection carries requests in both directions, so it is enough that one of the two can open
+   * it.
+   */
   canConnect(one: number, other: number): boolean {
     return !this.closedPorts.has(one) || !this.closedPorts.has(other);
   }
@@ -93,11 +99,21 @@ export class Links {
     }
   }
 
-  /** Returns the delay of each copy of a message, in milliseconds: none if it is lost, two if it is duplicated. */
-  fate(from: number, to: number, nowMs: number, bytes = 0, isForEntries = false): readonly number[] {
+  /**
+   * Returns the delay of each copy of a message, in milliseconds: none if it is lost, two if it is
+   * duplicated.
+   */
+  fate(
+    from: number,
+    to: number,
+    nowMs: number,
+    bytes = 0,
+    isForEntries = false,
+  ): readonly number[] {
     const random = this.#random;
     const { meanDelayMs, bytesPerMs, loss, duplication, replay, reorder } = this.faults;
-    // The number of draws does not depend on the result: a cut link must not change what happens to other messages.
+    // The number of draws does not depend on the result: a cut link must not change what happens to
+    // other messages.
     const isLost = random.chance(loss);
     const isDoubled = random.chance(duplication);
     const isOvertaken = random.chance(reorder);
@@ -112,7 +128,9 @@ export class Links {
     if (cloggedForMs > delayMs) delayMs = cloggedForMs + random.real(0, 1);
     if (!isDoubled) return [delayMs];
     const isReplayed = random.chance(replay);
-    const againMs = isReplayed ? random.logUniform(MIN_REPLAY_MS, MAX_REPLAY_MS) : random.exponential(4 * meanDelayMs);
+    const againMs = isReplayed
+      ? random.logUniform(MIN_REPLAY_MS, MAX_REPLAY_MS)
+      : random.exponential(4 * meanDelayMs);
     return [delayMs, delayMs + againMs];
   }
 }

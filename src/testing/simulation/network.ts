@@ -1,9 +1,22 @@
 import type { MemberId } from '../../raft/messages.js';
-import type { PeerHandler, PeerClient, PeerCallHandler, StartCheck, Transport } from '../../raft/ports.js';
-import type { Machine, Scheduler } from './scheduler.js';
-import { decodeArgs, decodeReply, encodeArgs, encodeReply, type RpcName, type Rpcs } from '../../transport/messages.js';
+import type {
+  PeerCallHandler,
+  PeerClient,
+  PeerHandler,
+  StartCheck,
+  Transport,
+} from '../../raft/ports.js';
+import {
+  decodeArgs,
+  decodeReply,
+  encodeArgs,
+  encodeReply,
+  type RpcName,
+  type Rpcs,
+} from '../../transport/messages.js';
 import { isForEntries } from '../../transport/peer.js';
 import type { Links } from './links.js';
+import type { Machine, Scheduler } from './scheduler.js';
 
 /** Observes requests and replies when they are sent. */
 export interface NetworkObserver {
@@ -15,7 +28,10 @@ export interface NetworkOptions {
   readonly scheduler: Scheduler;
   readonly links: Links;
   readonly observer?: NetworkObserver;
-  /** How long a member needs to notice that a connection carries nothing. Its requests on it then end with null. */
+  /**
+   * How long a member needs to notice that a connection carries nothing. Its requests on it then
+   * end with null.
+   */
   readonly silenceMs: number;
 }
 
@@ -40,8 +56,8 @@ interface Call<N extends RpcName> {
 }
 
 /**
- * Transports RPCs between the members of a simulated cluster, as bytes. As in src/transport, a request has no timeout: it ends with its
- * reply, however late, or with its connection.
+ * Transports RPCs between the members of a simulated cluster, as bytes. As in src/transport, a
+ * request has no timeout: it ends with its reply, however late, or with its connection.
  */
 export class Network {
   readonly #options: NetworkOptions;
@@ -58,7 +74,8 @@ export class Network {
   /** Sets the handler for requests to member `id`. */
   attach(id: MemberId, machine: Machine, handler: Handler | null): void {
     const endpoint = this.#endpoints.get(id);
-    // Messages in transit refer to the endpoint, so that they reach the handler that is current when they arrive.
+    // Messages in transit refer to the endpoint, so that they reach the handler that is current
+    // when they arrive.
     if (endpoint) endpoint.handler = handler;
     else this.#endpoints.set(id, { machine, handler });
   }
@@ -86,7 +103,10 @@ export class Network {
   /** The port given to the process that runs on `machine` now. */
   peerClient(machine: Machine): PeerClient {
     const boot = machine.boot;
-    return { callPeer: (peer, args, timeoutMs) => this.#call(machine, boot, peer, 'callPeer', args, timeoutMs) };
+    return {
+      callPeer: (peer, args, timeoutMs) =>
+        this.#call(machine, boot, peer, 'callPeer', args, timeoutMs),
+    };
   }
 
   /** The refused connection needs as long as a message, and can be lost like one. */
@@ -94,7 +114,9 @@ export class Network {
     const { scheduler, links, silenceMs } = this.#options;
     const endpoint = this.#endpoints.get(peer);
     return new Promise((resolve) => {
-      const [delayMs] = endpoint ? links.fate(from.index, endpoint.machine.index, scheduler.nowMs) : [];
+      const [delayMs] = endpoint
+        ? links.fate(from.index, endpoint.machine.index, scheduler.nowMs)
+        : [];
       const canConnect = endpoint && links.canConnect(from.index, endpoint.machine.index);
       scheduler.afterOn(from, boot, delayMs ?? silenceMs, 'connection', () =>
         resolve(delayMs !== undefined && (endpoint?.handler === null || !canConnect)),
@@ -114,7 +136,8 @@ export class Network {
     const endpoint = this.#endpoints.get(peer);
     return new Promise((resolve) => {
       if (!from.runs(boot)) return;
-      if (endpoint === undefined) return resolve(null); // the member was added, but its machine does not exist yet
+      // The member was added, but its machine does not exist yet.
+      if (endpoint === undefined) return resolve(null);
       const { machine: to } = endpoint;
       const peerBoot = to.boot;
       const end = (reply: Rpcs[N]['reply'] | null): void => {
@@ -122,8 +145,11 @@ export class Network {
         resolve(reply);
       };
       const check = (): void => {
-        if (timeoutMs !== undefined || call.isLost || to.status !== 'up' || to.boot !== peerBoot) end(null);
-        else keepalive = scheduler.afterOn(from, boot, silenceMs, 'keepalive', check);
+        if (timeoutMs !== undefined || call.isLost || to.status !== 'up' || to.boot !== peerBoot) {
+          end(null);
+        } else {
+          keepalive = scheduler.afterOn(from, boot, silenceMs, 'keepalive', check);
+        }
       };
       let keepalive = scheduler.afterOn(from, boot, timeoutMs ?? silenceMs, 'keepalive', check);
       const call: Call<N> = { rpc, from, boot, endpoint, isLost: false, end };
@@ -149,8 +175,8 @@ export class Network {
     // The real transport repeats no message. Members rely on this only for forwarded proposals.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
-        // A TimeoutNow from before the repair would start an election. The simulator checks that the leader does not
-        // change after the repair, so the message is dropped.
+        // A TimeoutNow from before the repair would start an election. The simulator checks that
+        // the leader does not change after the repair, so the message is dropped.
         const isFromBeforeHealing = rpc === 'timeoutNow' && links.repairs !== repairs;
         if (isFromBeforeHealing || endpoint.handler === null || !this.#connect(from, boot, to)) {
           call.isLost = true;
@@ -158,31 +184,43 @@ export class Network {
         }
         if (!isConnected) observer?.onRequest(from, rpc, args);
         this.#receive(call, decodeArgs(rpc, Buffer.from(bytes))).catch((cause: unknown) => {
-          scheduler.fail(new Error(`${to.name} threw in ${rpc}, which must never reject`, { cause }));
+          scheduler.fail(
+            new Error(`${to.name} threw in ${rpc}, which must never reject`, { cause }),
+          );
         });
       });
     }
   }
 
-  /** Whether both processes accept the connection. They compare their starts when it opens, as in src/transport. */
+  /**
+   * Whether both processes accept the connection. They compare their starts when it opens, as in
+   * src/transport.
+   */
   #connect(from: Machine, boot: number, to: Machine): boolean {
     const connection = connectionOf(from, boot, to);
     const [caller, callee] = [this.#starts.get(from), this.#starts.get(to)];
     if (this.#connections.has(connection) || !caller || !callee) return true;
     if (!from.runs(boot)) return false;
-    if (callee.check.onIntroduction(caller.id, caller.check.own, caller.check.latestOf(callee.id))) {
+    if (
+      callee.check.onIntroduction(caller.id, caller.check.own, caller.check.latestOf(callee.id))
+    ) {
       this.#connections.add(connection);
       return true;
     }
     const { own } = callee.check;
     const known = callee.check.latestOf(caller.id);
     const { scheduler, links } = this.#options;
-    for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs))
-      scheduler.afterOn(from, boot, delayMs, 'refusal', () => caller.check.onIntroduction(callee.id, own, known));
+    for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
+      scheduler.afterOn(from, boot, delayMs, 'refusal', () =>
+        caller.check.onIntroduction(callee.id, own, known),
+      );
+    }
     return false;
   }
 
-  /** Calls the handler of the process that runs when the request arrives, and sends the reply back. */
+  /**
+   * Calls the handler of the process that runs when the request arrives, and sends the reply back.
+   */
   async #receive<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): Promise<void> {
     const { scheduler, links, observer } = this.#options;
     const { rpc, from } = call;
@@ -191,11 +229,24 @@ export class Network {
     const reply: Rpcs[N]['reply'] | null = (await handler?.[rpc]?.(args as never)) ?? null;
     if (!machine.runs(boot)) return;
     if (reply) observer?.onReply(machine, rpc, args, reply);
-    if (scheduler.tracing) scheduler.note(`${machine.name} => ${from.name} ${rpc} reply ${brief(reply ?? {})}`);
+    if (scheduler.tracing) {
+      scheduler.note(`${machine.name} => ${from.name} ${rpc} reply ${brief(reply ?? {})}`);
+    }
     const bytes = reply && encodeReply(rpc, reply);
-    const [delayMs] = links.fate(machine.index, from.index, scheduler.nowMs, bytes?.length, isForEntries(rpc, args));
-    if (delayMs === undefined) call.isLost = true;
-    else scheduler.afterOn(from, call.boot, delayMs, `${rpc} reply`, () => call.end(bytes && decodeReply(rpc, bytes)));
+    const [delayMs] = links.fate(
+      machine.index,
+      from.index,
+      scheduler.nowMs,
+      bytes?.length,
+      isForEntries(rpc, args),
+    );
+    if (delayMs === undefined) {
+      call.isLost = true;
+    } else {
+      scheduler.afterOn(from, call.boot, delayMs, `${rpc} reply`, () =>
+        call.end(bytes && decodeReply(rpc, bytes)),
+      );
+    }
   }
 }
 

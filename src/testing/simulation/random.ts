@@ -1,8 +1,9 @@
 import type { Random } from '../../lib/random.js';
 
 /**
- * A random number generator with a 64-bit seed: sfc32 by Chris Doty-Humphrey, initialized with SplitMix64. Each part of
- * a simulation uses its own fork, so that an additional draw in one part does not change the others.
+ * A random number generator with a 64-bit seed: sfc32 by Chris Doty-Humphrey, initialized with
+ * SplitMix64. Each part of a simulation uses its own fork, so that an additional draw in one part
+ * does not change the others.
  */
 export class SeededRandom implements Random {
   readonly seed: bigint;
@@ -21,10 +22,15 @@ export class SeededRandom implements Random {
     for (let round = 0; round < 12; round++) this.word();
   }
 
-  /** Creates a generator for the part called `name`. It depends only on the seed and the name, not on earlier draws. */
+  /**
+   * Creates a generator for the part called `name`. It depends only on the seed and the name, not
+   * on earlier draws.
+   */
   fork(name: string): SeededRandom {
     let hash = this.seed ^ 0xcbf2_9ce4_8422_2325n;
-    for (const byte of Buffer.from(name)) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100_0000_01b3n);
+    for (const byte of Buffer.from(name)) {
+      hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100_0000_01b3n);
+    }
     return new SeededRandom(splitMix64(hash));
   }
 
@@ -44,7 +50,9 @@ export class SeededRandom implements Random {
   }
 
   below(bound: number): number {
-    if (!(bound >= 1 && bound < 2 ** 48)) throw new RangeError(`bound is ${bound}, expected 1 to 2^48 - 1`);
+    if (!(bound >= 1 && bound < 2 ** 48)) {
+      throw new RangeError(`bound is ${bound}, expected 1 to 2^48 - 1`);
+    }
     return Math.floor(this.unit() * bound);
   }
 
@@ -58,7 +66,10 @@ export class SeededRandom implements Random {
     return low + this.unit() * (high - low);
   }
 
-  /** True with probability `p`. Always draws one number, so that a different `p` does not change later draws. */
+  /**
+   * True with probability `p`. Always draws one number, so that a different `p` does not change
+   * later draws.
+   */
   chance(p: number): boolean {
     return this.unit() < p;
   }

@@ -2,8 +2,8 @@ import { asError } from '../../lib/errors.js';
 import type { SeededRandom } from './random.js';
 
 /**
- * A machine that runs one process at a time. `boot` counts the processes. Events of an earlier process never happen:
- * its sleeps, disk operations and RPCs do not complete.
+ * A machine that runs one process at a time. `boot` counts the processes. Events of an earlier
+ * process never happen: its sleeps, disk operations and RPCs do not complete.
  */
 export class Machine {
   status: 'down' | 'up' | 'paused' = 'down';
@@ -17,7 +17,9 @@ export class Machine {
 
   /** Starts a new process. */
   start(): void {
-    if (this.status !== 'down') throw new Error(`${this.name} is ${this.status}, expected it to be down`);
+    if (this.status !== 'down') {
+      throw new Error(`${this.name} is ${this.status}, expected it to be down`);
+    }
     this.boot++;
     this.status = 'up';
   }
@@ -35,7 +37,10 @@ export class Machine {
 
 /** More new events than this within one event are considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
-/** Number of events after which Node's event loop continues, to report unhandled rejections and receive signals. */
+/**
+ * Number of events after which Node's event loop continues, to report unhandled rejections and
+ * receive signals.
+ */
 const EVENTS_PER_TURN = 128;
 
 export interface SchedulerOptions {
@@ -45,8 +50,9 @@ export interface SchedulerOptions {
 }
 
 /**
- * Simulated time. Runs events in their order in time, one by one, each with all promise continuations that it causes.
- * Nothing depends on the real machine, so the seed determines the whole run.
+ * Simulated time. Runs events in their order in time, one by one, each with all promise
+ * continuations that it causes. Nothing depends on the real machine, so the seed determines the
+ * whole run.
  */
 export class Scheduler {
   /** Simulated milliseconds since the start. */
@@ -73,12 +79,23 @@ export class Scheduler {
     return this.#push(delayMs, null, null, label, run);
   }
 
-  /** Schedules an event of process `boot` on `machine`. It does not happen if the process has ended. */
-  afterOn(machine: Machine, boot: number, delayMs: number, label: string, run: () => void): SimEvent {
+  /**
+   * Schedules an event of process `boot` on `machine`. It does not happen if the process has ended.
+   */
+  afterOn(
+    machine: Machine,
+    boot: number,
+    delayMs: number,
+    label: string,
+    run: () => void,
+  ): SimEvent {
     return this.#push(delayMs, machine, boot, label, run);
   }
 
-  /** Schedules an event that reaches `machine` from outside. The process that runs at that time receives it. */
+  /**
+   * Schedules an event that reaches `machine` from outside. The process that runs at that time
+   * receives it.
+   */
   arriveAt(machine: Machine, delayMs: number, label: string, run: () => void): SimEvent {
     return this.#push(delayMs, machine, null, label, run);
   }
@@ -118,9 +135,9 @@ export class Scheduler {
   }
 
   /**
-   * Runs events until `done` returns true (checked after each event), until simulated time `limitMs`, or until no event
-   * is left.
-   * Rejects with the error that an event threw or `fail` received.
+   * Runs events until `done` returns true (checked after each event), until simulated time
+   * `limitMs`, or until no event is left. Rejects with the error that an event threw or `fail`
+   * received.
    */
   run(limitMs: number, done: () => boolean = () => false): Promise<'done' | 'limit' | 'idle'> {
     if (this.#running) throw new Error('the scheduler is running already');
@@ -145,7 +162,8 @@ export class Scheduler {
           reject(asError(error));
           return;
         }
-        // A nextTick callback that a microtask queues runs after all other microtasks, so after all continuations.
+        // A nextTick callback that a microtask queues runs after all other microtasks, so after all
+        // continuations.
         if (++turn % EVENTS_PER_TURN === 0) setImmediate(step);
         else queueMicrotask(() => process.nextTick(step));
       };
@@ -154,8 +172,8 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next event within the limit, and advances the time to it. Skips cancelled events and those of ended
-   * processes.
+   * Returns the next event within the limit, and advances the time to it. Skips cancelled events
+   * and those of ended processes.
    */
   #next(limitMs: number): SimEvent | null {
     for (;;) {
@@ -183,10 +201,20 @@ export class Scheduler {
     event.run?.();
   }
 
-  #push(delayMs: number, machine: Machine | null, boot: number | null, label: string, run: () => void): SimEvent {
-    if (!(delayMs >= 0)) throw new RangeError(`delay of '${label}' is ${delayMs}, expected 0 or more milliseconds`);
+  #push(
+    delayMs: number,
+    machine: Machine | null,
+    boot: number | null,
+    label: string,
+    run: () => void,
+  ): SimEvent {
+    if (!(delayMs >= 0)) {
+      throw new RangeError(`delay of '${label}' is ${delayMs}, expected 0 or more milliseconds`);
+    }
     if (++this.#callsOfThisEvent > MAX_CALLS_PER_EVENT) {
-      const failure = new Error(`one event led to more than ${MAX_CALLS_PER_EVENT} others: '${label}' loops`);
+      const failure = new Error(
+        `one event led to more than ${MAX_CALLS_PER_EVENT} others: '${label}' loops`,
+      );
       this.fail(failure);
       throw failure;
     }
@@ -213,7 +241,9 @@ export interface SimEvent {
   readonly sequence: number;
   /** The machine of the event, or null. */
   readonly machine: Machine | null;
-  /** The process of the event. Null: the process that runs at that time, as for network messages. */
+  /**
+   * The process of the event. Null: the process that runs at that time, as for network messages.
+   */
   readonly boot: number | null;
   readonly label: string;
   /** Null if the event was cancelled. */

@@ -28,13 +28,16 @@ export class StoredDatabase {
   /** In the order of the calls. A crash keeps a prefix of them. */
   unsynced: Batch[] = [];
   isOpen = false;
-  /** A write has failed. Like LevelDB, the database then rejects all writes until it is opened again. */
+  /**
+   * A write has failed. Like LevelDB, the database then rejects all writes until it is opened
+   * again.
+   */
   hasFailed = false;
   /** Its removal was interrupted by a crash. It cannot be opened. */
   isDamaged = false;
   /**
-   * The last synced writes, oldest first, each with the content before it. Null if the simulation never loses synced
-   * writes.
+   * The last synced writes, oldest first, each with the content before it. Null if the simulation
+   * never loses synced writes.
    */
   recent: { readonly before: Pairs; readonly batch: Batch }[] | null = null;
 
@@ -51,8 +54,9 @@ export class StoredDatabase {
       this.recent?.push({ before: this.synced.clone(), batch });
       applyBatch(this.synced, batch);
     }
-    if (this.recent && this.recent.length > MAX_LOST_WRITES)
+    if (this.recent && this.recent.length > MAX_LOST_WRITES) {
       this.recent.splice(0, this.recent.length - MAX_LOST_WRITES);
+    }
   }
 
   /** Decides which writes survive a crash, and returns them. */
@@ -73,7 +77,10 @@ export class StoredDatabase {
     this.hasFailed = false;
   }
 
-  /** Loses one of the last synced writes but keeps later ones. Returns false if there are too few writes. */
+  /**
+   * Loses one of the last synced writes but keeps later ones. Returns false if there are too few
+   * writes.
+   */
   loseWrite(random: SeededRandom): boolean {
     const recent = this.recent ?? [];
     if (recent.length < 2) return false;
@@ -183,7 +190,10 @@ export class Volume {
 export function toBatch(operations: Iterable<BatchOperation>): Batch {
   return {
     // Copies the values, as LevelDB does: later changes of a buffer must not reach the disk.
-    operations: Array.from(operations, ({ key, value }) => [key.toString('latin1'), value && Buffer.from(value)]),
+    operations: Array.from(operations, ({ key, value }) => [
+      key.toString('latin1'),
+      value && Buffer.from(value),
+    ]),
     written: false,
   };
 }

@@ -28,17 +28,27 @@ async function authenticating() {
     issue: async ({ revision }) => {
       issued.push(revision);
       hooks.onIssue();
-      if (revision !== member.authStore.revision) throw oldAuthRevision(revision, member.authStore.revision);
+      if (revision !== member.authStore.revision) {
+        throw oldAuthRevision(revision, member.authStore.revision);
+      }
       return { token: 'token', revision: 1 };
     },
     verify: () => assert.fail('no call has a token'),
   };
-  const table = authService(member, new ResponseEncoder(member), recordingLogger(lines), passwords, tokens);
+  const table = authService(
+    member,
+    new ResponseEncoder(member),
+    recordingLogger(lines),
+    passwords,
+    tokens,
+  );
   const login = (name: string, password: string, remainingMs = Infinity): Promise<string> =>
     new Promise((resolve) => {
       const request = AuthenticateRequest.encode({ name, password });
       const call = new TestCall({ remainingMs, peerAddress: '10.0.0.1:1' });
-      table.unary.get(AuthService.Authenticate.path)?.(request, call, (failure) => resolve(wordOf(failure)));
+      table.unary.get(AuthService.Authenticate.path)?.(request, call, (failure) =>
+        resolve(wordOf(failure)),
+      );
     });
   return { member, login, lines, issued, hooks };
 }
@@ -48,7 +58,10 @@ test('issues a token for the right password', async () => {
   assert.equal(await login('alice', 'right'), 'ok');
   assert.equal(await login('alice', 'wrong'), FAILED);
   assert.equal(await login('nobody', 'right'), FAILED);
-  assert.equal(await login('carol', ''), 'auth: authentication failed, password was given for no password user');
+  assert.equal(
+    await login('carol', ''),
+    'auth: authentication failed, password was given for no password user',
+  );
   assert.equal(await login('alice', 'right', 0), 'context deadline exceeded');
   member.authStore.setEnabled(false);
   assert.equal(await login('alice', 'right'), 'authentication is not enabled');

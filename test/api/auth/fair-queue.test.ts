@@ -7,7 +7,10 @@ import { TestCall } from './support.js';
 function recording() {
   const queue = new FairQueue();
   const order: string[] = [];
-  const add = (peerAddress: string, { isCheap = false, call = new TestCall({ peerAddress }) } = {}) =>
+  const add = (
+    peerAddress: string,
+    { isCheap = false, call = new TestCall({ peerAddress }) } = {},
+  ) =>
     queue.run(call, async (endTurn) => {
       order.push(peerAddress);
       if (!isCheap) endTurn();
@@ -17,14 +20,19 @@ function recording() {
 
 test('hosts take turns, and so do the connections of a host', async () => {
   const { order, add } = recording();
-  await Promise.all(['a:1', 'a:1', 'a:1', 'a:2', 'a:2', 'b:1', 'b:1'].map((address) => add(address)));
+  await Promise.all(
+    ['a:1', 'a:1', 'a:1', 'a:2', 'a:2', 'b:1', 'b:1'].map((address) => add(address)),
+  );
   assert.deepEqual(order, ['a:1', 'b:1', 'a:2', 'b:1', 'a:1', 'a:2', 'a:1']);
 });
 
 test('cheap jobs share a turn, but leave time for others and for the event loop', async () => {
   const { order, add } = recording();
   setImmediate(() => order.push('event loop'));
-  await Promise.all([...Array.from({ length: 250 }, () => add('a:1', { isCheap: true })), add('b:1')]);
+  await Promise.all([
+    ...Array.from({ length: 250 }, () => add('a:1', { isCheap: true })),
+    add('b:1'),
+  ]);
   assert.deepEqual([order.indexOf('event loop'), order.indexOf('b:1')], [100, 101]);
 });
 
@@ -32,7 +40,9 @@ test('cancelled calls leave at once, from any place', async () => {
   const { order, add } = recording();
   const first = add('a:1');
   const cancelled = ['a:1', 'b:1', 'c:1'].map((peerAddress) => new TestCall({ peerAddress }));
-  const rejected = cancelled.map((call) => assert.rejects(add(call.peerAddress, { call }), /context canceled/));
+  const rejected = cancelled.map((call) =>
+    assert.rejects(add(call.peerAddress, { call }), /context canceled/),
+  );
   const last = add('b:1');
   for (const call of cancelled) call.cancel();
   await Promise.all(rejected);

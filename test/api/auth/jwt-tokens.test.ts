@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { createHmac, createSecretKey, generateKeyPairSync } from 'node:crypto';
 import { test } from 'node:test';
-import { JwtTokens, type JwtTokenOptions } from '../../../src/api/auth/jwt-tokens.js';
+import { type JwtTokenOptions, JwtTokens } from '../../../src/api/auth/jwt-tokens.js';
 import type { Credentials } from '../../../src/kv/auth/permissions.js';
+import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { FakeMember } from '../fake-member.js';
-import { recordingLogger, type LogLine } from '../../lib/recording-logger.js';
 import { enableUsers, TestCall } from './support.js';
 
 const TTL_MS = 300_000;
@@ -15,7 +15,9 @@ const secret = createSecretKey(Buffer.from('a secret of the members'));
 const keysOf = (signMethod: string) => {
   if (signMethod.startsWith('HS')) return { signMethod, signing: secret, verifying: secret };
   const { privateKey, publicKey } = signMethod.startsWith('ES')
-    ? generateKeyPairSync('ec', { namedCurve: `P-${signMethod === 'ES512' ? '521' : signMethod.slice(2)}` })
+    ? generateKeyPairSync('ec', {
+        namedCurve: `P-${signMethod === 'ES512' ? '521' : signMethod.slice(2)}`,
+      })
     : signMethod === 'EdDSA'
       ? generateKeyPairSync('ed25519')
       : generateKeyPairSync('rsa', { modulusLength: 2048 });
@@ -31,8 +33,17 @@ function jwt(options: Partial<JwtTokenOptions> = {}) {
   const tokens = new JwtTokens(member, all, recordingLogger(lines));
   const issue = async (revision = member.authStore.revision) =>
     (await tokens.issue({ user: 'alice', revision }, new TestCall())).token;
-  const verify = async (token: string): Promise<Credentials | null> => tokens.verify(token, new TestCall());
-  return { member, tokens, issue, verify, time, lines, reasons: () => lines.map(({ fields }) => fields['reason']) };
+  const verify = async (token: string): Promise<Credentials | null> =>
+    tokens.verify(token, new TestCall());
+  return {
+    member,
+    tokens,
+    issue,
+    verify,
+    time,
+    lines,
+    reasons: () => lines.map(({ fields }) => fields['reason']),
+  };
 }
 
 const partsOf = (token: string): unknown[] =>
@@ -44,7 +55,9 @@ const partsOf = (token: string): unknown[] =>
 /** A token with any claims, signed with an HMAC key. */
 function signed(claims: object, bits = 256, key = 'a secret of the members'): string {
   const header = { alg: `HS${bits}`, typ: 'JWT' };
-  const content = [header, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+  const content = [header, claims]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.');
   return `${content}.${createHmac(`sha${bits}`, key).update(content).digest('base64url')}`;
 }
 

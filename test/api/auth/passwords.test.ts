@@ -52,16 +52,23 @@ test('a caller that hangs up has learned nothing, or its guess counts', async ()
   await logIn('root', 'pässword');
   await new Promise(setImmediate);
   const calls = [from(1), from(2), from(3)];
-  const outcomes = ['first', 'pässword', 'second'].map((guess, place) => logIn('root', guess, calls[place]));
+  const outcomes = ['first', 'pässword', 'second'].map((guess, place) =>
+    logIn('root', guess, calls[place]),
+  );
   for (const call of calls) call.cancel();
-  assert.deepEqual(await Promise.all(outcomes), ['KV_AUTH_FAILED', 'context canceled', 'context canceled']);
+  assert.deepEqual(await Promise.all(outcomes), [
+    'KV_AUTH_FAILED',
+    'context canceled',
+    'context canceled',
+  ]);
   assert.equal(await logIn('root', 'pässword'), 1);
   assert.equal(lines.length, 1);
 });
 
 test('guesses on many connections delay neither other users, nor new connections once they have failed', async () => {
   const { logIn } = withUsers();
-  const guess = () => Promise.all(Array.from({ length: 20 }, (_, port) => logIn('root', 'wrong', from(port))));
+  const guess = () =>
+    Promise.all(Array.from({ length: 20 }, (_, port) => logIn('root', 'wrong', from(port))));
   const [, beforeAlice] = await Promise.all([guess(), logIn('alice', 'pässword', from(100))]);
   const [, beforeRoot] = await Promise.all([guess(), logIn('root', 'pässword', from(101))]);
   assert.ok(Number(beforeAlice) <= 1 && Number(beforeRoot) <= 21, `${beforeAlice} ${beforeRoot}`);

@@ -40,7 +40,8 @@ test('unknown tokens share their linearizable reads, but none that began before 
   const member = new FakeMember();
   const { mock } = t.mock.method(member, 'linearizableRead');
   const tokens = new SimpleTokens(member);
-  const verify = async (port: number) => tokens.verify('other', new TestCall({ peerAddress: `10.0.0.1:${port}` }));
+  const verify = async (port: number) =>
+    tokens.verify('other', new TestCall({ peerAddress: `10.0.0.1:${port}` }));
   await Promise.all(Array.from({ length: 1_000 }, (_, place) => verify(place % 10)));
   assert.equal(mock.callCount(), 2);
   await verify(1);

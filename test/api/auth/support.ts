@@ -1,6 +1,6 @@
+import type { CallContext, CallStatus, UnaryContext } from '../../../src/http2/handlers.js';
 import { type AuthStore, PermissionType, ROOT } from '../../../src/kv/auth/auth-store.js';
 import type { Credentials } from '../../../src/kv/auth/permissions.js';
-import type { CallContext, CallStatus, UnaryContext } from '../../../src/http2/handlers.js';
 
 interface Given {
   readonly metadata?: Readonly<Record<string, string>>;
@@ -40,7 +40,10 @@ export class TestCall implements UnaryContext {
 
 export const withToken = (token: string): TestCall => new TestCall({ metadata: { token } });
 
-/** Enables authentication, with the users root, alice, who may read [a, c) and write [b, d), and bob, who has no permissions. */
+/**
+ * Enables authentication, with the users root, alice, who may read [a, c) and write [b, d), and
+ * bob, who has no permissions.
+ */
 export function enableUsers(store: AuthStore): void {
   const user = (name: string, roles: readonly string[]) =>
     store.setUser({ name, passwordHash: '', hasPassword: true, roles });
@@ -61,4 +64,5 @@ export function enableUsers(store: AuthStore): void {
 export const userOf = ({ caller }: CallContext): string | null => caller?.user ?? null;
 
 /** `ok`, or the text of the error. */
-export const wordOf = (failure: CallStatus | null): string => failure?.message.replace('etcdserver: ', '') ?? 'ok';
+export const wordOf = (failure: CallStatus | null): string =>
+  failure?.message.replace('etcdserver: ', '') ?? 'ok';

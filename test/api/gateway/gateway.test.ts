@@ -35,17 +35,37 @@ async function open(
   { account = new Account(), ...options }: Partial<GatewayOptions> & { account?: Account } = {},
 ): Promise<Open> {
   const { unary = {}, streams = {} } = handlers;
-  const tables = [{ unary: new Map(Object.entries(unary)), streams: new Map(Object.entries(streams)) }];
+  const tables = [
+    { unary: new Map(Object.entries(unary)), streams: new Map(Object.entries(streams)) },
+  ];
   const meters = new CallMeters();
-  const gateway = new Gateway({ tables, maxRequestBytes: MAX_REQUEST_BYTES, meters, logger, ...options });
+  const gateway = new Gateway({
+    tables,
+    maxRequestBytes: MAX_REQUEST_BYTES,
+    meters,
+    logger,
+    ...options,
+  });
   const http = httpRoutes({ member: new FakeMember(), logger, version: '1.2.3', gateway });
-  const { hostAndPort, server } = await serve({ tables, http, account, onDrain: () => gateway.drain() });
+  const { hostAndPort, server } = await serve({
+    tables,
+    http,
+    account,
+    onDrain: () => gateway.drain(),
+  });
   return { port: Number(hostAndPort.split(':')[1]), meters, close: () => server.close(60_000) };
 }
 
 /** Begins a request. The test sends the body. */
 function begin({ port }: Open, path: string, headers: Record<string, string> = {}): ClientRequest {
-  const request = httpRequest({ host: '127.0.0.1', port, path, method: 'POST', headers, agent: false });
+  const request = httpRequest({
+    host: '127.0.0.1',
+    port,
+    path,
+    method: 'POST',
+    headers,
+    agent: false,
+  });
   atEnd(() => request.destroy());
   return request.on('error', () => undefined);
 }
@@ -55,14 +75,23 @@ async function responseTo(request: ClientRequest): Promise<IncomingMessage> {
   return response;
 }
 
-async function post(gateway: Open, path: string, body: string | Buffer, headers: Record<string, string> = {}) {
+async function post(
+  gateway: Open,
+  path: string,
+  body: string | Buffer,
+  headers: Record<string, string> = {},
+) {
   const response = await responseTo(begin(gateway, path, headers).end(body));
   const text = Buffer.concat((await response.toArray()) as Buffer[]).toString();
   return { status: response.statusCode, headers: response.headers, text };
 }
 
 /** Records what a stream handler receives, and gives the test access to the stream. */
-function recording(): { events: string[]; streams: Record<string, StreamHandler>; stream: () => ServerStream } {
+function recording(): {
+  events: string[];
+  streams: Record<string, StreamHandler>;
+  stream: () => ServerStream;
+} {
   const events: string[] = [];
   let opened: ServerStream | undefined;
   const handler: StreamHandler = (stream) => {
@@ -99,15 +128,23 @@ test('the handler receives message and metadata, and the client gets the reply a
     ['', undefined, undefined, null],
   ]);
   const meter = gateway.meters.of(RANGE, false);
-  assert.deepEqual([meter.started, meter.handled[Status.OK], meter.received, meter.sent], [2, 2, 2, 2]);
+  assert.deepEqual(
+    [meter.started, meter.handled[Status.OK], meter.received, meter.sent],
+    [2, 2, 2, 2],
+  );
 });
 
 test('errors have the HTTP status and the fields of etcd', async () => {
   let code: Status = Status.UNKNOWN;
-  const gateway = await open({ unary: { [RANGE]: (_request, _context, reply) => reply({ code, message: '<no>' }) } });
+  const gateway = await open({
+    unary: { [RANGE]: (_request, _context, reply) => reply({ code, message: '<no>' }) },
+  });
   for (const [grpcStatus, status] of [
-    ...[[Status.UNKNOWN, 500] as const, [Status.INVALID_ARGUMENT, 400] as const, [Status.NOT_FOUND, 404] as const],
-    ...[[Status.PERMISSION_DENIED, 403] as const, [Status.UNAVAILABLE, 503] as const],
+    [Status.UNKNOWN, 500] as const,
+    [Status.INVALID_ARGUMENT, 400] as const,
+    [Status.NOT_FOUND, 404] as const,
+    [Status.PERMISSION_DENIED, 403] as const,
+    [Status.UNAVAILABLE, 503] as const,
     [Status.UNAUTHENTICATED, 401] as const,
   ]) {
     code = grpcStatus;
@@ -122,13 +159,18 @@ test('errors have the HTTP status and the fields of etcd', async () => {
 });
 
 test('rejects a body that is too large before it is complete', async () => {
-  const gateway = await open({ unary: { [RANGE]: () => assert.fail('the handler must not be called') } });
+  const gateway = await open({
+    unary: { [RANGE]: () => assert.fail('the handler must not be called') },
+  });
   const request = begin(gateway, '/v3/kv/range', { 'content-length': '10000000' });
   const responded = responseTo(request);
   request.write(Buffer.alloc(5 * 1024 * 1024, ' '));
   assert.equal((await responded).statusCode, 429);
   const key = Buffer.alloc(MAX_REQUEST_BYTES + 600_000, 'a').toString('base64');
-  assert.match((await post(gateway, '/v3/kv/range', `{"key":"${key}"}`)).text, /received message larger than max/);
+  assert.match(
+    (await post(gateway, '/v3/kv/range', `{"key":"${key}"}`)).text,
+    /received message larger than max/,
+  );
 });
 
 test('a call is cancelled when its client disconnects, also one that has sent several requests at once', async () => {
@@ -141,7 +183,9 @@ test('a call is cancelled when its client disconnects, also one that has sent se
   for (const count of [1, 3]) {
     events.length = 0;
     const socket = connect(port, '127.0.0.1');
-    socket.write('POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 2\r\n\r\n{}'.repeat(count));
+    socket.write(
+      'POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 2\r\n\r\n{}'.repeat(count),
+    );
     await until('the handler is called', () => events.includes('call'));
     if (count === 1) socket.destroy();
     await until('the handler is notified', () => events.includes('cancel'));
@@ -157,13 +201,17 @@ test('a stream receives messages and sends lines while the request body is incom
   await until('the first message arrives', () => events.length === 1);
   stream().send(WatchResponse.encode({ created: true }));
   const response = await responded;
-  assert.deepEqual([response.statusCode, response.headers['content-type']], [200, 'application/json']);
+  assert.deepEqual(
+    [response.statusCode, response.headers['content-type']],
+    [200, 'application/json'],
+  );
   request.end('quest":{"watch_id":3}}');
   await until('the request ends', () => events.includes('end'));
   assert.deepEqual(events, ['0a030a0161', '12020803', 'end']);
   stream().end({ code: Status.UNAVAILABLE, message: 'gone' });
   const lines = Buffer.concat((await response.toArray()) as Buffer[]).toString();
-  const error = '{"code":14,"message":"gone","grpc_code":14,"http_code":503,"http_status":"Service Unavailable"}';
+  const error =
+    '{"code":14,"message":"gone","grpc_code":14,"http_code":503,"http_status":"Service Unavailable"}';
   assert.equal(lines, `{"result":{"created":true}}\n{"error":${error}}\n`);
 });
 
@@ -178,9 +226,18 @@ test('a stream that fails before its first message has the same form of error as
 });
 
 test('an invalid message ends a stream with an error', async () => {
-  for (const body of ['{"create_request":5}', 'x', '[]', '{"create_request":{', ' '.repeat(20_000)]) {
+  for (const body of [
+    '{"create_request":5}',
+    'x',
+    '[]',
+    '{"create_request":{',
+    ' '.repeat(20_000),
+  ]) {
     const { events, streams } = recording();
-    assert.ok([400, 429].includes((await post(await open({ streams }), '/v3/watch', body)).status ?? 0), body);
+    assert.ok(
+      [400, 429].includes((await post(await open({ streams }), '/v3/watch', body)).status ?? 0),
+      body,
+    );
     assert.deepEqual(events, ['cancel']);
   }
 });
@@ -208,7 +265,10 @@ test('disconnects clients that read nothing when the unread messages of all take
     opened.push(stream);
     return { onMessage() {}, onEnd() {}, onCancel: () => cancelled++ };
   };
-  const gateway = await open({ streams: { [WATCH]: handler } }, { account: new Account({ limitBytes: 40_000_000 }) });
+  const gateway = await open(
+    { streams: { [WATCH]: handler } },
+    { account: new Account({ limitBytes: 40_000_000 }) },
+  );
   for (let client = 0; client < 3; client++) begin(gateway, '/v3/watch').end('{}');
   await until('all streams are open', () => opened.length === 3);
   const message = WatchResponse.encode({ cancelReason: 'x'.repeat(20_000_000) });
@@ -253,7 +313,9 @@ test('unfinished bodies and headers are evicted for a newcomer', async () => {
   const head = 'POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\n';
   for (const start of [`${head}content-length: 60000\r\n\r\n`, `${head}x: `]) {
     const { evictions } = account;
-    const sockets = Array.from({ length: 40 }, () => connect(gateway.port, '127.0.0.1').on('error', () => undefined));
+    const sockets = Array.from({ length: 40 }, () =>
+      connect(gateway.port, '127.0.0.1').on('error', () => undefined),
+    );
     for (const socket of sockets) socket.write(start + ' '.repeat(50_000));
     await until('the account is full', () => account.evictions >= evictions + 20);
     const body = JSON.stringify({ key: Buffer.alloc(75_000).toString('base64') });

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { Status, type UnaryReply, type UnaryHandler } from '../../../src/http2/handlers.js';
+import { Status, type UnaryHandler, type UnaryReply } from '../../../src/http2/handlers.js';
 import { ConnectionBudget, ListenError } from '../../../src/lib/listener.js';
-import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
-import { until } from '../../until.js';
-import { atEnd, call, callRaw, dial, serve, ask } from '../server.js';
 import { callOf, opening } from '../../http2/raw-client.js';
 import { serveTest, WAIT } from '../../http2/served.js';
+import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { settle } from '../../manual-clock.js';
+import { until } from '../../until.js';
+import { ask, atEnd, call, callRaw, dial, serve } from '../server.js';
 
 const PUT = '/etcdserverpb.KV/Put';
 const a = Buffer.from('a');
@@ -77,7 +77,11 @@ test('at the limit, closes old connections without a protocol first, then idle o
   let now = 0;
   t.mock.method(performance, 'now', () => now);
   const { hostAndPort } = await serve({ connections: new ConnectionBudget(3) });
-  const [idle, old, used] = [await open(hostAndPort), await open(hostAndPort), await open(hostAndPort)];
+  const [idle, old, used] = [
+    await open(hostAndPort),
+    await open(hostAndPort),
+    await open(hostAndPort),
+  ];
   old.write('P');
   idle.write(GET_VERSION);
   used.write(opening);
@@ -109,7 +113,11 @@ test('closes connections that have not shown their protocol after 30 seconds, an
   const connections = new ConnectionBudget(10);
   const { hostAndPort } = await serve({ connections });
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  const [silent, slow, used] = [await open(hostAndPort), await open(hostAndPort), await open(hostAndPort)];
+  const [silent, slow, used] = [
+    await open(hostAndPort),
+    await open(hostAndPort),
+    await open(hostAndPort),
+  ];
   slow.write('P');
   used.write(GET_VERSION);
   await once(used, 'data');
@@ -121,7 +129,9 @@ test('closes connections that have not shown their protocol after 30 seconds, an
 
 test('gRPC calls wait until the member serves, HTTP requests do not', async () => {
   let begin = (): void => undefined;
-  const { hostAndPort, member } = await serve({ serving: new Promise<void>((resolve) => (begin = resolve)) });
+  const { hostAndPort, member } = await serve({
+    serving: new Promise<void>((resolve) => (begin = resolve)),
+  });
   const put = call(dial(hostAndPort), PUT, { key: a });
   assert.equal((await fetch(`http://${hostAndPort}/version`)).status, 200);
   assert.equal(member.asked.length, 0);
@@ -140,7 +150,9 @@ test('close waits for open calls and refuses new connections', async () => {
   const response = fetch(`http://${hostAndPort}/health`);
   await until('both requests have arrived', () => replies.length === 1 && answer !== undefined);
   const closed = server.close(60_000);
-  await assert.rejects(fetch(`http://${hostAndPort}/version`, { headers: { connection: 'close' } }));
+  await assert.rejects(
+    fetch(`http://${hostAndPort}/version`, { headers: { connection: 'close' } }),
+  );
   replies[0]?.(null, Buffer.from('done'));
   answer?.();
   assert.equal((await called).toString(), 'done');
@@ -153,7 +165,9 @@ test('close disconnects open calls after the grace period, and clients get UNAVA
   const { hostAndPort, server, member } = await serve({ logger: recordingLogger(lines) });
   member.kvOutcome = 'silence';
   member.readOutcome = 'silence';
-  const open = assert.rejects(call(dial(hostAndPort), PUT, { key: a }), { code: Status.UNAVAILABLE });
+  const open = assert.rejects(call(dial(hostAndPort), PUT, { key: a }), {
+    code: Status.UNAVAILABLE,
+  });
   await until('the call has arrived', () => member.asked.length === 1);
   await server.close(10);
   await open;
@@ -165,7 +179,8 @@ test('the error for a port in use names the URL and a solution', async () => {
   await once(blocker, 'listening');
   atEnd(() => blocker.close());
   const url = `http://127.0.0.1:${(blocker.address() as AddressInfo).port}`;
-  const solution = 'the port is in use (EADDRINUSE); stop the process that holds it or choose another port';
+  const solution =
+    'the port is in use (EADDRINUSE); stop the process that holds it or choose another port';
   await assert.rejects(
     serve({ listenUrls: ['http://127.0.0.1:0', url] }),
     new ListenError(`cannot listen on ${url}: ${solution}`),
@@ -174,5 +189,7 @@ test('the error for a port in use names the URL and a solution', async () => {
 
 test('serves the same member on several addresses', async () => {
   const { server } = await serve({ listenUrls: ['http://127.0.0.1:0', 'http://localhost:0'] });
-  for (const url of server.addresses) await call(dial(url.slice('http://'.length)), PUT, { key: a });
+  for (const url of server.addresses) {
+    await call(dial(url.slice('http://'.length)), PUT, { key: a });
+  }
 });

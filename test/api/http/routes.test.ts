@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { listenForHttp } from '../../../src/api/http/listen.js';
+import { httpRoutes, metricsRoutes } from '../../../src/api/http/routes.js';
 import { KvError } from '../../../src/kv/errors.js';
+import { silentLogger } from '../../../src/lib/logger.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { FakeMember } from '../fake-member.js';
 import { ask, atEnd, serve } from '../server.js';
-import { httpRoutes, metricsRoutes } from '../../../src/api/http/routes.js';
-import { listenForHttp } from '../../../src/api/http/listen.js';
-import { silentLogger } from '../../../src/lib/logger.js';
 
 const logLines: LogLine[] = [];
 const { member, hostAndPort } = await serve({ logger: recordingLogger(logLines) });
@@ -37,16 +37,31 @@ const LAST_CHECKS = '[+]non_learner ok\n[+]disk_space ok\n';
 
 for (const [state, path, status, text] of [
   ['is healthy', '/health', 200, HEALTHY],
-  ['is healthy', '/readyz?verbose', 200, `${LOCAL_CHECKS}[+]linearizable_read ok\n${LAST_CHECKS}ok\n`],
+  [
+    'is healthy',
+    '/readyz?verbose',
+    200,
+    `${LOCAL_CHECKS}[+]linearizable_read ok\n${LAST_CHECKS}ok\n`,
+  ],
   ['has no leader', '/health', 503, '{"health":"false","reason":"RAFT NO LEADER"}\n'],
   ['has no leader', '/health?serializable=true', 200, HEALTHY],
   ['has no quorum', '/health', 503, `{"health":"false","reason":"RANGE ERROR:${LATE}"}\n`],
   ['has no quorum', '/health?serializable=true', 200, HEALTHY],
   ['has no quorum', '/livez?verbose', 200, '[+]serializable_read ok\nok\n'],
   ['has no quorum', '/livez/serializable_read', 200, 'ok\n'],
-  ['has no quorum', '/readyz', 503, `${LOCAL_CHECKS}[-]linearizable_read failed: ${LATE}\n${LAST_CHECKS}\n`],
+  [
+    'has no quorum',
+    '/readyz',
+    503,
+    `${LOCAL_CHECKS}[-]linearizable_read failed: ${LATE}\n${LAST_CHECKS}\n`,
+  ],
   // As in etcd, excluded checks are not listed, and a single check cannot be excluded.
-  ['has no quorum', '/readyz?exclude=linearizable_read&verbose', 200, `${LOCAL_CHECKS}${LAST_CHECKS}ok\n`],
+  [
+    'has no quorum',
+    '/readyz?exclude=linearizable_read&verbose',
+    200,
+    `${LOCAL_CHECKS}${LAST_CHECKS}ok\n`,
+  ],
   [
     'cannot read',
     '/livez/serializable_read?exclude=serializable_read',
@@ -56,7 +71,12 @@ for (const [state, path, status, text] of [
   ['wants a login', '/livez', 200, 'ok\n'],
   ['wants a login', '/readyz', 200, 'ok\n'],
   ['wants a login', '/health?serializable=true', 200, HEALTHY],
-  ['has little space', '/readyz/disk_space', 503, '[-]disk_space failed: disk almost full, 1000 bytes free\n\n'],
+  [
+    'has little space',
+    '/readyz/disk_space',
+    503,
+    '[-]disk_space failed: disk almost full, 1000 bytes free\n\n',
+  ],
   ['has little space, but is needed', '/readyz', 200, 'ok\n'],
 ] as const) {
   test(`${path} returns ${status} if the member ${state}`, async () => {
@@ -111,7 +131,10 @@ test('returns 404 for the root, with a list of pages', async () => {
 });
 
 test('accepts an absolute URL as the request target, and headers of almost 64 KiB', async () => {
-  assert.equal((await ask(hostAndPort, 'GET', 'http://x/version', { cookie: 'c'.repeat(60_000) })).status, 200);
+  assert.equal(
+    (await ask(hostAndPort, 'GET', 'http://x/version', { cookie: 'c'.repeat(60_000) })).status,
+    200,
+  );
 });
 
 test('logs an unexpected exception and returns status 500', async () => {
@@ -146,6 +169,7 @@ test('the metrics port serves only metrics and probes', async () => {
   for (const path of ['/metrics', '/health', '/livez', '/readyz']) {
     assert.equal((await ask(hostAndPort, 'GET', path)).status, 200, path);
   }
-  for (const path of ['/version', '/v3/kv/range'])
+  for (const path of ['/version', '/v3/kv/range']) {
     assert.equal((await ask(hostAndPort, 'GET', path)).status, 404, path);
+  }
 });

@@ -4,21 +4,21 @@ import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { connect as connectPlain } from 'node:net';
-import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { after, test } from 'node:test';
+import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { Client, credentials } from '@grpc/grpc-js';
 import type { OpenListener } from '../../../src/api/http/listen.js';
-import type { ServiceTable } from '../../../src/http2/handlers.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import type { TlsOptions } from '../../../src/client/tls-options.js';
+import type { ServiceTable } from '../../../src/http2/handlers.js';
 import { DEFAULT_RULES, type TlsRules } from '../../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../../src/tls/port-tls.js';
-import { Authority, type Pair } from '../../tls/certificates.js';
 import { callOf, opening } from '../../http2/raw-client.js';
-import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
-import { atEnd, serve, callRaw } from '../server.js';
 import { ECHO, testTable } from '../../http2/served.js';
+import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { Authority, type Pair } from '../../tls/certificates.js';
+import { atEnd, callRaw, serve } from '../server.js';
 
 const authority = new Authority();
 const stranger = new Authority('stranger');
@@ -40,9 +40,12 @@ interface Secured {
 }
 
 /** Starts a client listener with TLS and records its log. */
-async function secured(options: Secured = {}): Promise<{ port: number; lines: LogLine[]; served: OpenListener }> {
+async function secured(
+  options: Secured = {},
+): Promise<{ port: number; lines: LogLine[]; served: OpenListener }> {
   const { crl, pair = server, requiresClientCertificate = true } = options;
-  const file = (option: string, path: string | undefined) => (path === undefined ? null : { option, path });
+  const file = (option: string, path: string | undefined) =>
+    path === undefined ? null : { option, path };
   const plan: TlsPlan = {
     cert: file('--cert-file', pair.cert),
     key: file('--key-file', pair.key),
@@ -74,8 +77,17 @@ const trusting: TlsOptions = { caFile: authority.ca };
 const asAlice: TlsOptions = { ...trusting, certFile: alice.cert, keyFile: alice.key };
 
 /** Calls Status with raftkv's client. Returns the version or the error text. */
-async function ask(port: number, tls: TlsOptions | null, host = '127.0.0.1', scheme = 'https://'): Promise<string> {
-  const client = new RemoteClient({ endpoints: [`${scheme}${host}:${port}`], tls, dialTimeoutMs: 5_000 });
+async function ask(
+  port: number,
+  tls: TlsOptions | null,
+  host = '127.0.0.1',
+  scheme = 'https://',
+): Promise<string> {
+  const client = new RemoteClient({
+    endpoints: [`${scheme}${host}:${port}`],
+    tls,
+    dialTimeoutMs: 5_000,
+  });
   try {
     return (await client.status()).version;
   } catch (thrown) {
@@ -87,7 +99,12 @@ async function ask(port: number, tls: TlsOptions | null, host = '127.0.0.1', sch
 
 /** Connects with TLS but without gRPC. Returns the socket or the error code. */
 async function handshake(port: number, options: ConnectionOptions): Promise<TLSSocket | string> {
-  const socket = connectTls({ host: '127.0.0.1', port, ca: readFileSync(authority.ca), ...options });
+  const socket = connectTls({
+    host: '127.0.0.1',
+    port,
+    ca: readFileSync(authority.ca),
+    ...options,
+  });
   atEnd(() => socket.destroy());
   try {
     await once(socket, 'secureConnect');
@@ -133,7 +150,10 @@ test('rejects clients without a certificate, with an expired one, or with one of
 test("raftkv's client does not use an expired certificate file", async () => {
   const { port } = await secured();
   const old = authority.issue('old-file', { until: Date.now() - 60_000 });
-  assert.match(await ask(port, { ...trusting, certFile: old.cert, keyFile: old.key }), /has expired, at /);
+  assert.match(
+    await ask(port, { ...trusting, certFile: old.cert, keyFile: old.key }),
+    /has expired, at /,
+  );
 });
 
 test('rejects revoked certificates from the next connection on, with revocation lists in PEM and DER', async () => {
@@ -153,18 +173,29 @@ test('rejects revoked certificates from the next connection on, with revocation 
 
 test('the client rejects a server with an untrusted certificate or one for another host', async () => {
   const { port } = await secured();
-  const elsewhere = await secured({ pair: authority.issue('elsewhere', { hosts: ['example.org', '10.1.2.3'] }) });
+  const elsewhere = await secured({
+    pair: authority.issue('elsewhere', { hosts: ['example.org', '10.1.2.3'] }),
+  });
   const files = { certFile: alice.cert, keyFile: alice.key };
-  assert.match(await ask(port, { ...files, caFile: stranger.ca }), /its certificate is signed by an unknown authority/);
+  assert.match(
+    await ask(port, { ...files, caFile: stranger.ca }),
+    /its certificate is signed by an unknown authority/,
+  );
   assert.match(await ask(port, { ...files }), /its certificate is signed by an unknown authority/);
-  assert.match(await ask(elsewhere.port, asAlice), /its certificate is not for 127.0.0.1, but for DNS:example.org/);
+  assert.match(
+    await ask(elsewhere.port, asAlice),
+    /its certificate is not for 127.0.0.1, but for DNS:example.org/,
+  );
   assert.equal(await ask(elsewhere.port, { ...asAlice, serverName: 'example.org' }), '3.7.1');
   assert.equal(await ask(port, { ...files, insecureSkipVerify: true }), '3.7.1');
 });
 
 test('rejects a client without TLS on a TLS port, and one with TLS on a port without', async () => {
   const { port, lines } = await secured();
-  assert.match(await ask(port, null, '127.0.0.1', 'http://'), /the peer closed the connection; it may want TLS/);
+  assert.match(
+    await ask(port, null, '127.0.0.1', 'http://'),
+    /the peer closed the connection; it may want TLS/,
+  );
   const socket = connectPlain(port, '127.0.0.1');
   socket.end('GET /health HTTP/1.1\r\nhost: a\r\n\r\n');
   socket.resume().on('error', () => undefined);
@@ -176,8 +207,14 @@ test('rejects a client without TLS on a TLS port, and one with TLS on a port wit
 });
 
 test('accepts only the configured TLS versions and cipher suites', async () => {
-  const { port } = await secured({ rules: { minVersion: 'TLSv1.3' }, requiresClientCertificate: false });
-  assert.equal(await handshake(port, { maxVersion: 'TLSv1.2' }), 'ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION');
+  const { port } = await secured({
+    rules: { minVersion: 'TLSv1.3' },
+    requiresClientCertificate: false,
+  });
+  assert.equal(
+    await handshake(port, { maxVersion: 'TLSv1.2' }),
+    'ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION',
+  );
   const both = await handshake(port, { minVersion: 'TLSv1.2' });
   assert.equal(both instanceof Object && both.getProtocol(), 'TLSv1.3');
   const older = await secured({ requiresClientCertificate: false });
@@ -188,8 +225,14 @@ test('accepts only the configured TLS versions and cipher suites', async () => {
   });
   assert.equal(typeof version, 'string');
   const ciphers = 'ECDHE-ECDSA-AES256-GCM-SHA384';
-  const one = await secured({ rules: { ciphers, maxVersion: 'TLSv1.2' }, requiresClientCertificate: false });
-  assert.equal(typeof (await handshake(one.port, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })), 'string');
+  const one = await secured({
+    rules: { ciphers, maxVersion: 'TLSv1.2' },
+    requiresClientCertificate: false,
+  });
+  assert.equal(
+    typeof (await handshake(one.port, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })),
+    'string',
+  );
   const same = await handshake(one.port, {});
   assert.equal(same instanceof Object && same.getCipher().name, ciphers);
 });
@@ -203,7 +246,10 @@ test('serves HTTP/1.1 to HTTPS clients, also if they offer HTTP/2 too', async ()
     const heard = (await socket.toArray()) as Buffer[];
     assert.match(Buffer.concat(heard).toString(), /^HTTP\/1.1 200 OK[\s\S]*"etcdserver":"3.7.1"/);
   }
-  assert.equal(await handshake(port, { ALPNProtocols: ['spdy/3'] }), 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL');
+  assert.equal(
+    await handshake(port, { ALPNProtocols: ['spdy/3'] }),
+    'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL',
+  );
   const agent = new Agent({ ca: readFileSync(authority.ca) });
   const asked = request({ host: '127.0.0.1', port, path: '/health', agent }).end();
   const [response] = (await once(asked, 'response')) as [IncomingMessage];
@@ -231,7 +277,10 @@ test("the handler gets the common name of the client's certificate, null without
     [credentials.createInsecure(), undefined],
   ] as const) {
     const options = authority === undefined ? {} : { 'grpc.default_authority': authority };
-    const client = new Client(`127.0.0.1:${port}`, creds, { ...options, 'grpc.use_local_subchannel_pool': 1 });
+    const client = new Client(`127.0.0.1:${port}`, creds, {
+      ...options,
+      'grpc.use_local_subchannel_pool': 1,
+    });
     await callRaw(client, ECHO, Buffer.alloc(0));
     client.close();
   }
@@ -246,7 +295,9 @@ test('the handler gets the address of a client that has already reset its connec
   for (const isSecure of [false, true, false, true]) {
     const connection = connectPlain(port, '127.0.0.1');
     await once(connection, 'connect');
-    const socket = isSecure ? connectTls({ socket: connection, ca: authority.pem, ALPNProtocols: ['h2'] }) : connection;
+    const socket = isSecure
+      ? connectTls({ socket: connection, ca: authority.pem, ALPNProtocols: ['h2'] })
+      : connection;
     if (isSecure) await once(socket, 'secureConnect');
     const written = promisify((bytes: Buffer, done: () => void) => socket.write(bytes, done));
     await written(Buffer.concat([opening, callOf(1, ECHO)]));
@@ -291,10 +342,16 @@ test('the error for an unusable file names the option and the file', async () =>
   const cases: [Pair, RegExp][] = [
     [{ ...server, cert: '/no/such.crt' }, /^--cert-file \/no\/such\.crt does not exist$/],
     [{ ...server, cert: authority.folder }, /^--cert-file .* is a directory; name a file$/],
-    [{ ...server, key: other.key }, /^--key-file .*other\.key is not the key of --cert-file .*server\.crt; give both/],
+    [
+      { ...server, key: other.key },
+      /^--key-file .*other\.key is not the key of --cert-file .*server\.crt; give both/,
+    ],
     [{ ...server, cert: server.key }, /^--cert-file .*server\.key holds no certificate, as PEM$/],
     [{ ...server, key: server.cert }, /^--key-file .*server\.crt holds no private key, as PEM$/],
-    [authority.issue('over', { until: Date.now() - 60_000 }), /^--cert-file .*over\.crt has expired, at .*; renew it$/],
+    [
+      authority.issue('over', { until: Date.now() - 60_000 }),
+      /^--cert-file .*over\.crt has expired, at .*; renew it$/,
+    ],
   ];
   for (const [pair, expected] of cases) {
     await assert.rejects(secured({ pair }), (error: Error & { code: string }) => {
@@ -302,7 +359,10 @@ test('the error for an unusable file names the option and the file', async () =>
       return error.code === 'TLS_BAD_FILE';
     });
   }
-  await assert.rejects(secured({ crl: server.cert }), /^TlsFileError: --client-crl-file .* is no revocation list/);
+  await assert.rejects(
+    secured({ crl: server.cert }),
+    /^TlsFileError: --client-crl-file .* is no revocation list/,
+  );
 });
 
 test('warns once about a certificate that expires soon', async () => {

@@ -5,11 +5,14 @@ import { type CallContext, type CallStatus, Status } from '../../../src/http2/ha
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
 import { TestCall, withToken } from '../auth/support.js';
-import { encodeRequest, watchedMember } from '../services/watch-support.js';
 import { enableUsers } from '../auth/support.js';
+import { encodeRequest, watchedMember } from '../services/watch-support.js';
 import { intercepting } from './support.js';
 
-const DENIED: CallStatus = { code: Status.PERMISSION_DENIED, message: 'etcdserver: permission denied' };
+const DENIED: CallStatus = {
+  code: Status.PERMISSION_DENIED,
+  message: 'etcdserver: permission denied',
+};
 
 /** Makes calls, and returns the entry of each. */
 function auditing(options: Parameters<typeof intercepting>[0] = {}) {
@@ -34,12 +37,21 @@ test('records user, address, certificate and outcome of a call', async () => {
   const { record } = auditing();
   const [peerCommonName, peerAddress] = ['client', '10.0.0.7:51234'];
   const context = new TestCall({ metadata: { token: 'alice' }, peerCommonName, peerAddress });
-  const caller = { method: '/etcdserverpb.KV/Put', user: 'alice', from: peerAddress, commonName: peerCommonName };
+  const caller = {
+    method: '/etcdserverpb.KV/Put',
+    user: 'alice',
+    from: peerAddress,
+    commonName: peerCommonName,
+  };
   assert.deepEqual(await record('KV/Put', put('app/a'), context), {
-    ...{ ...caller, outcome: 'OK', about: { keys: [{ key: 'app/a' }] } },
+    ...caller,
+    outcome: 'OK',
+    about: { keys: [{ key: 'app/a' }] },
   });
   assert.deepEqual(await record('KV/Put', put('b'), context, DENIED), {
-    ...{ ...caller, outcome: 'PERMISSION_DENIED', about: { keys: [{ key: 'b' }] } },
+    ...caller,
+    outcome: 'PERMISSION_DENIED',
+    about: { keys: [{ key: 'b' }] },
     reason: 'etcdserver: permission denied',
   });
   assert.equal((await record('KV/Put', put('b'), new TestCall({ caller: TRUSTED })))?.user, '');
@@ -52,7 +64,12 @@ test('records administrative calls, with the level all also writes, and every re
     for (const method of methods) if (await record(method, Buffer.alloc(0))) found.push(method);
     return found;
   };
-  const admin = ['Auth/AuthEnable', 'Maintenance/Defragment', 'KV/Compact', 'Maintenance/Downgrade'];
+  const admin = [
+    'Auth/AuthEnable',
+    'Maintenance/Defragment',
+    'KV/Compact',
+    'Maintenance/Downgrade',
+  ];
   const [writes, reads] = [
     ['KV/Put', 'Lease/LeaseGrant'],
     ['KV/Range', 'Auth/UserGet', 'Maintenance/Status'],
@@ -60,13 +77,23 @@ test('records administrative calls, with the level all also writes, and every re
   assert.deepEqual(await recorded(changes, [...admin, ...writes, ...reads]), admin);
   assert.deepEqual(await recorded(all, [...admin, ...writes, ...reads]), [...admin, ...writes]);
 
-  const reasonOf = async (...call: Parameters<typeof all.record>) => (await changes.record(...call))?.reason;
-  assert.equal(await reasonOf('KV/Put', put('a'), new TestCall()), 'etcdserver: user name is empty');
-  assert.equal(await reasonOf('KV/Range', put('a'), withToken('void')), 'etcdserver: invalid auth token');
+  const reasonOf = async (...call: Parameters<typeof all.record>) =>
+    (await changes.record(...call))?.reason;
+  assert.equal(
+    await reasonOf('KV/Put', put('a'), new TestCall()),
+    'etcdserver: user name is empty',
+  );
+  assert.equal(
+    await reasonOf('KV/Range', put('a'), withToken('void')),
+    'etcdserver: invalid auth token',
+  );
   assert.equal(await reasonOf('Maintenance/Hash', put('a'), withToken('alice')), DENIED.message);
   // The methods of locks and elections return UNKNOWN for every error.
   const unknown = { ...DENIED, code: Status.UNKNOWN };
-  assert.equal(await reasonOf('/v3lockpb.Lock/Lock', put('a'), withToken('alice'), unknown), DENIED.message);
+  assert.equal(
+    await reasonOf('/v3lockpb.Lock/Lock', put('a'), withToken('alice'), unknown),
+    DENIED.message,
+  );
   const late: CallStatus = { code: Status.UNAVAILABLE, message: 'etcdserver: request timed out' };
   assert.equal(await reasonOf('KV/Put', put('a'), withToken('root'), late), undefined);
 });
@@ -78,17 +105,31 @@ test('records the names, keys and ids in a request, but no values, passwords or 
   const perm = { permType: 2, key: 'a', rangeEnd: '\0' };
   const secret = { password: 'hunter2', hashedPassword: '$2a$' };
   const operation = (key: string) => ({ request: { case: 'requestPut' as const, value: { key } } });
-  const nested = { request: { case: 'requestTxn' as const, value: { success: [operation('nested')] } } };
+  const nested = {
+    request: { case: 'requestTxn' as const, value: { success: [operation('nested')] } },
+  };
   for (const [method, request, about] of [
     ['Auth/UserAdd', api.AuthUserAddRequest.encode({ name: 'bob', ...secret }), { user: 'bob' }],
-    ['Auth/Authenticate', api.AuthenticateRequest.encode({ name: long, password: 'hunter2' }), { user: cut }],
-    ['Auth/UserGrantRole', api.AuthUserGrantRoleRequest.encode({ user: 'a', role: 'b' }), { user: 'a', role: 'b' }],
+    [
+      'Auth/Authenticate',
+      api.AuthenticateRequest.encode({ name: long, password: 'hunter2' }),
+      { user: cut },
+    ],
+    [
+      'Auth/UserGrantRole',
+      api.AuthUserGrantRoleRequest.encode({ user: 'a', role: 'b' }),
+      { user: 'a', role: 'b' },
+    ],
     [
       'Auth/RoleGrantPermission',
       api.AuthRoleGrantPermissionRequest.encode({ name: 'app', perm }),
       { role: 'app', permission: 'READWRITE', keys: [{ key: 'a', rangeEndBase64: 'AA==' }] },
     ],
-    ['KV/DeleteRange', api.DeleteRangeRequest.encode({ key: '\xff\0' }), { keys: [{ keyBase64: '/wA=' }] }],
+    [
+      'KV/DeleteRange',
+      api.DeleteRangeRequest.encode({ key: '\xff\0' }),
+      { keys: [{ keyBase64: '/wA=' }] },
+    ],
     ['KV/DeleteRange', api.DeleteRangeRequest.encode({ key: long }), { keys: [{ key: cut }] }],
     ['KV/Compact', api.CompactionRequest.encode({ revision: 7 }), { revision: '7' }],
     [
@@ -103,24 +144,37 @@ test('records the names, keys and ids in a request, but no values, passwords or 
     ],
     [
       'KV/Txn',
-      api.TxnRequest.encode({ success: [nested, ...Array.from({ length: 20 }, () => operation('k'))] }),
-      { keys: [{ key: 'nested' }, ...Array.from({ length: 15 }, () => ({ key: 'k' }))], ranges: 21 },
+      api.TxnRequest.encode({
+        success: [nested, ...Array.from({ length: 20 }, () => operation('k'))],
+      }),
+      {
+        keys: [{ key: 'nested' }, ...Array.from({ length: 15 }, () => ({ key: 'k' }))],
+        ranges: 21,
+      },
     ],
     ['KV/Put', Buffer.from([0xff]), {}],
   ] as const) {
     assert.deepEqual((await record(method, request))?.about, about, method);
   }
-  assert.equal(await record('Maintenance/Alarm', Buffer.alloc(0)), undefined, 'listing alarms changes nothing');
+  assert.equal(
+    await record('Maintenance/Alarm', Buffer.alloc(0)),
+    undefined,
+    'listing alarms changes nothing',
+  );
 });
 
 test('records a stream when it ends, and each rejected watch', async () => {
   const { stream, entries } = intercepting({ level: 'changes' });
   for (const isCancelled of [false, true]) {
-    const { listener } = stream('/etcdserverpb.Maintenance/Snapshot', withToken('root'), (opened) => ({
-      onMessage: () => (isCancelled ? undefined : opened.end(null)),
-      onEnd() {},
-      onCancel() {},
-    }));
+    const { listener } = stream(
+      '/etcdserverpb.Maintenance/Snapshot',
+      withToken('root'),
+      (opened) => ({
+        onMessage: () => (isCancelled ? undefined : opened.end(null)),
+        onEnd() {},
+        onCancel() {},
+      }),
+    );
     listener.onMessage(Buffer.alloc(0));
     listener.onCancel();
   }
@@ -136,7 +190,9 @@ test('records a stream when it ends, and each rejected watch', async () => {
   const { listener } = stream('/etcdserverpb.Watch/Watch', withToken('alice'), (_stream, call) => {
     return watched.open(call).listener;
   });
-  for (const key of ['a', 'z']) listener.onMessage(encodeRequest({ create_request: { key: Buffer.from(key) } }));
+  for (const key of ['a', 'z']) {
+    listener.onMessage(encodeRequest({ create_request: { key: Buffer.from(key) } }));
+  }
   watched.member.changeAuth((store) => {
     store.removeUser('alice');
     store.raiseRevision();

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type CallContext, Status, type StreamHandler, type UnaryHandler } from '../../../src/http2/handlers.js';
+import {
+  type CallContext,
+  Status,
+  type StreamHandler,
+  type UnaryHandler,
+} from '../../../src/http2/handlers.js';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
@@ -46,13 +51,29 @@ test('each method is open to those that its access option names', async () => {
     // Expected: no user, a user that does not exist, alice, root.
     [['KV/Range', 'Auth/AuthStatus'], 'ok null', 'ok zoe', 'ok alice', 'ok root'],
     [['KV/Put', 'KV/Txn', 'Lease/LeaseRevoke'], nobody, 'ok zoe', 'ok alice', 'ok root'],
-    [['Lease/LeaseGrant', 'Cluster/MemberList', 'Auth/UserGet'], nobody, denied, 'ok alice', 'ok root'],
-    [['KV/Compact', 'Cluster/MemberAdd', 'Auth/UserAdd', 'Maintenance/Hash'], nobody, denied, denied, 'ok root'],
+    [
+      ['Lease/LeaseGrant', 'Cluster/MemberList', 'Auth/UserGet'],
+      nobody,
+      denied,
+      'ok alice',
+      'ok root',
+    ],
+    [
+      ['KV/Compact', 'Cluster/MemberAdd', 'Auth/UserAdd', 'Maintenance/Hash'],
+      nobody,
+      denied,
+      denied,
+      'ok root',
+    ],
   ] as const) {
     for (const method of methods) {
       const path = `/etcdserverpb.${method}`;
       const contexts = [new TestCall(), withToken('zoe'), withToken('alice'), withToken('root')];
-      assert.deepEqual(await Promise.all(contexts.map((context) => outcome(path, context))), expected, method);
+      assert.deepEqual(
+        await Promise.all(contexts.map((context) => outcome(path, context))),
+        expected,
+        method,
+      );
       assert.equal(await outcome(path, withToken('void')), 'invalid auth token', method);
     }
   }
@@ -71,7 +92,11 @@ test('finds the caller in the token or the certificate, or knows it from the sta
   ] as const) {
     assert.equal(await outcome(PUT, new TestCall(call)), expected);
   }
-  assert.equal(await outcome(TXN, new TestCall(), Buffer.alloc(0)), 'ok null', 'it needs no permission');
+  assert.equal(
+    await outcome(TXN, new TestCall(), Buffer.alloc(0)),
+    'ok null',
+    'it needs no permission',
+  );
   assert.equal(await outcome('/etcdserverpb.Auth/Authenticate', withToken('void')), 'ok null');
   member.authStore.setEnabled(false);
   assert.equal(await outcome('/etcdserverpb.Auth/UserAdd', withToken('void')), 'ok null');
@@ -161,7 +186,9 @@ test('calls that require a leader fail without one, and streams after four elect
   await clock.run(3 * member.electionTimeoutMs);
   assert.deepEqual([before.heard, during.heard], [[], []]);
   await clock.run(member.electionTimeoutMs);
-  for (const { heard, end } of [before, during]) assert.deepEqual([heard, end()], [['cancel'], 'no leader']);
+  for (const { heard, end } of [before, during]) {
+    assert.deepEqual([heard, end()], [['cancel'], 'no leader']);
+  }
   assert.deepEqual([patient.heard, patient.client.ended], [[], undefined]);
   before.listener.onCancel();
   assert.equal(clock.sleepers, 0, 'nothing is checked without streams');
@@ -179,8 +206,19 @@ test('logs slow calls with their sizes, at most one per method in ten seconds', 
   await take(60_000, '/v3lockpb.Lock/Lock');
   assert.deepEqual(lines, []);
   for (let count = 0; count < 30; count++) await take(500);
-  const about = { method: PUT, about: { keys: [{ key: 'k' }] }, from: '127.0.0.1:1', outcome: 'UNAVAILABLE' };
-  const sizes = { durationMs: 500, expectedMs: 300, requestBytes: request.length, responseBytes: 7, reason: 'late' };
+  const about = {
+    method: PUT,
+    about: { keys: [{ key: 'k' }] },
+    from: '127.0.0.1:1',
+    outcome: 'UNAVAILABLE',
+  };
+  const sizes = {
+    durationMs: 500,
+    expectedMs: 300,
+    requestBytes: request.length,
+    responseBytes: 7,
+    reason: 'late',
+  };
   const message = { level: 'warn', message: 'request took too long' };
   assert.deepEqual(lines, [
     { ...message, fields: { ...about, ...sizes } },
@@ -190,7 +228,8 @@ test('logs slow calls with their sizes, at most one per method in ten seconds', 
 
 test('counts calls by the API version of the client, up to a limit', async () => {
   const { outcome, open, interceptors } = calling({ isEnabled: false });
-  const versioned = (version: string) => new TestCall({ metadata: { 'client-api-version': version } });
+  const versioned = (version: string) =>
+    new TestCall({ metadata: { 'client-api-version': version } });
   await outcome(PUT, versioned('3.7'));
   open(WATCH, versioned('3.7'));
   for (let number = 0; number < 200; number++) await outcome(PUT, versioned(String(number)));

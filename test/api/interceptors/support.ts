@@ -12,19 +12,24 @@ import type {
   StreamListener,
   UnaryHandler,
 } from '../../../src/http2/handlers.js';
-import { ManualClock } from '../../manual-clock.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { ManualClock } from '../../manual-clock.js';
 import type { TestCall } from '../auth/support.js';
 import { enableUsers, withToken } from '../auth/support.js';
 import { FakeMember } from '../fake-member.js';
 import { FakeStream } from '../services/watch-support.js';
 
-/** The tokens are the names of their users. Those that begin with `late` are verified one turn later. */
+/**
+ * The tokens are the names of their users. Those that begin with `late` are verified one turn
+ * later.
+ */
 const tokens: TokenScheme = {
   issue: () => assert.fail('no token is issued here'),
   verify: (token, call) => {
     const caller = token === 'void' ? null : { user: token.replace('late ', ''), revision: null };
-    return token.startsWith('late') ? new FairQueue().run(call, () => setImmediate(caller)) : caller;
+    return token.startsWith('late')
+      ? new FairQueue().run(call, () => setImmediate(caller))
+      : caller;
   },
 };
 
@@ -40,7 +45,11 @@ export function intercepting({
   const logger = recordingLogger(lines);
   const clock = new ManualClock();
   const interceptors = new Interceptors({
-    ...{ member, clock, logger, slowRequestMs: 300, tracing: null },
+    member,
+    clock,
+    logger,
+    slowRequestMs: 300,
+    tracing: null,
     authorizer: new Authorizer(member, tokens, true, logger),
     audit: new Audit({ sink: (entry) => entries.push(entry), level }, clock),
   });
@@ -52,12 +61,18 @@ export function intercepting({
     handler: UnaryHandler = (_request, _context, reply) => reply(null),
   ) =>
     new Promise<CallStatus | null>((resolve) => {
-      const { unary } = interceptors.wrap({ unary: new Map([[path, handler]]), streams: new Map() });
+      const { unary } = interceptors.wrap({
+        unary: new Map([[path, handler]]),
+        streams: new Map(),
+      });
       unary.get(path)?.(request, context as TestCall, resolve);
     });
   const stream = (path: string, context: CallContext, handler: StreamHandler) => {
     const client = new FakeStream();
-    const { streams } = interceptors.wrap({ unary: new Map(), streams: new Map([[path, handler]]) });
+    const { streams } = interceptors.wrap({
+      unary: new Map(),
+      streams: new Map([[path, handler]]),
+    });
     return { client, listener: streams.get(path)?.(client, context) as StreamListener };
   };
   return { member, interceptors, entries, lines, clock, call, stream };

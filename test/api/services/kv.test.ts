@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
-import { silentLogger } from '../../../src/lib/logger.js';
 import { DEADLINE_PASSED, Status } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
+import { silentLogger } from '../../../src/lib/logger.js';
 import { MemberError } from '../../../src/member/errors.js';
+import { WireWriter } from '../../../src/rpc/wire.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { TestCall } from '../auth/support.js';
 import { CLUSTER_ID, MEMBER_ID } from '../fake-member.js';
 import { call, dial, failsWith, protoMethods, serve } from '../server.js';
-import { WireWriter } from '../../../src/rpc/wire.js';
 
 const RANGE = '/etcdserverpb.KV/Range';
 const PUT = '/etcdserverpb.KV/Put';
@@ -26,7 +26,12 @@ function encoded(path: string, request: object): Buffer {
   return protoMethods.get(path)?.requestSerialize(request) as Buffer;
 }
 
-const header = { cluster_id: String(CLUSTER_ID), member_id: String(MEMBER_ID), revision: '42', raft_term: '7' };
+const header = {
+  cluster_id: String(CLUSTER_ID),
+  member_id: String(MEMBER_ID),
+  revision: '42',
+  raft_term: '7',
+};
 
 const writes: [string, CommandKind, object][] = [
   [PUT, CommandKind.put, { key: a, value: Buffer.from('1') }],
@@ -42,9 +47,14 @@ for (const [path, kind, request] of writes) {
 
 test('does not execute a request whose deadline has passed', async () => {
   member.asked.length = 0;
-  const [handler] = clientServices(member, silentLogger).tables.flatMap(({ unary }) => unary.get(PUT) ?? []);
+  const [handler] = clientServices(member, silentLogger).tables.flatMap(
+    ({ unary }) => unary.get(PUT) ?? [],
+  );
   const late = new TestCall({ remainingMs: 0 });
-  assert.equal(await new Promise((reply) => handler!(encoded(PUT, { key: a }), late, reply)), DEADLINE_PASSED);
+  assert.equal(
+    await new Promise((reply) => handler!(encoded(PUT, { key: a }), late, reply)),
+    DEADLINE_PASSED,
+  );
   assert.deepEqual(member.asked, []);
 });
 
@@ -65,7 +75,10 @@ test('Range, Txn and Compact pass the unchanged request to the member', async ()
 
 test('a response consists of the header and the unchanged result of the member', async () => {
   const kv = new WireWriter().bytes(1, a).int53(3, 12).bytes(5, Buffer.from('value')).finish();
-  member.kvOutcome = { revision: 2 ** 40, body: new WireWriter().content(2, kv).int53(4, 1).finish() };
+  member.kvOutcome = {
+    revision: 2 ** 40,
+    body: new WireWriter().content(2, kv).int53(4, 1).finish(),
+  };
   assert.deepEqual(await call(client, RANGE, { key: a }), {
     header: { ...header, revision: String(2 ** 40) },
     kvs: [{ key: a, mod_revision: '12', value: Buffer.from('value') }],
@@ -81,13 +94,32 @@ const refused: [string, object, Status, string][] = [
   [PUT, { value: a }, Status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
   [DELETE_RANGE, {}, Status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
   [TXN, { compare: [{}] }, Status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
-  [PUT, { key, value: a, ignore_value: true }, Status.INVALID_ARGUMENT, 'etcdserver: value is provided'],
-  [PUT, { key, lease: '5', ignore_lease: true }, Status.INVALID_ARGUMENT, 'etcdserver: lease is provided'],
+  [
+    PUT,
+    { key, value: a, ignore_value: true },
+    Status.INVALID_ARGUMENT,
+    'etcdserver: value is provided',
+  ],
+  [
+    PUT,
+    { key, lease: '5', ignore_lease: true },
+    Status.INVALID_ARGUMENT,
+    'etcdserver: lease is provided',
+  ],
   [TXN, { success: [{}] }, Status.INVALID_ARGUMENT, 'etcdserver: key not found'],
-  [TXN, { success: [put, put] }, Status.INVALID_ARGUMENT, 'etcdserver: duplicate key given in txn request'],
   [
     TXN,
-    { failure: Array.from({ length: 129 }, (_, n) => ({ request_put: { key: Buffer.from([n + 1]) } })) },
+    { success: [put, put] },
+    Status.INVALID_ARGUMENT,
+    'etcdserver: duplicate key given in txn request',
+  ],
+  [
+    TXN,
+    {
+      failure: Array.from({ length: 129 }, (_, n) => ({
+        request_put: { key: Buffer.from([n + 1]) },
+      })),
+    },
     Status.INVALID_ARGUMENT,
     'etcdserver: too many operations in txn request',
   ],
@@ -101,15 +133,22 @@ for (const [path, request, code, text] of refused) {
 }
 
 test('accepts 128 operations in a transaction', async () => {
-  const success = Array.from({ length: 128 }, (_, n) => ({ request_put: { key: Buffer.from([n + 1]) } }));
+  const success = Array.from({ length: 128 }, (_, n) => ({
+    request_put: { key: Buffer.from([n + 1]) },
+  }));
   assert.deepEqual(await call(client, TXN, { success }), { header });
 });
 
-// Clients decide by these whether to repeat a write. test/compare checks the errors that a request can cause in a healthy cluster.
+// Clients decide by these whether to repeat a write. test/compare checks the errors that a request
+// can cause in a healthy cluster.
 test('failures of the cluster have the status and the text of etcd', async () => {
   for (const [code, status, text] of [
     ['MEMBER_TIMEOUT', Status.UNAVAILABLE, 'request timed out'],
-    ['MEMBER_TIMEOUT_LEADER_FAILURE', Status.UNAVAILABLE, 'request timed out, possibly due to previous leader failure'],
+    [
+      'MEMBER_TIMEOUT_LEADER_FAILURE',
+      Status.UNAVAILABLE,
+      'request timed out, possibly due to previous leader failure',
+    ],
     ['MEMBER_LEADER_CHANGED', Status.UNAVAILABLE, 'leader changed'],
     ['MEMBER_NO_LEADER', Status.UNAVAILABLE, 'no leader'],
     ['MEMBER_STOPPED', Status.UNAVAILABLE, 'server stopped'],

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
-import { setImmediate as turn } from 'node:timers/promises';
 import { test } from 'node:test';
-import { Status } from '../../../src/http2/handlers.js';
+import { setImmediate as turn } from 'node:timers/promises';
 import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { keepAliveStream, MAX_WAITING_RESPONSES } from '../../../src/api/services/lease.js';
+import { Status } from '../../../src/http2/handlers.js';
 import { KvError } from '../../../src/kv/errors.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { type Done, type LeaseRenewed, promised } from '../../../src/member/api.js';
 import { MemberError } from '../../../src/member/errors.js';
-import { CLUSTER_ID, FakeMember, MEMBER_ID } from '../fake-member.js';
-import { call, dial, failsWith, protoMethods, serve } from '../server.js';
 import { LeaseRevokeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { TestCall } from '../auth/support.js';
+import { CLUSTER_ID, FakeMember, MEMBER_ID } from '../fake-member.js';
+import { call, dial, failsWith, protoMethods, serve } from '../server.js';
 import { FakeStream } from './watch-support.js';
 
 const GRANT = '/etcdserverpb.Lease/LeaseGrant';
@@ -43,7 +43,9 @@ test('LeaseGrant keeps all 64 bits of an id and returns the granted TTL', async 
 });
 
 test('LeaseRevoke returns the revision after the deletions', async () => {
-  assert.deepEqual(await call(client, REVOKE, { ID: '-7' }), { header: { ...ids, revision: '42' } });
+  assert.deepEqual(await call(client, REVOKE, { ID: '-7' }), {
+    header: { ...ids, revision: '42' },
+  });
   assert.equal(member.asked.at(-1)?.method, 'revoke -7');
 });
 
@@ -81,7 +83,13 @@ function scriptedStream() {
   const stream = new FakeStream();
   const fake = new FakeMember();
   fake.leaseKeepAlive = () => promised((done) => void renewals.push(done));
-  const listener = keepAliveStream(fake, new ResponseEncoder(fake), silentLogger, stream, new TestCall());
+  const listener = keepAliveStream(
+    fake,
+    new ResponseEncoder(fake),
+    silentLogger,
+    stream,
+    new TestCall(),
+  );
   return { stream, renewals, listener };
 }
 
@@ -115,7 +123,10 @@ test('sends nothing to a slow client until it reads, and ends the stream when to
   stream.drain(false);
   assert.deepEqual([stream.sent.length, stream.ended], [2, undefined]);
   for (let count = 0; count < 3; count++) listener.onMessage(LeaseRevokeRequest.encode({ ID: 1n }));
-  assert.deepEqual(stream.ended, { code: Status.UNKNOWN, message: 'etcdserver: too many requests' });
+  assert.deepEqual(stream.ended, {
+    code: Status.UNKNOWN,
+    message: 'etcdserver: too many requests',
+  });
 });
 
 test('sends nothing after the client has cancelled', async () => {

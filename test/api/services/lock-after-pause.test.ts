@@ -7,7 +7,7 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import type { AppendEntriesArgs, AppendEntriesReply } from '../../../src/raft/messages.js';
 import { DeleteRangeRequest, KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
-import { LONG_MS, memberHome, peers, agreeingPeers } from '../../member/support.js';
+import { agreeingPeers, LONG_MS, memberHome, peers } from '../../member/support.js';
 import { until } from '../../until.js';
 
 test('a leader that was paused does not hand over a lock before a majority confirms that it still leads', async (t) => {
@@ -33,7 +33,10 @@ test('a leader that was paused does not hand over a lock before a majority confi
   t.after(() => channel.close());
   const lock = async (lease: bigint) => {
     const request = LockService.Lock.request.encode({ name: 'lock', lease });
-    const response = await channel.unary({ path: LockService.Lock.path, timeoutMs: Infinity }, request);
+    const response = await channel.unary(
+      { path: LockService.Lock.path, timeoutMs: Infinity },
+      request,
+    );
     return LockService.Lock.response.decode(response).key;
   };
   const key = keyOf(await lock(1n));
@@ -46,9 +49,12 @@ test('a leader that was paused does not hand over a lock before a majority confi
 
   const arrived: (() => void)[] = (late = []);
   const request = DeleteRangeRequest.encode({ key });
-  channel.unary({ path: KVService.DeleteRange.path, timeoutMs: Infinity }, request).catch(() => undefined);
+  channel
+    .unary({ path: KVService.DeleteRange.path, timeoutMs: Infinity }, request)
+    .catch(() => undefined);
   await until('the deletion is sent', () => hasSentEntries);
-  clock.jump(LONG_MS); // meanwhile the others may have elected a leader, and the second lease has expired
+  // Meanwhile the others may have elected a leader, and the second lease has expired.
+  clock.jump(LONG_MS);
   for (const arrive of arrived.splice(0)) arrive();
   await until('it has stepped down', () => member.status().role !== 'leader');
   await member.stop();

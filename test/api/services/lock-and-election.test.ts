@@ -23,16 +23,29 @@ const unknown = (message: string) => ({ status: Status.UNKNOWN, message });
 /** A real member with the leases 1, 2 and 3. The first one holds the lock, or leads. */
 async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
-  const services = new LocalServices(clientServices(member, silentLogger).tables, 1024, silentLogger);
+  const services = new LocalServices(
+    clientServices(member, silentLogger).tables,
+    1024,
+    silentLogger,
+  );
   const channel = new LocalChannel({ endpoint: 'here', clock, services: () => services });
-  const call = async <In, Out>({ path, request, response }: Method<In, Out>, fields: Input<In>, signal?: AbortSignal) =>
-    response.decode(await channel.unary({ path, timeoutMs: Infinity, signal }, request.encode(fields)));
+  const call = async <In, Out>(
+    { path, request, response }: Method<In, Out>,
+    fields: Input<In>,
+    signal?: AbortSignal,
+  ) =>
+    response.decode(
+      await channel.unary({ path, timeoutMs: Infinity, signal }, request.encode(fields)),
+    );
   const lock = async (lease: bigint, signal?: AbortSignal) =>
     String((await call(LockService.Lock, { name, lease }, signal)).key);
   const unlock = (key: string) => call(LockService.Unlock, { key });
   const queue = async () =>
-    (await call(KVService.Range, { key: 'q/', rangeEnd: 'q0' })).kvs.map(({ key }) => String(key)).join(' ');
-  const queued = (keys: string) => until(`the queue is ${keys}`, async () => (await queue()) === keys);
+    (await call(KVService.Range, { key: 'q/', rangeEnd: 'q0' })).kvs
+      .map(({ key }) => String(key))
+      .join(' ');
+  const queued = (keys: string) =>
+    until(`the queue is ${keys}`, async () => (await queue()) === keys);
   for (const id of [1n, 2n, 3n]) await member.leaseGrant(3600, id);
   assert.equal(await lock(1n), 'q/1');
   return { member, channel, call, lock, unlock, queue, queued };
@@ -96,7 +109,10 @@ for (const when of ['before', 'after']) {
 test('a call whose lease was revoked does not get the lock', async (t) => {
   const { member, call, lock, unlock, queued } = await start(t);
   const lost = assert.rejects(lock(2n), unknown('mutex: session is expired'));
-  const unseated = assert.rejects(call(Campaign, { name, lease: 3n }), unknown('election: not leader'));
+  const unseated = assert.rejects(
+    call(Campaign, { name, lease: 3n }),
+    unknown('election: not leader'),
+  );
   await queued('q/1 q/2 q/3');
   for (const id of [2n, 3n]) await member.leaseRevoke(id);
   await Promise.all([unlock('q/1'), lost, unseated]);
@@ -120,7 +136,8 @@ test('the oldest candidate leads, proclaims values and resigns, and Observe repo
     heard.push(`${header?.revision} ${String(kv?.key)} ${String(kv?.value)}`);
   };
   const observed = (line: string) => until(`"${line}" is observed`, () => heard.at(-1) === line);
-  const campaign = (lease: bigint, value: string) => call(Campaign, { name, lease, value: Buffer.from(value) });
+  const campaign = (lease: bigint, value: string) =>
+    call(Campaign, { name, lease, value: Buffer.from(value) });
   const { leader } = await campaign(1n, 'one');
   assert.deepEqual(leader, { name, key: 'q/1', rev: 2, lease: 1n });
   channel
@@ -155,7 +172,11 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
   };
   const context = { caller: { user: 'alice', revision: member.authStore.revision } } as CallContext;
   const listeners = member.authListeners;
-  const waits = new RecipeStore(parts, context, new AbortController().signal).untilEvent({ key: 'a' }, 1, () => false);
+  const waits = new RecipeStore(parts, context, new AbortController().signal).untilEvent(
+    { key: 'a' },
+    1,
+    () => false,
+  );
   const outcome = waits.catch((error: unknown) => error);
   // A change that does not affect the permission has no effect.
   member.changeAuth((users) => users.raiseRevision());

@@ -35,7 +35,9 @@ const keyOf = (n: number): string => `k${String(n).padStart(5, '0')}`;
 
 /** The order of the values is not that of the keys. */
 async function fill(member: Member): Promise<void> {
-  for (let n = 0; n < KEYS; n++) await put(member, keyOf(n), Buffer.alloc(VALUE_BYTES, String(KEYS - n)));
+  for (let n = 0; n < KEYS; n++) {
+    await put(member, keyOf(n), Buffer.alloc(VALUE_BYTES, String(KEYS - n)));
+  }
 }
 
 interface Streamed {
@@ -49,7 +51,9 @@ function stream(
   request: Parameters<typeof RangeRequest.encode>[0],
   onPart: (parts: number, listener: StreamListener) => Promise<void> | void = () => undefined,
 ): Promise<Streamed> {
-  const handler = services.map(({ streams }) => streams.get(KVService.RangeStream.path)).find(Boolean);
+  const handler = services
+    .map(({ streams }) => streams.get(KVService.RangeStream.path))
+    .find(Boolean);
   assert.ok(handler);
   return new Promise((resolve) => {
     const parts: RangeResponse[] = [];
@@ -57,7 +61,9 @@ function stream(
     const listener = handler(
       {
         send(message) {
-          parts.push(RangeStreamResponse.decode(Buffer.from(message)).rangeResponse as RangeResponse);
+          parts.push(
+            RangeStreamResponse.decode(Buffer.from(message)).rangeResponse as RangeResponse,
+          );
           void Promise.resolve(onPart(parts.length, listener)).then(() => setImmediate(onDrain));
           return false;
         },
@@ -72,14 +78,20 @@ function stream(
 }
 
 async function range(member: Member, request: Partial<RangeRequest>): Promise<RangeResponse> {
-  const result = await promised<{ body: Uint8Array }>((done) => member.range(rangeOf(request), {}, done));
+  const result = await promised<{ body: Uint8Array }>((done) =>
+    member.range(rangeOf(request), {}, done),
+  );
   return RangeResponse.decode(Buffer.from(result.body));
 }
 
 test('the parts add up to the response of Range, and only the last one has header, more and count', async (t) => {
   const { member, services } = await start(t);
   await fill(member);
-  await write(member, CommandKind.deleteRange, DeleteRangeRequest.encode({ key: keyOf(10), rangeEnd: keyOf(20) }));
+  await write(
+    member,
+    CommandKind.deleteRange,
+    DeleteRangeRequest.encode({ key: keyOf(10), rangeEnd: keyOf(20) }),
+  );
   const requests = [
     ALL,
     { ...ALL, limit: 40 },
@@ -107,13 +119,15 @@ test('the parts add up to the response of Range, and only the last one has heade
     const last = parts.at(-1) as RangeResponse;
     assert.equal(last.header?.revision, member.revision, name);
     assert.deepEqual([last.more, last.count], [expected.more, expected.count], name);
-    for (const { header, more, count } of parts.slice(0, -1))
+    for (const { header, more, count } of parts.slice(0, -1)) {
       assert.deepEqual([header, more, count], [undefined, false, 0]);
+    }
   }
   const { parts } = await stream(services, ALL);
   assert.ok(parts.length > 4, `${parts.length} parts`);
-  for (const { kvs } of parts)
+  for (const { kvs } of parts) {
     assert.ok(kvs.reduce((sum, { value }) => sum + value.length, 0) <= 1024 * 1024 + VALUE_BYTES);
+  }
 });
 
 test('all parts have the revision of the first one, whatever is written meanwhile', async (t) => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import type { CallContext } from '../../../src/http2/handlers.js';
 import { snapshotHandler } from '../../../src/api/services/maintenance.js';
+import type { CallContext } from '../../../src/http2/handlers.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { SnapshotResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import { withHash } from '../../../src/storage/backup-files.js';
@@ -13,7 +13,11 @@ import { FakeStream } from './watch-support.js';
 
 const blobOf = (message: Buffer): Buffer => SnapshotResponse.decode(message).blob;
 
-function ask(member: FakeMember, handler = snapshotHandler(member, silentLogger), stream = new FakeStream()) {
+function ask(
+  member: FakeMember,
+  handler = snapshotHandler(member, silentLogger),
+  stream = new FakeStream(),
+) {
   const listener = handler(stream, {} as CallContext);
   listener.onMessage(Buffer.alloc(0));
   return { stream, listener };

@@ -43,7 +43,9 @@ function openRaw(session: ClientHttp2Session) {
   return {
     stream,
     create: (request: object) => {
-      stream.write(framed(encodeRequest({ create_request: { key: Buffer.from('a'), ...request } })));
+      stream.write(
+        framed(encodeRequest({ create_request: { key: Buffer.from('a'), ...request } })),
+      );
     },
     responses,
   };
@@ -53,55 +55,67 @@ function decodeResponse(bytes: Buffer): Response {
   return protoMethods.get(WATCH)?.responseDeserialize(bytes) as Response;
 }
 
-test('limits the memory for a client that does not read, and sends all events when it does', TIMEOUT, async (t) => {
-  const { member, dialRaw } = await served(t);
-  const { stream, create, responses } = openRaw(dialRaw());
-  stream.pause();
-  for (let i = 0; i < 10; i++) create({});
-  stream.end(); // the watches continue on a half-closed stream
-  await until('ten watches are open', () => member.watches.size === 10);
-  const values = 200;
-  for (let i = 0; i < values; i++) await put(member, 'a', Buffer.alloc(20_000));
-  // Ten watches with events of 4 MB each exceed the limit of the stream.
-  assert.equal(member.watches.slowCount, 10);
-  stream.resume();
-  const told = () => responses.reduce((sum, { events = [] }) => sum + events.length, 0);
-  await until(
-    'all events have arrived',
-    () => member.watches.slowCount === 0 && !member.watches.hasWork && told() >= 10 * values,
-  );
-  for (let id = 0; id < 10; id++) {
-    const own = responses.filter(({ watch_id = '0' }) => watch_id === String(id)).flatMap(({ events = [] }) => events);
-    assert.deepEqual(
-      own.map(({ kv }) => Number(kv.mod_revision)),
-      Array.from({ length: values }, (_, i) => i + 2),
+test(
+  'limits the memory for a client that does not read, and sends all events when it does',
+  TIMEOUT,
+  async (t) => {
+    const { member, dialRaw } = await served(t);
+    const { stream, create, responses } = openRaw(dialRaw());
+    stream.pause();
+    for (let i = 0; i < 10; i++) create({});
+    stream.end(); // the watches continue on a half-closed stream
+    await until('ten watches are open', () => member.watches.size === 10);
+    const values = 200;
+    for (let i = 0; i < values; i++) await put(member, 'a', Buffer.alloc(20_000));
+    // Ten watches with events of 4 MB each exceed the limit of the stream.
+    assert.equal(member.watches.slowCount, 10);
+    stream.resume();
+    const told = () => responses.reduce((sum, { events = [] }) => sum + events.length, 0);
+    await until(
+      'all events have arrived',
+      () => member.watches.slowCount === 0 && !member.watches.hasWork && told() >= 10 * values,
     );
-  }
-});
-
-test('ten thousand cancelled or disconnected streams leave no watches, handles or memory', TIMEOUT, async (t) => {
-  const { member, dialRaw } = await served(t);
-  const cycle = async () => {
-    const session = dialRaw();
-    for (let round = 0; round < 10; round++) {
-      const streams = Array.from({ length: 100 }, () => openRaw(session));
-      for (const { create } of streams) create({ progress_notify: true });
-      // Node.js 24 gives up a connection on which many frames arrive for cancelled streams.
-      await until('all watches are confirmed', () => streams.every(({ responses }) => responses.length > 0));
-      assert.equal(member.watches.size, 100);
-      if (round < 9) for (const { stream } of streams) stream.close(constants.NGHTTP2_CANCEL);
-      else session.destroy();
-      await until('no watch is left', () => member.watches.size === 0);
+    for (let id = 0; id < 10; id++) {
+      const own = responses
+        .filter(({ watch_id = '0' }) => watch_id === String(id))
+        .flatMap(({ events = [] }) => events);
+      assert.deepEqual(
+        own.map(({ kv }) => Number(kv.mod_revision)),
+        Array.from({ length: values }, (_, i) => i + 2),
+      );
     }
-  };
-  await cycle();
-  await cycle();
-  const before = { handles: handleCount(), heapBytes: heapBytes() };
-  for (let i = 0; i < 10; i++) await cycle();
-  await until('no handle is left', () => handleCount() <= before.handles);
-  const grownBytes = heapBytes() - before.heapBytes;
-  assert.ok(grownBytes < 10_000 * 500, `heap grew by ${grownBytes} bytes`);
-});
+  },
+);
+
+test(
+  'ten thousand cancelled or disconnected streams leave no watches, handles or memory',
+  TIMEOUT,
+  async (t) => {
+    const { member, dialRaw } = await served(t);
+    const cycle = async () => {
+      const session = dialRaw();
+      for (let round = 0; round < 10; round++) {
+        const streams = Array.from({ length: 100 }, () => openRaw(session));
+        for (const { create } of streams) create({ progress_notify: true });
+        // Node.js 24 gives up a connection on which many frames arrive for cancelled streams.
+        await until('all watches are confirmed', () =>
+          streams.every(({ responses }) => responses.length > 0),
+        );
+        assert.equal(member.watches.size, 100);
+        if (round < 9) for (const { stream } of streams) stream.close(constants.NGHTTP2_CANCEL);
+        else session.destroy();
+        await until('no watch is left', () => member.watches.size === 0);
+      }
+    };
+    await cycle();
+    await cycle();
+    const before = { handles: handleCount(), heapBytes: heapBytes() };
+    for (let i = 0; i < 10; i++) await cycle();
+    await until('no handle is left', () => handleCount() <= before.handles);
+    const grownBytes = heapBytes() - before.heapBytes;
+    assert.ok(grownBytes < 10_000 * 500, `heap grew by ${grownBytes} bytes`);
+  },
+);
 
 function handleCount(): number {
   return process.getActiveResourcesInfo().length;

@@ -4,7 +4,8 @@ import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import { enableUsers, TestCall } from '../auth/support.js';
 import { watchedMember } from './watch-support.js';
 
-const by = (user: string, revision: number | null = null) => new TestCall({ caller: { user, revision } });
+const by = (user: string, revision: number | null = null) =>
+  new TestCall({ caller: { user, revision } });
 const range = (key: string, end = '') => ({ key: Buffer.from(key), range_end: Buffer.from(end) });
 const DENIED = 'rpc error: code = PermissionDenied desc = etcdserver: permission denied';
 const EMPTY = 'rpc error: code = InvalidArgument desc = etcdserver: user name is empty';
@@ -27,7 +28,11 @@ test('rejects a watch on a range that the user may not read completely', async (
     ['', '\0'],
     ['Z', 'b'],
   ] as const) {
-    assert.deepEqual(alice.create(range(key, end)), [`-1 created canceled (${DENIED}) @1`], `${key} ${end}`);
+    assert.deepEqual(
+      alice.create(range(key, end)),
+      [`-1 created canceled (${DENIED}) @1`],
+      `${key} ${end}`,
+    );
   }
   assert.deepEqual(open(by('bob')).create(range('a')), [`-1 created canceled (${DENIED}) @1`]);
   assert.deepEqual(open(by('root')).create(range('', '\0')), ['0 created @1']);

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';
-import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch.js';
 import { FRAGMENT_BYTES, PROGRESS_MS, watchedMember } from './watch-support.js';
 
 const upTo = (end: string) => ({ range_end: Buffer.from(end) });
@@ -71,7 +71,14 @@ test('applies filters and adds previous values for prev_kv', async () => {
   member.put('a', '1');
   member.put('a', '2');
   member.remove('a');
-  assert.deepEqual(stream.lines(), ['1 @2 2+a', '3 @2 2+a', '1 @3 3+a<1', '3 @3 3+a<1', '0 @4 4-a', '3 @4 4-a<2']);
+  assert.deepEqual(stream.lines(), [
+    '1 @2 2+a',
+    '3 @2 2+a',
+    '1 @3 3+a<1',
+    '3 @3 3+a<1',
+    '0 @4 4-a',
+    '3 @4 4-a<2',
+  ]);
 });
 
 test('cancels a watch on compacted revisions after its creation, and keeps its id in use', async () => {
@@ -99,7 +106,11 @@ test('splits large responses only for watches with the option fragment', async (
   const [whole, ...pieces] = stream.responses().reverse();
   assert.ok(
     whole &&
-      sizes.slice(0, -1).every((size, place) => size < FRAGMENT_BYTES || pieces.at(-1 - place)?.events?.length === 1),
+      sizes
+        .slice(0, -1)
+        .every(
+          (size, place) => size < FRAGMENT_BYTES || pieces.at(-1 - place)?.events?.length === 1,
+        ),
   );
   pieces.reverse();
   assert.ok(pieces.length > 4);
@@ -266,11 +277,12 @@ test('streams with equal watches share the encoded responses', async () => {
   member.put('a', '2');
   const [first, ...others] = streams.map(({ stream }) => stream.sent);
   assert.equal(first?.length, 2);
-  for (const sent of others)
+  for (const sent of others) {
     assert.equal(
       sent.find((bytes) => bytes === first[1]),
       first[1],
     );
+  }
   assert.deepEqual(streams[9]?.stream.lines(), ['0 @2 2+a', '1 @2 2+a', '0 @3 3+a', '1 @3 3+a<1']);
 });
 
@@ -300,10 +312,15 @@ test('sends the fragments of a large revision as the client reads, with nothing 
   member.catchUp();
   responses.push(...stream.responses());
   for (const [place, { fragment, watch_id }] of responses.entries()) {
-    if (fragment)
-      assert.deepEqual([responses[place + 1]?.watch_id, responses[place + 1]?.created], [watch_id, undefined]);
+    if (fragment) {
+      assert.deepEqual(
+        [responses[place + 1]?.watch_id, responses[place + 1]?.created],
+        [watch_id, undefined],
+      );
+    }
   }
-  const eventsOf = (id?: string) => responses.flatMap(({ watch_id, events = [] }) => (watch_id === id ? events : []));
+  const eventsOf = (id?: string) =>
+    responses.flatMap(({ watch_id, events = [] }) => (watch_id === id ? events : []));
   assert.deepEqual(
     [undefined, '1', '2'].map((id) => eventsOf(id).length),
     [MANY_KEYS, MANY_KEYS, 1],
@@ -361,7 +378,10 @@ test('builds a whole response when the account has room for it', async () => {
   gone.listener.onCancel();
   first.stream.roomBytes = Infinity;
   first.stream.drain();
-  await until('both are served', () => first.stream.sent.length === 1 && last.stream.sent.length === 1);
+  await until(
+    'both are served',
+    () => first.stream.sent.length === 1 && last.stream.sent.length === 1,
+  );
 });
 
 test('events wait until the account has room for them', async () => {
@@ -381,5 +401,8 @@ test('cancels a watch without fragment if a revision is too large for one respon
   create({ ...ALL_KEYS, prev_kv: true });
   member.remove('k', 'l');
   member.catchUp();
-  assert.match(stream.lines().join(), /^0 canceled .*revision 15 .*watch with the option fragment\) @15$/);
+  assert.match(
+    stream.lines().join(),
+    /^0 canceled .*revision 15 .*watch with the option fragment\) @15$/,
+  );
 });

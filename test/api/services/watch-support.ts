@@ -1,18 +1,22 @@
-import { ManualClock } from '../../manual-clock.js';
 import assert from 'node:assert/strict';
+import { ResponseEncoder } from '../../../src/api/services/handler.js';
+import { WatchStream } from '../../../src/api/services/watch.js';
 import { EventResponses } from '../../../src/api/services/watch-responses.js';
 import { WholeResponses } from '../../../src/api/services/whole-responses.js';
-import { WatchStream } from '../../../src/api/services/watch.js';
 import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/handlers.js';
-import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { WatchHub } from '../../../src/member/watches/hub.js';
+import {
+  CompactionRequest,
+  DeleteRangeRequest,
+  PutRequest,
+} from '../../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from '../../kv/support.js';
+import { ManualClock } from '../../manual-clock.js';
+import { TestCall } from '../auth/support.js';
 import { FakeMember } from '../fake-member.js';
 import { protoMethods } from '../server.js';
-import { CompactionRequest, DeleteRangeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
-import { TestCall } from '../auth/support.js';
 
 const method = protoMethods.get('/etcdserverpb.Watch/Watch');
 assert.ok(method);
@@ -38,7 +42,9 @@ export interface Response {
 export function lineOf(response: Response): string {
   const { watch_id, header, events = [], compact_revision, cancel_reason } = response;
   const words = [watch_id ?? '0'];
-  for (const flag of ['created', 'canceled', 'fragment'] as const) if (response[flag]) words.push(flag);
+  for (const flag of ['created', 'canceled', 'fragment'] as const) {
+    if (response[flag]) words.push(flag);
+  }
   if (compact_revision) words.push(`compacted ${compact_revision}`);
   if (cancel_reason) words.push(`(${cancel_reason})`);
   words.push(`@${header.revision ?? 0}`);
@@ -137,7 +143,15 @@ export async function watchedMember() {
   const whole = new WholeResponses(clock);
   const open = (call: CallContext = new TestCall()) => {
     const stream = new FakeStream();
-    const context = { member, encoder, responses, whole, logger: silentLogger, clock, progressIntervalMs: PROGRESS_MS };
+    const context = {
+      member,
+      encoder,
+      responses,
+      whole,
+      logger: silentLogger,
+      clock,
+      progressIntervalMs: PROGRESS_MS,
+    };
     const listener = new WatchStream(stream, call, context);
     const ask = (request: object) => listener.onMessage(encodeRequest(request));
     return {

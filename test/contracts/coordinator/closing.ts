@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Coordinator } from '../../../src/coordination/types.js';
-import type { Behaves } from '../coordinator.contract.js';
 import { until } from '../../until.js';
+import type { Behaves } from '../coordinator.contract.js';
 import { Collected, keysUnder } from './support.js';
 
 async function isClosed(call: Promise<unknown>): Promise<void> {
@@ -39,46 +39,52 @@ export function closingContract(behaves: Behaves): void {
     await everythingIsClosed(coordinator);
   });
 
-  behaves('close() releases locks and leases, and ends waiting calls', async ({ join, raw, name }) => {
-    const holder = await join();
-    await holder.barrier(`${name}-barrier`).hold();
-    await using kept = await holder.lock(`${name}/kept`);
-    assert.equal(kept.signal.aborted, false);
+  behaves(
+    'close() releases locks and leases, and ends waiting calls',
+    async ({ join, raw, name }) => {
+      const holder = await join();
+      await holder.barrier(`${name}-barrier`).hold();
+      await using kept = await holder.lock(`${name}/kept`);
+      assert.equal(kept.signal.aborted, false);
 
-    const coordinator = (await join()).namespace(`${name}/`);
-    const whole = await join();
-    const lock = await whole.lock(`${name}/lock`);
-    const lease = await whole.lease(60_000);
-    await whole.put(`${name}/leased`, 'x', { lease });
-    const registration = await whole.register(`${name}/registered`, 'x', { ttlMs: 60_000 });
-    const map = await whole.mirror(name);
-    const watch = new Collected(whole.watch(name));
-    const leader = new Collected(whole.leader(`${name}/office`));
-    await Promise.all([watch.at(0), leader.at(0)]);
-    let termReason: unknown;
-    const leading = whole.lead(`${name}/office`, async ({ signal }) => {
-      await new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
-      termReason = signal.reason;
-    });
-    await until('it leads', () => leader.items.length === 2);
-    const waiting = [
-      whole.lock(`${name}/kept`),
-      whole.lead(`${name}/office`, () => Promise.resolve()),
-      whole.queue(`${name}/queue`).take(),
-      whole.barrier(`${name}-barrier`).wait(),
-      leading,
-    ].map(isClosed);
-    await until('all have come', async () => (await keysUnder(raw, `${name}/office/`)).length === 2);
+      const coordinator = (await join()).namespace(`${name}/`);
+      const whole = await join();
+      const lock = await whole.lock(`${name}/lock`);
+      const lease = await whole.lease(60_000);
+      await whole.put(`${name}/leased`, 'x', { lease });
+      const registration = await whole.register(`${name}/registered`, 'x', { ttlMs: 60_000 });
+      const map = await whole.mirror(name);
+      const watch = new Collected(whole.watch(name));
+      const leader = new Collected(whole.leader(`${name}/office`));
+      await Promise.all([watch.at(0), leader.at(0)]);
+      let termReason: unknown;
+      const leading = whole.lead(`${name}/office`, async ({ signal }) => {
+        await new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
+        termReason = signal.reason;
+      });
+      await until('it leads', () => leader.items.length === 2);
+      const waiting = [
+        whole.lock(`${name}/kept`),
+        whole.lead(`${name}/office`, () => Promise.resolve()),
+        whole.queue(`${name}/queue`).take(),
+        whole.barrier(`${name}-barrier`).wait(),
+        leading,
+      ].map(isClosed);
+      await until(
+        'all have come',
+        async () => (await keysUnder(raw, `${name}/office/`)).length === 2,
+      );
 
-    await whole.close();
-    await Promise.all(waiting);
-    assert.equal(await watch.ended, null);
-    assert.equal(await leader.ended, null);
-    for (const { signal } of [lock, lease, registration, map]) assert.equal(signal.aborted, true);
-    assert.equal((termReason as { code: string }).code, 'COORDINATION_CLOSED');
-    const left = await keysUnder(raw, `${name}/`);
-    assert.deepEqual(left, [kept.key.slice(name.length + 1)]);
-    await everythingIsClosed(whole);
-    assert.equal(await coordinator.get('other'), undefined);
-  });
+      await whole.close();
+      await Promise.all(waiting);
+      assert.equal(await watch.ended, null);
+      assert.equal(await leader.ended, null);
+      for (const { signal } of [lock, lease, registration, map]) assert.equal(signal.aborted, true);
+      assert.equal((termReason as { code: string }).code, 'COORDINATION_CLOSED');
+      const left = await keysUnder(raw, `${name}/`);
+      assert.deepEqual(left, [kept.key.slice(name.length + 1)]);
+      await everythingIsClosed(whole);
+      assert.equal(await coordinator.get('other'), undefined);
+    },
+  );
 }

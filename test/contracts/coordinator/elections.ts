@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LeaderTerm } from '../../../src/coordination/types.js';
-import type { Behaves } from '../coordinator.contract.js';
 import { until } from '../../until.js';
+import type { Behaves } from '../coordinator.contract.js';
 import { Collected, later } from './support.js';
 
 /** Elections: at most one leader at a time, and its observers. */

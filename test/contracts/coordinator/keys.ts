@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import type { Entry } from '../../../src/coordination/types.js';
-import type { Behaves } from '../coordinator.contract.js';
 import { LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
+import type { Behaves } from '../coordinator.contract.js';
 import { keysUnder } from './support.js';
 
 async function all<T>(entries: AsyncIterable<Entry<T>>): Promise<Entry<T>[]> {
@@ -35,12 +35,20 @@ export function keyContract(behaves: Behaves): void {
     const coordinator = await join({ encoding: 'json' });
     await coordinator.put(name, { list: [1, null, 'ü'] });
     assert.deepEqual((await coordinator.get(name))?.value, { list: [1, null, 'ü'] });
-    assert.equal((await coordinator.get(name, { encoding: 'utf8' }))?.value, '{"list":[1,null,"ü"]}');
+    assert.equal(
+      (await coordinator.get(name, { encoding: 'utf8' }))?.value,
+      '{"list":[1,null,"ü"]}',
+    );
     await coordinator.put(name, Uint8Array.of(0, 255), { encoding: 'bytes' });
-    assert.deepEqual((await coordinator.get(name, { encoding: 'bytes' }))?.value, Buffer.of(0, 255));
+    assert.deepEqual(
+      (await coordinator.get(name, { encoding: 'bytes' }))?.value,
+      Buffer.of(0, 255),
+    );
     await assert.rejects(coordinator.get(name), { code: 'COORDINATION_BAD_VALUE' });
     await assert.rejects(coordinator.put(name, undefined), { code: 'COORDINATION_BAD_VALUE' });
-    await assert.rejects(coordinator.put(name, 5, { encoding: 'utf8' }), { code: 'COORDINATION_BAD_VALUE' });
+    await assert.rejects(coordinator.put(name, 5, { encoding: 'utf8' }), {
+      code: 'COORDINATION_BAD_VALUE',
+    });
   });
 
   behaves('a conditional put is applied only if its condition is true', async ({ join, name }) => {
@@ -51,7 +59,9 @@ export function keyContract(behaves: Behaves): void {
       maybeApplied: false,
     });
     await coordinator.put(name, 'second', { ifRevision: revision });
-    await assert.rejects(coordinator.put(name, 'third', { ifRevision: revision }), { code: 'COORDINATION_CONFLICT' });
+    await assert.rejects(coordinator.put(name, 'third', { ifRevision: revision }), {
+      code: 'COORDINATION_CONFLICT',
+    });
     assert.equal((await coordinator.get(name))?.value, 'second');
   });
 
@@ -65,7 +75,8 @@ export function keyContract(behaves: Behaves): void {
   behaves('a put that conflicts leaves no lease behind', async ({ join, raw, name }) => {
     const coordinator = await join();
     await coordinator.put(name, 'there');
-    const leases = async () => (await raw.call(LeaseService.LeaseLeases, {})).leases.map(({ ID }) => ID);
+    const leases = async () =>
+      (await raw.call(LeaseService.LeaseLeases, {})).leases.map(({ ID }) => ID);
     const before = new Set(await leases());
     const put = coordinator.put(name, 'not', { ttlMs: 600_000, ifAbsent: true });
     await assert.rejects(put, { code: 'COORDINATION_CONFLICT' });
@@ -103,7 +114,9 @@ export function keyContract(behaves: Behaves): void {
     const add = (old: number | undefined): number => (old ?? 0) + 1;
     await Promise.all(
       parties.map(async (party) => {
-        for (let step = 0; step < 4; step++) await party.update<number>(name, add, { timeoutMs: 30_000 });
+        for (let step = 0; step < 4; step++) {
+          await party.update<number>(name, add, { timeoutMs: 30_000 });
+        }
       }),
     );
     const entry = await parties[0]?.get<number>(name);
@@ -135,7 +148,11 @@ export function keyContract(behaves: Behaves): void {
     const first = await txn.commit();
     assert.equal(first.succeeded, true);
     assert.deepEqual(
-      first.results[1]?.entries.map(({ key, value, revision }) => [key, value, revision <= first.revision]),
+      first.results[1]?.entries.map(({ key, value, revision }) => [
+        key,
+        value,
+        revision <= first.revision,
+      ]),
       [
         ['a', '1', true],
         ['b', '2', true],
@@ -179,7 +196,10 @@ export function keyContract(behaves: Behaves): void {
     assert.match(status.clusterId, /^[0-9a-f]{16}$/);
     assert.ok(status.members.some(({ id }) => id === status.leader));
     assert.ok(status.term >= 1);
-    await until('every member has heard of it', async () => (await coordinator.status()).revision >= revision);
+    await until(
+      'every member has heard of it',
+      async () => (await coordinator.status()).revision >= revision,
+    );
   });
 
   behaves('an aborted call rejects with the reason of its signal', async ({ join, name }) => {

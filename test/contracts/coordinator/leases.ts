@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { Behaves } from '../coordinator.contract.js';
 import { until } from '../../until.js';
+import type { Behaves } from '../coordinator.contract.js';
 
 /** Registrations. */
 export function leaseContract(behaves: Behaves): void {
@@ -21,15 +21,18 @@ export function leaseContract(behaves: Behaves): void {
     assert.equal(registration.signal.aborted, true);
   });
 
-  behaves('the latest registration of a key wins, and the signal of the older one fires', async ({ join, name }) => {
-    const old = await (await join()).register(name, 'old', { ttlMs: 5_000 });
-    const coordinator = await join();
-    const young = await coordinator.register(name, 'young', { ttlMs: 5_000 });
-    await until('the older one is over', () => old.signal.aborted);
-    assert.equal((old.signal.reason as { code: string }).code, 'COORDINATION_CONFLICT');
-    await assert.rejects(old.update('again'), { code: 'COORDINATION_CONFLICT' });
-    await old.close();
-    assert.equal((await coordinator.get(name))?.value, 'young');
-    await young.close();
-  });
+  behaves(
+    'the latest registration of a key wins, and the signal of the older one fires',
+    async ({ join, name }) => {
+      const old = await (await join()).register(name, 'old', { ttlMs: 5_000 });
+      const coordinator = await join();
+      const young = await coordinator.register(name, 'young', { ttlMs: 5_000 });
+      await until('the older one is over', () => old.signal.aborted);
+      assert.equal((old.signal.reason as { code: string }).code, 'COORDINATION_CONFLICT');
+      await assert.rejects(old.update('again'), { code: 'COORDINATION_CONFLICT' });
+      await old.close();
+      assert.equal((await coordinator.get(name))?.value, 'young');
+      await young.close();
+    },
+  );
 }

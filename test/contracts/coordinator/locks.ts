@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Behaves } from '../coordinator.contract.js';
 import { until } from '../../until.js';
+import type { Behaves } from '../coordinator.contract.js';
 import { keysUnder } from './support.js';
 
 /** Locks: contention, cancellation and loss. */

@@ -8,7 +8,10 @@ export function recipeContract(behaves: Behaves): void {
     await two.wait();
     await one.hold();
     await two.hold();
-    await assert.rejects(two.wait({ waitMs: 0 }), { code: 'COORDINATION_TIMEOUT', retryable: true });
+    await assert.rejects(two.wait({ waitMs: 0 }), {
+      code: 'COORDINATION_TIMEOUT',
+      retryable: true,
+    });
     await assert.rejects(two.wait({ waitMs: 50 }), { code: 'COORDINATION_TIMEOUT' });
     const waiting = [two.wait(), one.wait({ waitMs: 60_000 })];
     await one.lift();
@@ -26,7 +29,10 @@ export function recipeContract(behaves: Behaves): void {
       taken,
       Array.from({ length: 20 }, (_, item) => item),
     );
-    await assert.rejects(queue.take({ waitMs: 0 }), { code: 'COORDINATION_TIMEOUT', retryable: true });
+    await assert.rejects(queue.take({ waitMs: 0 }), {
+      code: 'COORDINATION_TIMEOUT',
+      retryable: true,
+    });
     const waiting = queue.take();
     await queue.add(20);
     assert.equal(await waiting, 20);
@@ -41,7 +47,9 @@ export function recipeContract(behaves: Behaves): void {
       }),
     );
     const items = Array.from({ length: 16 }, (_, item) => `item ${item}`);
-    await Promise.all(items.map(async (item, position) => parties[position % 4]?.queue(name).add(item)));
+    await Promise.all(
+      items.map(async (item, position) => parties[position % 4]?.queue(name).add(item)),
+    );
     await Promise.all(takers);
     assert.deepEqual(taken.toSorted(), items.toSorted());
   });

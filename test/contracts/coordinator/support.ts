@@ -21,7 +21,10 @@ export class Collected<T> {
 
   /** Waits for the item at this position. */
   async at(position: number): Promise<T> {
-    await until(`item ${position} of ${JSON.stringify(this.items)}`, () => this.items.length > position || this.isOver);
+    await until(
+      `item ${position} of ${JSON.stringify(this.items)}`,
+      () => this.items.length > position || this.isOver,
+    );
     assert.ok(this.items.length > position, `it ended with ${this.items.length} items`);
     return this.items[position] as T;
   }
@@ -40,7 +43,10 @@ export class Collected<T> {
 }
 
 /** A promise with its `resolve` and `reject`. */
-export function later<T = void>(): { readonly promise: Promise<T>; readonly resolve: (value: T) => void } {
+export function later<T = void>(): {
+  readonly promise: Promise<T>;
+  readonly resolve: (value: T) => void;
+} {
   let resolve: (value: T) => void = () => undefined;
   const promise = new Promise<T>((settle) => (resolve = settle));
   return { promise, resolve };

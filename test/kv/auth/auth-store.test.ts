@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { AuthOperation } from '../../../src/kv/commands.js';
 import type { AuthListener } from '../../../src/kv/auth/auth-store.js';
-import { AuthDriver } from './support.js';
+import { AuthOperation } from '../../../src/kv/commands.js';
 import { Authenticate } from '../../../src/rpc/generated/raftkv.commands.js';
+import { AuthDriver } from './support.js';
 
 /** Each command, its result, and the auth revision after it. */
 const STORY: readonly (readonly [string, string, number])[] = [
@@ -59,8 +59,16 @@ test('users and roles change as in etcd, and each change increases the auth revi
 
 test('names and permissions are sorted by their bytes', async () => {
   const driver = await AuthDriver.start();
-  // A character outside the basic plane sorts last by its UTF-8 bytes, but before \uff5e in JavaScript.
-  driver.done('user add \u{1f600}', 'user add \uff5e', 'user add B', 'user add a', 'role add z', 'role add y');
+  // A character outside the basic plane sorts last by its UTF-8 bytes, but before \uff5e in
+  // JavaScript.
+  driver.done(
+    'user add \u{1f600}',
+    'user add \uff5e',
+    'user add B',
+    'user add a',
+    'role add z',
+    'role add y',
+  );
   assert.deepEqual(driver.auth.userNames(), ['B', 'a', '\uff5e', '\u{1f600}']);
   driver.done(
     'user grant a z',
@@ -99,7 +107,10 @@ test('creates a token only if users and roles have not changed since the passwor
   const heard = new Heard();
   driver.auth.listener = heard;
   const authenticate = (name: string, revision = driver.auth.revision) =>
-    driver.operation(AuthOperation.authenticate, Authenticate.encode({ name, digest: 'd', revision }));
+    driver.operation(
+      AuthOperation.authenticate,
+      Authenticate.encode({ name, digest: 'd', revision }),
+    );
   driver.as(null);
   assert.equal(authenticate('alice'), 'ok');
   assert.deepEqual(heard.calls, ['token alice d']);

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
-import { KvError } from '../../../src/kv/errors.js';
 import { CommandKind } from '../../../src/kv/commands.js';
-import { AuthDriver } from './support.js';
+import { KvError } from '../../../src/kv/errors.js';
 import {
   CompactionRequest,
+  type Compare,
   Compare_CompareResult as CompareResult,
   Compare_CompareTarget as CompareTarget,
   DeleteRangeRequest,
-  PutRequest,
-  TxnRequest,
-  type Compare,
-  type RequestOp,
   LeaseGrantRequest,
   LeaseRevokeRequest,
+  PutRequest,
+  type RequestOp,
+  TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import { AuthDriver } from './support.js';
 
 const DENIED = 'KV_PERMISSION_DENIED';
 const NONE = Buffer.alloc(0);
@@ -23,7 +23,15 @@ const NONE = Buffer.alloc(0);
 const put = (key: string, more: object = {}): RequestOp => ({
   request: {
     case: 'requestPut',
-    value: { key, value: NONE, lease: 0n, prevKv: false, ignoreValue: false, ignoreLease: false, ...more },
+    value: {
+      key,
+      value: NONE,
+      lease: 0n,
+      prevKv: false,
+      ignoreValue: false,
+      ignoreLease: false,
+      ...more,
+    },
   },
 });
 const del = (key: string, rangeEnd = '', prevKv = false): RequestOp => ({
@@ -69,12 +77,21 @@ test('puts and deletions need write permission, and read permission for prev_kv'
   assert.equal(ask(CommandKind.put, PutRequest.encode({ key: 'a' })), DENIED);
   assert.equal(ask(CommandKind.put, PutRequest.encode({ key: 'b', prevKv: true })), 'done');
   assert.equal(ask(CommandKind.put, PutRequest.encode({ key: 'c', prevKv: true })), DENIED);
-  assert.equal(ask(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: 'd' })), 'done');
   assert.equal(
-    ask(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: 'd', prevKv: true })),
+    ask(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: 'd' })),
+    'done',
+  );
+  assert.equal(
+    ask(
+      CommandKind.deleteRange,
+      DeleteRangeRequest.encode({ key: 'b', rangeEnd: 'd', prevKv: true }),
+    ),
     DENIED,
   );
-  assert.equal(ask(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: '\0' })), DENIED);
+  assert.equal(
+    ask(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: '\0' })),
+    DENIED,
+  );
   assert.equal(ask(CommandKind.compact, CompactionRequest.encode({ revision: 1 })), DENIED);
 });
 
@@ -102,7 +119,10 @@ test('attaching a key to a lease and revoking it need write permission for all k
     driver.refused(CommandKind.put, PutRequest.encode({ key, value: NONE, lease }));
   auth.as('alice');
   for (const id of [1n, 2n]) {
-    assert.equal(driver.refused(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: id, TTL: 60 })), 'done');
+    assert.equal(
+      driver.refused(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: id, TTL: 60 })),
+      'done',
+    );
   }
   assert.equal(putWith('b', 1n), 'done');
   auth.as('root');
@@ -111,16 +131,28 @@ test('attaching a key to a lease and revoking it need write permission for all k
   assert.equal(putWith('b', 1n), 'done');
   assert.equal(putWith('bb', 2n), DENIED);
   assert.equal(driver.refused(CommandKind.txn, txn([put('bb', { lease: 2n })])), DENIED);
-  assert.equal(driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 2n })), DENIED);
-  assert.equal(driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n })), 'done');
-  assert.equal(driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n })), 'KV_LEASE_NOT_FOUND');
+  assert.equal(
+    driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 2n })),
+    DENIED,
+  );
+  assert.equal(
+    driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n })),
+    'done',
+  );
+  assert.equal(
+    driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n })),
+    'KV_LEASE_NOT_FOUND',
+  );
 });
 
 test('rejects unauthenticated requests, except an empty transaction', async () => {
   const auth = (await AuthDriver.start()).enabled().as(null);
   const { driver } = auth;
   assert.equal(driver.refused(CommandKind.put, PutRequest.encode({ key: 'b' })), 'KV_USER_EMPTY');
-  assert.equal(driver.refused(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: 1n, TTL: 60 })), 'KV_USER_EMPTY');
+  assert.equal(
+    driver.refused(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: 1n, TTL: 60 })),
+    'KV_USER_EMPTY',
+  );
   assert.equal(auth.do('user add mallory'), 'KV_USER_EMPTY');
   assert.equal(auth.do('auth disable'), 'KV_USER_EMPTY');
   assert.equal(driver.refused(CommandKind.txn, txn([])), 'done');
@@ -143,7 +175,10 @@ test('accepts root requests with an old auth revision, until the role root is re
   const auth = (await AuthDriver.start()).enabled('user add ann', 'user grant ann root');
   const revision = auth.auth.revision;
   auth.as('ann', revision).done('user add bob', 'role add other');
-  assert.equal(auth.driver.refused(CommandKind.put, PutRequest.encode({ key: 'b' })), 'KV_AUTH_OLD_REVISION');
+  assert.equal(
+    auth.driver.refused(CommandKind.put, PutRequest.encode({ key: 'b' })),
+    'KV_AUTH_OLD_REVISION',
+  );
   auth.as('root').done('user revoke ann root');
   assert.equal(auth.as('ann', revision).do('user add carol'), DENIED);
 });

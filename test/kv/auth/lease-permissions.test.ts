@@ -13,7 +13,10 @@ function start() {
   const auth = new AuthStore();
   const leases = new LeaseTable([{ id: LEASE, ttlSeconds: 60, grantIndex: 1 }], new Map());
   const permitUpTo = (rangeEnd: string) => {
-    auth.setRole({ name: 'app', permissions: [{ type: PermissionType.write, key: 'a', rangeEnd }] });
+    auth.setRole({
+      name: 'app',
+      permissions: [{ type: PermissionType.write, key: 'a', rangeEnd }],
+    });
     auth.raiseRevision();
   };
   const attach = (key: string, lease = LEASE) => {
@@ -40,15 +43,21 @@ test('repeated checks of a lease do not check its permitted keys again', (t) => 
 });
 
 test('the check of a lease has the same result as a check of every key, while keys and roles change', () => {
-  const action = fc.tuple(fc.constantFrom(LEASE, NO_LEASE, null), fc.constantFrom('a5', 'b', 'c', 'd'));
+  const action = fc.tuple(
+    fc.constantFrom(LEASE, NO_LEASE, null),
+    fc.constantFrom('a5', 'b', 'c', 'd'),
+  );
   const property = fc.property(fc.array(action, { maxLength: 40, size: 'max' }), (actions) => {
     const { auth, leases, permitUpTo, attach, as } = start();
     for (const [lease, name] of actions) {
       if (lease === null) permitUpTo(name);
       else attach(name, lease);
       const keys = [...(leases.find(LEASE)?.keys ?? [])];
-      if (keys.every((key) => auth.mayWrite('alice', { key, rangeEnd: '' }))) as('alice').checkWriteLease(LEASE);
-      else assert.throws(() => as('alice').checkWriteLease(LEASE), DENIED);
+      if (keys.every((key) => auth.mayWrite('alice', { key, rangeEnd: '' }))) {
+        as('alice').checkWriteLease(LEASE);
+      } else {
+        assert.throws(() => as('alice').checkWriteLease(LEASE), DENIED);
+      }
       assert.throws(() => as('alice').checkReadLease(LEASE), DENIED);
       assert.throws(() => as('bob').checkWriteLease(LEASE), DENIED);
     }

@@ -1,21 +1,25 @@
 import assert from 'node:assert/strict';
-import { AuthOperation, CommandKind, encodeAuthCommand } from '../../../src/kv/commands.js';
 import { PermissionType } from '../../../src/kv/auth/auth-store.js';
+import { AuthOperation, CommandKind, encodeAuthCommand } from '../../../src/kv/commands.js';
 import type { KvStateMachineOptions } from '../../../src/kv/state-machine.js';
-import { Driver } from '../support.js';
 import {
-  AuthUserAddRequest,
-  AuthUserDeleteRequest,
-  AuthUserChangePasswordRequest,
-  AuthUserGrantRoleRequest,
-  AuthUserRevokeRoleRequest,
   AuthRoleAddRequest,
   AuthRoleDeleteRequest,
   AuthRoleGrantPermissionRequest,
   AuthRoleRevokePermissionRequest,
+  AuthUserAddRequest,
+  AuthUserChangePasswordRequest,
+  AuthUserDeleteRequest,
+  AuthUserGrantRoleRequest,
+  AuthUserRevokeRoleRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import { Driver } from '../support.js';
 
-const TYPES = { read: PermissionType.read, write: PermissionType.write, readwrite: PermissionType.readWrite };
+const TYPES = {
+  read: PermissionType.read,
+  write: PermissionType.write,
+  readwrite: PermissionType.readWrite,
+};
 
 /** Changes users and roles with commands like those of etcdctl. */
 export class AuthDriver {
@@ -70,16 +74,25 @@ export class AuthDriver {
           AuthUserChangePasswordRequest.encode({ name: first, hashedPassword: second }),
         );
       case 'user grant':
-        return this.operation(op.userGrantRole, AuthUserGrantRoleRequest.encode({ user: first, role: second }));
+        return this.operation(
+          op.userGrantRole,
+          AuthUserGrantRoleRequest.encode({ user: first, role: second }),
+        );
       case 'user revoke':
-        return this.operation(op.userRevokeRole, AuthUserRevokeRoleRequest.encode({ name: first, role: second }));
+        return this.operation(
+          op.userRevokeRole,
+          AuthUserRevokeRoleRequest.encode({ name: first, role: second }),
+        );
       case 'role add':
         return this.operation(op.roleAdd, AuthRoleAddRequest.encode({ name: first }));
       case 'role delete':
         return this.operation(op.roleDelete, AuthRoleDeleteRequest.encode({ role: first }));
       case 'role grant': {
         const perm = { permType: TYPES[second as keyof typeof TYPES], key, rangeEnd };
-        return this.operation(op.roleGrantPermission, AuthRoleGrantPermissionRequest.encode({ name: first, perm }));
+        return this.operation(
+          op.roleGrantPermission,
+          AuthRoleGrantPermissionRequest.encode({ name: first, perm }),
+        );
       }
       case 'role revoke':
         return this.operation(
@@ -95,7 +108,10 @@ export class AuthDriver {
     for (const line of lines) assert.equal(this.do(line), 'ok', line);
   }
 
-  /** Creates root, and `alice` with the role `app`, which may read [a, c) and write [b, d). Then enables authentication. */
+  /**
+   * Creates root, and `alice` with the role `app`, which may read [a, c) and write [b, d). Then
+   * enables authentication.
+   */
   enabled(...more: readonly string[]): this {
     this.done(
       'user add root',

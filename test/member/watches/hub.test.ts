@@ -1,13 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
-import { MemberError } from '../../../src/member/errors.js';
 import type { WatchRequest } from '../../../src/member/api.js';
+import { MemberError } from '../../../src/member/errors.js';
 import { TURN_BYTES, TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { type HubOptions, MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
+import {
+  CompactionRequest,
+  DeleteRangeRequest,
+  PutRequest,
+} from '../../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from '../../kv/support.js';
 import { RecordingListener, watchOf } from './support.js';
-import { CompactionRequest, DeleteRangeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 
 // Limits and rare cases. model.test.ts checks which events a watch receives.
 
@@ -86,7 +90,11 @@ test('sends history in complete revisions, at most 1000 events at a time', async
   for (const { listener } of [range, key]) {
     assert.equal(listener.received.length, 2500);
     assert.ok(listener.batches.every(({ events }) => events.length <= 1000));
-    assert.ok(listener.batches.every(({ events, revision }) => (events.at(-1)?.modRevision ?? 0) <= revision));
+    assert.ok(
+      listener.batches.every(
+        ({ events, revision }) => (events.at(-1)?.modRevision ?? 0) <= revision,
+      ),
+    );
     assert.equal(listener.batches.at(-1)?.revision, 2501);
   }
 });
@@ -172,7 +180,8 @@ test('after a snapshot is installed, all watches receive the changes that it con
 test('limits the memory of all watches, and releases it when they end', async () => {
   const { watch, hub } = await start({ maxWatchBytes: 10_000 });
   const watches = Array.from({ length: 4 }, () => watch({ key: 'a' }));
-  const refused = (error: unknown) => error instanceof MemberError && error.code === 'MEMBER_TOO_MANY_WATCHES';
+  const refused = (error: unknown) =>
+    error instanceof MemberError && error.code === 'MEMBER_TOO_MANY_WATCHES';
   assert.throws(() => watch({ key: 'a' }), refused);
   watches[0]?.watch.cancel();
   assert.throws(() => watch({ key: 'a'.repeat(2500) }), refused);
@@ -249,7 +258,9 @@ test('fails synced, unsynced and slow watches when the member stops', async () =
   catchUp();
   const behind = watch({ key: 'a', startRevision: 1 });
   hub.close();
-  for (const { listener } of [live, slow, behind]) assert.ok(listener.failure instanceof MemberError);
+  for (const { listener } of [live, slow, behind]) {
+    assert.ok(listener.failure instanceof MemberError);
+  }
   assert.equal(hub.size, 0);
 });
 
@@ -287,7 +298,9 @@ test('a watch of few keys does not read all of a large revision', async () => {
   const { driver, hub, remove, watch } = await startWithKeys(9 * TURN_CHANGES);
   remove('k', 'l');
   const startRevision = driver.machine.revision;
-  const watches = ['k0', 'k8999', 'x'].map((key) => watch({ key, rangeEnd: `${key}0`, startRevision }));
+  const watches = ['k0', 'k8999', 'x'].map((key) =>
+    watch({ key, rangeEnd: `${key}0`, startRevision }),
+  );
   let turns = 0;
   for (; hub.hasWork; turns++) hub.catchUp();
   assert.ok(turns <= 3, `${turns} turns`);

@@ -4,17 +4,18 @@ import fc from 'fast-check';
 import { CommandKind } from '../../../src/kv/commands.js';
 import type { WatchEvent, WatchListener, WatchRequest } from '../../../src/member/api.js';
 import { MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
-import { Driver, loadProtocol } from '../../kv/support.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
   PutRequest,
   TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import { Driver, loadProtocol } from '../../kv/support.js';
 
 /*
- * Random writes, compactions, snapshots and slow readers. The events of every watch are compared with a list of all changes:
- * filters, order, no duplicates, no gaps, complete revisions, previous values, and an error when the history is compacted.
+ * Random writes, compactions, snapshots and slow readers. The events of every watch are compared
+ * with a list of all changes: filters, order, no duplicates, no gaps, complete revisions, previous
+ * values, and an error when the history is compacted.
  */
 
 const eventType = (await loadProtocol())('mvccpb.Event');
@@ -56,10 +57,15 @@ class Reader implements WatchListener {
   onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
     assert.equal(this.compactedAt, null, 'received after its end');
     assert.ok(events.length > 0);
-    assert.ok((events[0]?.modRevision ?? 0) > this.lastRevision, 'a revision was split, repeated, or is too old');
+    assert.ok(
+      (events[0]?.modRevision ?? 0) > this.lastRevision,
+      'a revision was split, repeated, or is too old',
+    );
     if (this.isSlow) return false;
     for (const event of events) {
-      const raw = eventType.toObject(eventType.decode(event.encoded(this.request.prevKv)), { longs: Number });
+      const raw = eventType.toObject(eventType.decode(event.encoded(this.request.prevKv)), {
+        longs: Number,
+      });
       const { kv, prev_kv, type } = raw as { kv: Kv; prev_kv?: Kv; type?: number };
       assert.deepEqual(
         [kv.key.toString('latin1'), kv.mod_revision, type === 1],
@@ -89,7 +95,11 @@ class Reader implements WatchListener {
 
 const key = fc.constantFrom('a', 'ab', 'b', 'c');
 const put = fc.record({ kind: fc.constant('put' as const), key });
-const remove = fc.record({ kind: fc.constant('remove' as const), key, rangeEnd: fc.constantFrom('', '\0', 'b', 'd') });
+const remove = fc.record({
+  kind: fc.constant('remove' as const),
+  key,
+  rangeEnd: fc.constantFrom('', '\0', 'b', 'd'),
+});
 const step = fc.oneof(
   { arbitrary: put, weight: 8 },
   { arbitrary: remove, weight: 4 },
@@ -114,12 +124,25 @@ const step = fc.oneof(
     }),
     weight: 5,
   },
-  { arbitrary: fc.record({ kind: fc.constant('speed' as const), which: fc.nat(20), isSlow: fc.boolean() }), weight: 8 },
+  {
+    arbitrary: fc.record({
+      kind: fc.constant('speed' as const),
+      which: fc.nat(20),
+      isSlow: fc.boolean(),
+    }),
+    weight: 8,
+  },
   { arbitrary: fc.record({ kind: fc.constant('cancel' as const), which: fc.nat(20) }), weight: 1 },
   { arbitrary: fc.record({ kind: fc.constant('turn' as const) }), weight: 4 },
-  { arbitrary: fc.record({ kind: fc.constant('flush' as const), compacts: fc.boolean() }), weight: 2 },
   {
-    arbitrary: fc.record({ kind: fc.constant('snapshot' as const), ahead: fc.array(put, { maxLength: 3 }) }),
+    arbitrary: fc.record({ kind: fc.constant('flush' as const), compacts: fc.boolean() }),
+    weight: 2,
+  },
+  {
+    arbitrary: fc.record({
+      kind: fc.constant('snapshot' as const),
+      ahead: fc.array(put, { maxLength: 3 }),
+    }),
     weight: 1,
   },
 );
@@ -128,8 +151,11 @@ type Write = { kind: 'put'; key: string } | { kind: 'remove'; key: string; range
 
 class WatchSimulation {
   readonly facts: Fact[] = [];
-  readonly readers: { readonly reader: Reader; readonly watch: ReturnType<WatchHub['watch']>; isCancelled: boolean }[] =
-    [];
+  readonly readers: {
+    readonly reader: Reader;
+    readonly watch: ReturnType<WatchHub['watch']>;
+    isCancelled: boolean;
+  }[] = [];
   readonly #now = new Map<string, string>();
   #values = 0;
   readonly hub: WatchHub;
@@ -159,14 +185,22 @@ class WatchSimulation {
   #perform(write: Write, revision: number) {
     if (write.kind === 'put') {
       const value = String(this.#values++);
-      this.facts.push({ revision, key: write.key, value, before: this.#now.get(write.key) ?? null });
+      this.facts.push({
+        revision,
+        key: write.key,
+        value,
+        before: this.#now.get(write.key) ?? null,
+      });
       this.#now.set(write.key, value);
-      const request = PutRequest.decode(PutRequest.encode({ key: write.key, value: Buffer.from(value) }));
+      const request = PutRequest.decode(
+        PutRequest.encode({ key: write.key, value: Buffer.from(value) }),
+      );
       return { request: { case: 'requestPut', value: request } } as const;
     }
     const { key: from, rangeEnd } = write;
     for (const [one, before] of [...this.#now].sort(([a], [b]) => (a < b ? -1 : 1))) {
-      const isMeant = rangeEnd === '' ? one === from : one >= from && (rangeEnd === '\0' || one < rangeEnd);
+      const isMeant =
+        rangeEnd === '' ? one === from : one >= from && (rangeEnd === '\0' || one < rangeEnd);
       if (!isMeant) continue;
       this.facts.push({ revision, key: one, value: null, before });
       this.#now.delete(one);
@@ -176,7 +210,8 @@ class WatchSimulation {
   }
 
   watch(request: WatchRequest): void {
-    const from = request.startRevision === 0 ? this.driver.machine.revision + 1 : request.startRevision;
+    const from =
+      request.startRevision === 0 ? this.driver.machine.revision + 1 : request.startRevision;
     const reader = new Reader(request, from, () => this.driver.machine.compactRevision);
     this.readers.push({ reader, watch: this.hub.watch(request, reader), isCancelled: false });
   }
@@ -188,13 +223,21 @@ class WatchSimulation {
       watch.resume();
     }
     while (this.hub.hasWork) this.hub.catchUp();
-    for (const one of this.readers) if (!one.isCancelled) this.#judge(one.reader, one.watch.isCaughtUp);
+    for (const one of this.readers) {
+      if (!one.isCancelled) this.#judge(one.reader, one.watch.isCaughtUp);
+    }
   }
 
   #judge({ request, from, received, compactedAt }: Reader, isCaughtUp: boolean): void {
     const end = compactedAt === null ? Infinity : (received.at(-1)?.revision ?? 0);
     const wanted = this.facts.filter(({ revision, key: one, value }) => {
-      if (revision < from || revision > end || (value === null ? request.noDelete : request.noPut)) return false;
+      if (
+        revision < from ||
+        revision > end ||
+        (value === null ? request.noDelete : request.noPut)
+      ) {
+        return false;
+      }
       if (request.rangeEnd === '') return one === request.key;
       return one >= request.key && (request.rangeEnd === '\0' || one < request.rangeEnd);
     });
@@ -204,22 +247,32 @@ class WatchSimulation {
     for (const [position, { before, key: one, revision }] of received.entries()) {
       const asItWas = this.#valueAt(one, revision - 1);
       const isCreation = wanted[position]?.value !== null && asItWas === null;
-      if (!request.prevKv || isCreation) assert.equal(before, null);
+      if (!request.prevKv || isCreation) {
+        assert.equal(before, null);
+      }
       // Compacted meanwhile: then it may be missing, but never wrong.
-      else if (before !== null || revision - 1 >= this.driver.machine.compactRevision) assert.equal(before, asItWas);
+      else if (before !== null || revision - 1 >= this.driver.machine.compactRevision) {
+        assert.equal(before, asItWas);
+      }
     }
     assert.equal(
       isCaughtUp,
-      compactedAt === null && from <= this.driver.machine.revision + (request.startRevision === 0 ? 1 : 0),
+      compactedAt === null &&
+        from <= this.driver.machine.revision + (request.startRevision === 0 ? 1 : 0),
     );
   }
 
   #valueAt(one: string, revision: number): string | null {
-    return this.facts.findLast((fact) => fact.key === one && fact.revision <= revision)?.value ?? null;
+    return (
+      this.facts.findLast((fact) => fact.key === one && fact.revision <= revision)?.value ?? null
+    );
   }
 }
 
-/** No key twice in one txn: what a txn does to one key is its own test's affair (test/kv/change-log.test.ts). */
+/**
+ * No key twice in one txn: what a txn does to one key is its own test's affair
+ * (test/kv/change-log.test.ts).
+ */
 function apart(writes: readonly Write[]): Write[] {
   return writes.some(({ kind }) => kind === 'remove')
     ? writes.slice(0, 1)
@@ -236,10 +289,13 @@ test('every watch receives exactly the matching changes, with random writes, com
         const simulation = new WatchSimulation(await Driver.start(), isLate);
         for (const one of steps) {
           const { machine } = simulation.driver;
-          const reader = 'which' in one ? simulation.readers[one.which % simulation.readers.length] : undefined;
-          if (one.kind === 'put' || one.kind === 'remove') simulation.write([one]);
-          else if (one.kind === 'txn') simulation.write(apart(one.operations));
-          else if (one.kind === 'watch') {
+          const reader =
+            'which' in one ? simulation.readers[one.which % simulation.readers.length] : undefined;
+          if (one.kind === 'put' || one.kind === 'remove') {
+            simulation.write([one]);
+          } else if (one.kind === 'txn') {
+            simulation.write(apart(one.operations));
+          } else if (one.kind === 'watch') {
             const { key: from, rangeEnd, offset, prevKv, noPut, noDelete } = one;
             const startRevision = offset === 0 ? 0 : Math.max(1, machine.revision + offset);
             simulation.watch({ key: from, rangeEnd, startRevision, prevKv, noPut, noDelete });
@@ -253,8 +309,9 @@ test('every watch receives exactly the matching changes, with random writes, com
           } else if (one.kind === 'cancel' && reader) {
             reader.watch.cancel();
             reader.isCancelled = true;
-          } else if (one.kind === 'turn') simulation.hub.catchUp();
-          else if (one.kind === 'flush') {
+          } else if (one.kind === 'turn') {
+            simulation.hub.catchUp();
+          } else if (one.kind === 'flush') {
             if (one.compacts) machine.compactionStep(2);
             await machine.flush();
           } else if (one.kind === 'snapshot') {
@@ -268,7 +325,10 @@ test('every watch receives exactly the matching changes, with random writes, com
           }
         }
         simulation.finish();
-        seen += simulation.readers.reduce((sum, { reader: { received } }) => sum + received.length, 0);
+        seen += simulation.readers.reduce(
+          (sum, { reader: { received } }) => sum + received.length,
+          0,
+        );
       },
     ),
     { numRuns: 300 },

@@ -11,7 +11,9 @@ const compare = (a: Item, b: Item) => (a.from === b.from ? a.id - b.id : a.from 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', 'c'), maxLength: 3 });
 
 test('finds the same ranges as a linear search, after random additions and removals', () => {
-  const ranges = fc.array(fc.record({ from: key, end: fc.option(key, { freq: 5 }), stays: fc.boolean() }));
+  const ranges = fc.array(
+    fc.record({ from: key, end: fc.option(key, { freq: 5 }), stays: fc.boolean() }),
+  );
   fc.assert(
     fc.property(ranges, fc.array(key), (given, keys) => {
       const tree = new RangeTree<Item>(compare);

@@ -24,7 +24,9 @@ export class RecordingListener implements WatchListener {
     this.beforeEvents();
     if (this.isSlow) return false;
     this.batches.push({ events, revision });
-    for (const event of events) this.received.push(`${event.modRevision}${event.isDelete ? '-' : '+'}${event.key}`);
+    for (const event of events) {
+      this.received.push(`${event.modRevision}${event.isDelete ? '-' : '+'}${event.key}`);
+    }
     return true;
   }
 

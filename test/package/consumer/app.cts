@@ -1,4 +1,5 @@
-// Checked by package.test.ts in a project of its own: types from CommonJS, which imports the package when it runs.
+// Checked by package.test.ts in a project of its own: types from CommonJS, which imports the
+// package when it runs.
 import type { Coordinator } from 'raftkv/client' with { 'resolution-mode': 'import' };
 
 async function use(): Promise<Coordinator> {

@@ -1,11 +1,16 @@
-// Run by package.test.ts in a project of its own: all three doors of the package, in plain JavaScript.
+// Run by package.test.ts in a project of its own: all three doors of the package, in plain
+// JavaScript.
 import console from 'node:console';
 import { startNode } from 'raftkv';
 import { connect } from 'raftkv/client';
-import { testCluster } from 'raftkv/testing';
 import manifest from 'raftkv/package.json' with { type: 'json' };
+import { testCluster } from 'raftkv/testing';
 
-const node = await startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'] });
+const node = await startNode({
+  name: 'n1',
+  dataDir: 'data',
+  listenClientUrls: ['http://127.0.0.1:0'],
+});
 await node.ready();
 await node.coordinator().put('a', 'b');
 const embedded = await node.coordinator().get('a');
@@ -22,4 +27,6 @@ const inMemory = await cluster.run(inTests.get('a'));
 await cluster.close();
 
 const [first, second, third] = [embedded, remote, inMemory].map((entry) => entry?.value);
-console.log(`${manifest.version}: embedded ${first}, over the network ${second}, in memory ${third}`);
+console.log(
+  `${manifest.version}: embedded ${first}, over the network ${second}, in memory ${third}`,
+);

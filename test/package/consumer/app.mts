@@ -1,7 +1,8 @@
-// Checked by package.test.ts in a project of its own: all three doors of the package, in TypeScript.
-import { startNode, type EmbeddedNode, type Entry } from 'raftkv';
+// Checked by package.test.ts in a project of its own: all three doors of the package, in
+// TypeScript.
+import { type EmbeddedNode, type Entry, startNode } from 'raftkv';
 import { connect, type ConnectOptions, type Coordinator } from 'raftkv/client';
-import { testCluster, type TestCluster } from 'raftkv/testing';
+import { type TestCluster, testCluster } from 'raftkv/testing';
 
 export async function use(options: ConnectOptions): Promise<readonly (string | undefined)[]> {
   const coordinator: Coordinator = await connect(options);

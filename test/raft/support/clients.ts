@@ -9,7 +9,8 @@ export interface Client {
 }
 
 /**
- * A proposal. Its reply contains the index of the entry; only the state machine shows whether the entry is committed.
+ * A proposal. Its reply contains the index of the entry; only the state machine shows whether the
+ * entry is committed.
  */
 export class ProposalClient implements Client {
   outcome: ProposalOutcome | 'waiting' | 'lost' = 'waiting';
@@ -43,10 +44,16 @@ export class ProposalClient implements Client {
   }
 }
 
-/** A linearizable read: requests an index, waits until it is applied, and then reads the state machine. */
+/**
+ * A linearizable read: requests an index, waits until it is applied, and then reads the state
+ * machine.
+ */
 export class ReadClient implements Client {
-  #state: 'waiting' | 'failed' | 'lost' | { readonly index: LogIndex; readonly answer: readonly string[] | null } =
-    'waiting';
+  #state:
+    | 'waiting'
+    | 'failed'
+    | 'lost'
+    | { readonly index: LogIndex; readonly answer: readonly string[] | null } = 'waiting';
 
   constructor(
     readonly name: string,
@@ -80,8 +87,9 @@ export class ReadClient implements Client {
     if (
       member === this.member &&
       (this.#state === 'waiting' || (typeof this.#state === 'object' && !this.#state.answer))
-    )
+    ) {
       this.#state = 'lost';
+    }
   }
 }
 
@@ -94,7 +102,8 @@ export class TransferClient implements Client {
   ) {
     from.up.transferLeadership(target?.id).then(
       () => (this.#state = 'done'),
-      (error: unknown) => (this.#state = `failed, ${error instanceof Error ? error.message : String(error)}`),
+      (error: unknown) =>
+        (this.#state = `failed, ${error instanceof Error ? error.message : String(error)}`),
     );
   }
 

@@ -2,10 +2,10 @@ import { compactIfDue } from '../../../src/raft/compaction.js';
 import { makeEntry } from '../../../src/raft/entry-codec.js';
 import type { LogIndex, MemberId, SnapshotMarker, Term } from '../../../src/raft/messages.js';
 import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
-import type { Client } from './clients.js';
 import { Invariants } from '../../simulation/invariants.js';
+import type { Client } from './clients.js';
 import { Member } from './member.js';
-import { Network, type Message } from './network.js';
+import { type Message, Network } from './network.js';
 
 /** Time advances in steps of this length, which is below the polling interval of the loops. */
 export const STEP_MS = 10;
@@ -29,20 +29,26 @@ export class Cluster {
   readonly clients: Client[] = [];
 
   /** @param joiners members that start without data, and are not part of the configuration yet */
-  constructor(names: readonly string[], options: Partial<RaftOptions> = {}, joiners: readonly string[] = []) {
+  constructor(
+    names: readonly string[],
+    options: Partial<RaftOptions> = {},
+    joiners: readonly string[] = [],
+  ) {
     const voters = names.map((_, position) => BigInt(position + 1));
     const merged = { ...defaultRaftOptions, snapshotCount: 1e9, ...options };
     for (const [position, name] of [...names, ...joiners].entries()) {
       const isJoiner = position >= names.length;
       const configuration = { voters: isJoiner ? [] : voters, learners: [] };
       const member = new Member(BigInt(position + 1), name, { ...merged }, configuration);
-      member.onApply = (entry) => this.invariants.onApply(member, member.up.raft, entry.index - 1, [entry]);
+      member.onApply = (entry) =>
+        this.invariants.onApply(member, member.up.raft, entry.index - 1, [entry]);
       this.members.set(member.id, member);
     }
     this.network = new Network(this.members);
     this.network.onMalformed = (error) => (this.#violation ??= error);
     this.network.onSend = (message) => this.sent.push(message);
-    this.network.onReply = (from, rpc, args, reply) => this.invariants.onReply(from as Member, rpc, args, reply);
+    this.network.onReply = (from, rpc, args, reply) =>
+      this.invariants.onReply(from as Member, rpc, args, reply);
   }
 
   get all(): Member[] {
@@ -69,26 +75,38 @@ export class Cluster {
     return member.options;
   }
 
-  /** Sets the log on a member's disk before the first start: one term per index, after an optional snapshot. */
+  /**
+   * Sets the log on a member's disk before the first start: one term per index, after an optional
+   * snapshot.
+   */
   drawLog(
     member: Member,
     terms: readonly Term[],
     snapshot: { index: LogIndex; term: Term } = { index: 0, term: 0 },
   ): void {
-    const marker: SnapshotMarker = { ...snapshot, configuration: member.disk.snapshot.configuration };
+    const marker: SnapshotMarker = {
+      ...snapshot,
+      configuration: member.disk.snapshot.configuration,
+    };
     member.disk.snapshot = marker;
     member.disk.entries = terms.map((term, position) => {
       const index = snapshot.index + position + 1;
       return makeEntry(index, term, Buffer.from(`${index}@${term}`));
     });
-    if (snapshot.index > 0)
-      member.volume.durable = { index: snapshot.index, term: snapshot.term, commands: [`(through ${snapshot.index})`] };
+    if (snapshot.index > 0) {
+      member.volume.durable = {
+        index: snapshot.index,
+        term: snapshot.term,
+        commands: [`(through ${snapshot.index})`],
+      };
+    }
     member.disk.hardState = { currentTerm: terms.at(-1) ?? snapshot.term, votedFor: null };
   }
 
   async start(...members: Member[]): Promise<void> {
-    for (const member of members.length > 0 ? members : this.all)
+    for (const member of members.length > 0 ? members : this.all) {
       await member.start((at) => this.network.transportFor(at));
+    }
     await this.drain();
   }
 
@@ -101,8 +119,11 @@ export class Cluster {
   /** Runs everything that needs neither time nor messages. */
   async drain(): Promise<void> {
     for (;;) {
-      await new Promise((resume) => setImmediate(resume)); // all promise continuations run before it
-      for (const member of this.all) if (member.handler) this.invariants.check(member, member.up.raft);
+      // All promise continuations run before it.
+      await new Promise((resume) => setImmediate(resume));
+      for (const member of this.all) {
+        if (member.handler) this.invariants.check(member, member.up.raft);
+      }
       if (this.#violation && !this.isForgiving) throw this.#violation;
       if (this.isTurnHeld) return;
       let hasRun = false;
@@ -116,7 +137,10 @@ export class Cluster {
     await this.drain();
   }
 
-  /** Delivers all matching messages in their order, and all matching messages that result, until none is left. */
+  /**
+   * Delivers all matching messages in their order, and all matching messages that result, until
+   * none is left.
+   */
   async deliverAll(wanted: (message: Message) => boolean = () => true): Promise<void> {
     for (let count = 0; ; count++) {
       const message = this.network.messages.find(wanted);
@@ -163,12 +187,17 @@ export class Cluster {
     throw new Error(`the cluster does not settle within ${limitMs} ms: ${this.picture()}`);
   }
 
-  /** The leader, if there is exactly one and it has committed the first entry of its term; otherwise null. */
+  /**
+   * The leader, if there is exactly one and it has committed the first entry of its term; otherwise
+   * null.
+   */
   soleLeader(): Member | null {
     const [leader, ...others] = this.all.filter(({ raft }) => raft?.role === 'leader');
     if (!leader?.raft || others.length > 0) return null;
     const { log, commitIndex } = leader.raft;
-    return leader.raft.hasCommittedInTerm() && log.configurationIndex <= commitIndex ? leader : null;
+    return leader.raft.hasCommittedInTerm() && log.configurationIndex <= commitIndex
+      ? leader
+      : null;
   }
 
   /** Advances the clock of `member` alone until it starts an election. */
@@ -184,16 +213,22 @@ export class Cluster {
   }
 
   /**
-   * Makes `member` the leader: the other members are paused until their leader has timed out, and only votes are
-   * delivered.
+   * Makes `member` the leader: the other members are paused until their leader has timed out, and
+   * only votes are delivered.
    */
   async elect(member: Member): Promise<void> {
-    for (const other of this.all)
-      if (other !== member && other.raft && other.raft.role !== 'leader')
+    for (const other of this.all) {
+      if (other !== member && other.raft && other.raft.role !== 'leader') {
         await this.pause(other, other.raft.options.electionTimeoutMs);
+      }
+    }
     await this.campaign(member);
-    await this.deliverAll(({ call }) => call.rpc === 'requestVote' && (call.from === member || call.to === member));
-    if (member.raft?.role !== 'leader') throw new Error(`${member.name} was not elected, it is ${member.raft?.role}`);
+    await this.deliverAll(
+      ({ call }) => call.rpc === 'requestVote' && (call.from === member || call.to === member),
+    );
+    if (member.raft?.role !== 'leader') {
+      throw new Error(`${member.name} was not elected, it is ${member.raft?.role}`);
+    }
   }
 
   isolate(member: Member): void {
@@ -210,7 +245,10 @@ export class Cluster {
     this.network.cut.clear();
   }
 
-  /** Compacts the log of `member` up to the last applied entry, or up to a snapshot that it is sending. */
+  /**
+   * Compacts the log of `member` up to the last applied entry, or up to a snapshot that it is
+   * sending.
+   */
   async compact(member: Member): Promise<void> {
     const options = this.optionsOf(member);
     const { raft } = member.up;
@@ -229,8 +267,8 @@ export class Cluster {
   }
 
   /**
-   * How long nothing must change before the cluster counts as settled. It covers election timeouts, and repetitions of
-   * calls and snapshot transfers.
+   * How long nothing must change before the cluster counts as settled. It covers election timeouts,
+   * and repetitions of calls and snapshot transfers.
    */
   #quietToWaitForMs(): number {
     if (!this.all.some(({ raft }) => raft?.role === 'leader' && !raft.stopped)) return 3000;
@@ -245,7 +283,9 @@ export class Cluster {
     return this.all
       .map(({ raft, name }) => {
         if (!raft || raft.stopped) return `${name} down`;
-        const progress = [...raft.progress.values()].map((p) => `${p.mode}${p.matchIndex}/${p.inflight}`).join(',');
+        const progress = [...raft.progress.values()]
+          .map((p) => `${p.mode}${p.matchIndex}/${p.inflight}`)
+          .join(',');
         const { role, currentTerm, commitIndex, lastApplied, disk, log } = raft;
         return `${name} ${role} ${currentTerm} ${log.lastIndex} ${commitIndex} ${lastApplied} ${disk.savedIndex} ${progress}`;
       })

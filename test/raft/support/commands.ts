@@ -1,12 +1,12 @@
-import type { Term, Configuration, MemberId } from '../../../src/raft/messages.js';
+import { changeConfiguration } from '../../../src/raft/membership.js';
+import type { Configuration, MemberId, Term } from '../../../src/raft/messages.js';
 import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
+import type { Raft } from '../../../src/raft/raft.js';
 import { ProposalClient, ReadClient, TransferClient } from './clients.js';
 import type { Cluster } from './cluster.js';
 import { describeMember, describeMessage, describeProgress, drawLog } from './describe.js';
 import type { Member } from './member.js';
 import { parseSelector } from './selector.js';
-import { changeConfiguration } from '../../../src/raft/membership.js';
-import type { Raft } from '../../../src/raft/raft.js';
 
 /** The arguments of a command, and the function that adds to its output. */
 export interface Scene {
@@ -30,14 +30,24 @@ export const drawing: { readonly [name: string]: Command } = {
     cluster.drawLog(member, terms, { index, term });
     const currentTerm: Term = Number(valueOf(rest, 'term') ?? member.disk.hardState.currentTerm);
     const vote = valueOf(rest, 'vote');
-    member.disk.hardState = { currentTerm, votedFor: vote === undefined ? null : cluster.member(vote).id };
+    member.disk.hardState = {
+      currentTerm,
+      votedFor: vote === undefined ? null : cluster.member(vote).id,
+    };
   },
   option({ cluster, words }) {
     const [name = '', value = '', ...names] = words;
-    if (name !== 'chunkBytes' && !(name in defaultRaftOptions)) throw new Error(`there is no option ${name}`);
+    if (name !== 'chunkBytes' && !(name in defaultRaftOptions)) {
+      throw new Error(`there is no option ${name}`);
+    }
     for (const member of membersOf(cluster, names)) {
-      if (name === 'chunkBytes') member.volume.chunkBytes = Number(value);
-      else Object.assign(cluster.optionsOf(member), { [name as keyof RaftOptions]: JSON.parse(value) as unknown });
+      if (name === 'chunkBytes') {
+        member.volume.chunkBytes = Number(value);
+      } else {
+        Object.assign(cluster.optionsOf(member), {
+          [name as keyof RaftOptions]: JSON.parse(value) as unknown,
+        });
+      }
     }
   },
 };
@@ -102,7 +112,9 @@ const network: { readonly [name: string]: Command } = {
   },
   async drop({ cluster, words }) {
     const { matches, pick } = parseSelector(cluster, words);
-    for (const message of pick(cluster.network.messages.filter(matches))) cluster.network.drop(message);
+    for (const message of pick(cluster.network.messages.filter(matches))) {
+      cluster.network.drop(message);
+    }
     await cluster.drain();
   },
   duplicate({ cluster, words }) {
@@ -196,7 +208,9 @@ const machines: { readonly [name: string]: Command } = {
     if (cluster.member(words[0] ?? '').node) throw new Error(`${words[0]} is running`);
     return drawing['log']?.({ cluster, words, see });
   },
-  /** Replaces the disk of a stopped member by an empty one. The member then starts like a new one. */
+  /**
+   * Replaces the disk of a stopped member by an empty one. The member then starts like a new one.
+   */
   wipe({ cluster, words }) {
     for (const member of membersOf(cluster, words)) member.wipe();
   },
@@ -214,15 +228,17 @@ const clients: { readonly [name: string]: Command } = {
   async propose({ cluster, words }) {
     const [name = '', ...payloads] = words;
     const timeout = Number(valueOf(words, 'timeout') ?? TIMEOUT_MS);
-    for (const payload of payloads.filter((word) => !word.includes('=')))
+    for (const payload of payloads.filter((word) => !word.includes('='))) {
       cluster.clients.push(new ProposalClient(payload, cluster.member(name), timeout));
+    }
     await cluster.drain();
   },
   async read({ cluster, words }) {
     const [name = '', label = ''] = words;
     const timeout = Number(valueOf(words, 'timeout') ?? TIMEOUT_MS);
     const { highestCommit } = cluster.invariants;
-    const onIndex = (index: number): void => cluster.invariants.onRead(cluster.member(name), index, highestCommit);
+    const onIndex = (index: number): void =>
+      cluster.invariants.onRead(cluster.member(name), index, highestCommit);
     cluster.clients.push(new ReadClient(label, cluster.member(name), timeout, onIndex));
     await cluster.drain();
   },
@@ -271,10 +287,14 @@ const looks: { readonly [name: string]: Command } = {
     }
   },
   applied({ cluster, words, see }) {
-    for (const { name, applied } of membersOf(cluster, words)) see(`${name}: ${applied.join(' ') || 'nothing'}`);
+    for (const { name, applied } of membersOf(cluster, words)) {
+      see(`${name}: ${applied.join(' ') || 'nothing'}`);
+    }
   },
   progress({ cluster, words, see }) {
-    for (const member of membersOf(cluster, words)) for (const line of describeProgress(cluster, member)) see(line);
+    for (const member of membersOf(cluster, words)) {
+      for (const line of describeProgress(cluster, member)) see(line);
+    }
   },
   messages({ cluster, words, see }) {
     const { matches } = parseSelector(cluster, words);
@@ -286,9 +306,14 @@ const looks: { readonly [name: string]: Command } = {
     see(`${words.join(' ')}: ${cluster.sent.filter(matches).length} sent`);
   },
   outcomes({ cluster, words, see }) {
-    for (const { line } of cluster.clients)
-      if (words.length === 0 || words.some((word) => line.startsWith(`${word}:`) || line.startsWith(`${word} `)))
+    for (const { line } of cluster.clients) {
+      if (
+        words.length === 0 ||
+        words.some((word) => line.startsWith(`${word}:`) || line.startsWith(`${word} `))
+      ) {
         see(line);
+      }
+    }
   },
 };
 
@@ -313,7 +338,11 @@ function valueOf(words: readonly string[], name: string): string | undefined {
 }
 
 /** `add` adds a voter, `learn` a learner. Shows the reason if the leader rejects the change. */
-export async function change(cluster: Cluster, words: readonly string[], see: (line: string) => void): Promise<void> {
+export async function change(
+  cluster: Cluster,
+  words: readonly string[],
+  see: (line: string) => void,
+): Promise<void> {
   const [name = '', what = '', subject = ''] = words;
   const { raft } = cluster.member(name).up;
   const outcome = requestChange(raft, what, cluster.member(subject));
@@ -322,14 +351,25 @@ export async function change(cluster: Cluster, words: readonly string[], see: (l
 }
 
 /** Requests a membership change from a member, which may not be the leader. */
-export function requestChange(raft: Raft, what: string, { id, name }: Member): ReturnType<typeof changeConfiguration> {
-  return changeConfiguration(raft, changed(raft.configuration, what, id), Buffer.from(`${what}:${name}`));
+export function requestChange(
+  raft: Raft,
+  what: string,
+  { id, name }: Member,
+): ReturnType<typeof changeConfiguration> {
+  return changeConfiguration(
+    raft,
+    changed(raft.configuration, what, id),
+    Buffer.from(`${what}:${name}`),
+  );
 }
 
 function changed({ voters, learners }: Configuration, what: string, id: MemberId): Configuration {
   const others = (ids: readonly MemberId[]): MemberId[] => ids.filter((each) => each !== id);
-  const one = (ids: readonly MemberId[]): MemberId[] => [...others(ids), id].sort((a, b) => (a < b ? -1 : 1));
-  if (what === 'add' || what === 'promote') return { voters: one(voters), learners: others(learners) };
+  const one = (ids: readonly MemberId[]): MemberId[] =>
+    [...others(ids), id].sort((a, b) => (a < b ? -1 : 1));
+  if (what === 'add' || what === 'promote') {
+    return { voters: one(voters), learners: others(learners) };
+  }
   if (what === 'learn') return { voters, learners: one(learners) };
   if (what === 'remove') return { voters: others(voters), learners: others(learners) };
   throw new Error(`'${what}' is no change: expected add, learn, promote or remove`);

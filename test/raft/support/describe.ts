@@ -7,20 +7,34 @@ import type {
   InstallSnapshotReply,
   RequestVoteArgs,
 } from '../../../src/raft/messages.js';
-import type { AppendEntriesReply, ReadIndexReply, RequestVoteReply } from '../../../src/raft/messages.js';
+import type {
+  AppendEntriesReply,
+  ReadIndexReply,
+  RequestVoteReply,
+} from '../../../src/raft/messages.js';
 import { decodeArgs, decodeReply } from '../../../src/transport/messages.js';
 import type { Cluster } from './cluster.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
 
 export type Kind =
-  'vote' | 'prevote' | 'append' | 'heartbeat' | 'snapshot' | 'timeoutNow' | 'forward' | 'readIndex' | 'forwardRequest';
+  | 'vote'
+  | 'prevote'
+  | 'append'
+  | 'heartbeat'
+  | 'snapshot'
+  | 'timeoutNow'
+  | 'forward'
+  | 'readIndex'
+  | 'forwardRequest';
 
 /** The name of a message kind in scripts. */
 export function kindOf({ rpc, call }: Message): Kind {
   const args: unknown = call.args;
   if (rpc === 'requestVote') return (args as RequestVoteArgs).preVote ? 'prevote' : 'vote';
-  if (rpc === 'appendEntries') return (args as AppendEntriesArgs).entries.length > 0 ? 'append' : 'heartbeat';
+  if (rpc === 'appendEntries') {
+    return (args as AppendEntriesArgs).entries.length > 0 ? 'append' : 'heartbeat';
+  }
   if (rpc === 'installSnapshot') return 'snapshot';
   if (rpc === 'forwardProposals') return 'forward';
   return rpc;
@@ -29,7 +43,9 @@ export function kindOf({ rpc, call }: Message): Kind {
 /** Describes a message in one line: link, kind and content. `index@term` is a position in a log. */
 export function describeMessage(message: Message): string {
   const { from, to, rpc, isReply, bytes } = message;
-  const content = isReply ? decodeReply(rpc, Buffer.from(bytes)) : decodeArgs(rpc, Buffer.from(bytes));
+  const content = isReply
+    ? decodeReply(rpc, Buffer.from(bytes))
+    : decodeArgs(rpc, Buffer.from(bytes));
   const words = isReply ? wordsOfReply(rpc, content as never) : wordsOfArgs(rpc, content as never);
   const link = `${(from as Member).name}->${(to as Member).name}`;
   return `${link} ${kindOf(message)}${isReply ? ' reply' : ''} term=${(content as { term: number }).term}${words}`;
@@ -57,7 +73,9 @@ function wordsOfArgs(rpc: Message['rpc'], args: never): string {
 }
 
 function wordsOfReply(rpc: Message['rpc'], reply: never): string {
-  if (rpc === 'requestVote') return (reply as RequestVoteReply).voteGranted ? ' granted' : ' refused';
+  if (rpc === 'requestVote') {
+    return (reply as RequestVoteReply).voteGranted ? ' granted' : ' refused';
+  }
   if (rpc === 'appendEntries') {
     const { success, hintIndex, hintTerm, needsSnapshot } = reply as AppendEntriesReply;
     if (needsSnapshot) return success ? ' success, needs a snapshot' : ' needs a snapshot';
@@ -80,7 +98,10 @@ function positions(entries: readonly Entry[]): string {
   return entries.map(({ index, term }) => `${index}@${term}`).join(',');
 }
 
-/** Describes a member, such as `n1: leader term=5 commit=6`, with the requested fields in their order. */
+/**
+ * Describes a member, such as `n1: leader term=5 commit=6`, with the requested fields in their
+ * order.
+ */
 export function describeMember(cluster: Cluster, member: Member, words: readonly string[]): string {
   const { raft } = member;
   if (!raft) return `${member.name}: down`;
@@ -124,7 +145,10 @@ export function describeMember(cluster: Cluster, member: Member, words: readonly
 }
 
 /** Shows a log as the paper does: one term per index. A snapshot comes first, as `[index@term]`. */
-export function drawLog(log: { marker: { index: number; term: number }; terms: readonly number[] }): string {
+export function drawLog(log: {
+  marker: { index: number; term: number };
+  terms: readonly number[];
+}): string {
   const { marker, terms } = log;
   const drawn = marker.index > 0 ? [`[${marker.index}@${marker.term}]`, ...terms] : [...terms];
   return drawn.join(' ') || 'empty';
@@ -132,8 +156,10 @@ export function drawLog(log: { marker: { index: number; term: number }; terms: r
 
 /** Describes the peers of a leader, one per line: `n2 probe match=0 next=4 inflight=1`. */
 export function describeProgress(cluster: Cluster, member: Member): string[] {
-  return [...member.up.raft.progress].map(([peer, { mode, matchIndex, nextIndex, inflight, leftAt }]) => {
-    const numbers = `match=${matchIndex} next=${nextIndex} inflight=${inflight}`;
-    return `${member.name} of ${cluster.nameOf(peer)}: ${mode} ${numbers}${leftAt === null ? '' : ' left'}`;
-  });
+  return [...member.up.raft.progress].map(
+    ([peer, { mode, matchIndex, nextIndex, inflight, leftAt }]) => {
+      const numbers = `match=${matchIndex} next=${nextIndex} inflight=${inflight}`;
+      return `${member.name} of ${cluster.nameOf(peer)}: ${mode} ${numbers}${leftAt === null ? '' : ' left'}`;
+    },
+  );
 }

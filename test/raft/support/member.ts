@@ -2,7 +2,7 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import type { Configuration, Entry, MemberId } from '../../../src/raft/messages.js';
 import { RaftNode } from '../../../src/raft/node.js';
 import type { RaftOptions } from '../../../src/raft/options.js';
-import type { PeerHandler, Random, RaftPorts, Transport } from '../../../src/raft/ports.js';
+import type { PeerHandler, RaftPorts, Random, Transport } from '../../../src/raft/ports.js';
 import type { Raft } from '../../../src/raft/raft.js';
 import { MemoryDisk, MemoryStore } from './memory-store.js';
 import type { Endpoint } from './network.js';
@@ -19,7 +19,9 @@ export class Member implements Endpoint {
   machine: ToyMachine | null = null;
   /** The error that stopped it, until the output contains it. */
   unreportedFailure: string | null = null;
-  /** Milliseconds that the next elections add to the shortest timeout. Then `drawAnother` applies. */
+  /**
+   * Milliseconds that the next elections add to the shortest timeout. Then `drawAnother` applies.
+   */
   readonly draws: number[] = [];
   drawAnother = (bound: number): number => Math.floor(bound / 2) + 20 * Number(this.id);
   onApply: (entry: Entry) => void = () => {};
@@ -107,13 +109,15 @@ export class Member implements Endpoint {
   }
 
   /**
-   * Election timeouts are near the middle of their range, and n1 has the shortest, unless the script sets them. All
-   * other numbers count up.
+   * Election timeouts are near the middle of their range, and n1 has the shortest, unless the
+   * script sets them. All other numbers count up.
    */
   #random(): Random {
     return {
       below: (bound) => {
-        if (bound !== this.options.electionTimeoutMs) return (Number(this.id) * 1000 + ++this.#drawn) % bound;
+        if (bound !== this.options.electionTimeoutMs) {
+          return (Number(this.id) * 1000 + ++this.#drawn) % bound;
+        }
         return this.draws.shift() ?? this.drawAnother(bound);
       },
     };

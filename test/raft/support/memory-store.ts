@@ -1,6 +1,12 @@
 import { decodeRecords } from '../../../src/raft/entry-codec.js';
 import { StorageError } from '../../../src/raft/errors.js';
-import type { Entry, HardState, LogIndex, SnapshotMarker, Term } from '../../../src/raft/messages.js';
+import type {
+  Entry,
+  HardState,
+  LogIndex,
+  SnapshotMarker,
+  Term,
+} from '../../../src/raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../../../src/raft/ports.js';
 
 interface Write {
@@ -10,8 +16,8 @@ interface Write {
 }
 
 /**
- * The Raft log of a member on a simulated disk, which survives crashes. Writes take effect in the order of the calls,
- * at once or on request.
+ * The Raft log of a member on a simulated disk, which survives crashes. Writes take effect in the
+ * order of the calls, at once or on request.
  */
 export class MemoryDisk {
   hardState: HardState = { currentTerm: 0, votedFor: null };
@@ -62,7 +68,10 @@ export class MemoryDisk {
     }
   }
 
-  /** Simulates a crash: the first `written` waiting writes are on disk, although their callers got no reply. */
+  /**
+   * Simulates a crash: the first `written` waiting writes are on disk, although their callers got
+   * no reply.
+   */
   crash(written: number): void {
     for (const write of this.#pending.splice(0, written)) write.apply();
     this.#pending = [];
@@ -91,15 +100,18 @@ export class MemoryStore implements RaftStore {
       const first = entries[0];
       if (!first) return;
       const kept = first.index - this.disk.snapshot.index - 1;
-      if (kept < 0 || kept > this.disk.entries.length) throw new Error(`gap before saved entry ${first.index}`);
+      if (kept < 0 || kept > this.disk.entries.length) {
+        throw new Error(`gap before saved entry ${first.index}`);
+      }
       this.disk.entries = [...this.disk.entries.slice(0, kept), ...entries];
     });
   }
 
   compact(marker: SnapshotMarker): Promise<void> {
     return this.#write(`compact ${marker.index}`, () => {
-      if (this.disk.termAt(marker.index) !== marker.term)
+      if (this.disk.termAt(marker.index) !== marker.term) {
         throw new Error(`compaction at ${marker.index} is off the log`);
+      }
       this.#beginAt(marker, true);
     });
   }
@@ -133,6 +145,8 @@ function copyOf(entry: Entry): Entry[] {
 function labelOf({ hardState, entries }: Change): string {
   const words = [];
   if (hardState) words.push(`term=${hardState.currentTerm} vote=${hardState.votedFor ?? '-'}`);
-  if (entries) words.push(`entries ${entries.map(({ index, term }) => `${index}@${term}`).join(' ')}`);
+  if (entries) {
+    words.push(`entries ${entries.map(({ index, term }) => `${index}@${term}`).join(' ')}`);
+  }
   return words.join(' ');
 }

@@ -107,16 +107,25 @@ export class Network {
   duplicate(message: Message): void {
     if (message.rpc === 'forwardProposals') return;
     message.call.copies++;
-    this.messages.push({ ...message, number: this.#nextNumber++, bytes: Buffer.from(message.bytes) });
+    this.messages.push({
+      ...message,
+      number: this.#nextNumber++,
+      bytes: Buffer.from(message.bytes),
+    });
   }
 
   /** Drops the messages on cut links, and ends the calls over them. */
   dropCut(): void {
-    for (const message of [...this.messages]) if (this.#isCut(message.from, message.to)) this.drop(message);
+    for (const message of [...this.messages]) {
+      if (this.#isCut(message.from, message.to)) this.drop(message);
+    }
     for (const call of this.#calls) if (this.#isCut(call.from, call.to)) this.#end(call, null);
   }
 
-  /** Called when a member crashes: its own calls end, and calls to it fail. Messages in transit remain. */
+  /**
+   * Called when a member crashes: its own calls end, and calls to it fail. Messages in transit
+   * remain.
+   */
   disconnect(endpoint: Endpoint): void {
     for (const call of this.#calls) {
       if (call.from === endpoint) {
@@ -172,7 +181,15 @@ export class Network {
       }
       this.onReply(to, rpc, args as never, reply as never);
       const replyBytes = encodeReply(rpc, reply);
-      this.#post({ number: this.#nextNumber++, rpc, isReply: true, from: to, to: from, bytes: replyBytes, call });
+      this.#post({
+        number: this.#nextNumber++,
+        rpc,
+        isReply: true,
+        from: to,
+        to: from,
+        bytes: replyBytes,
+        call,
+      });
     });
   }
 

@@ -9,12 +9,19 @@ import type { Message } from './network.js';
 export type Trace = (line: string) => void;
 
 /**
- * Runs random events of the network, disks and processes, in an order that the seed determines. Then the faults and the
- * proposals end, and all members must reach the same log and state.
+ * Runs random events of the network, disks and processes, in an order that the seed determines.
+ * Then the faults and the proposals end, and all members must reach the same log and state.
  */
-export async function runRandomSchedule(seed: number, events: number, trace: Trace = () => {}): Promise<void> {
+export async function runRandomSchedule(
+  seed: number,
+  events: number,
+  trace: Trace = () => {},
+): Promise<void> {
   const random = new SeededRandom(BigInt(seed));
-  const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].slice(0, random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]));
+  const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].slice(
+    0,
+    random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]),
+  );
   const options = {
     preVote: !random.chance(0.25),
     snapshotCount: random.pick([5, 20, 1e9]),
@@ -33,7 +40,9 @@ export async function runRandomSchedule(seed: number, events: number, trace: Tra
   await schedule.heal();
   await schedule.dismissRemoved();
   await cluster.settle();
-  trace(`end ${cluster.all[0]?.raft?.currentTerm} ${cluster.invariants.highestCommit} ${cluster.all.length}`);
+  trace(
+    `end ${cluster.all[0]?.raft?.currentTerm} ${cluster.invariants.highestCommit} ${cluster.all.length}`,
+  );
   try {
     checkAgreement(cluster);
   } catch (error) {
@@ -59,13 +68,16 @@ class Schedule {
     this.#often(8, 'time', () => cluster.advance(random.pick([10, 50, 100])));
     this.#often(12, 'propose', () => this.#propose());
     this.#often(2, 'read', () => this.#read());
-    // Each kind of fault is active in half of all seeds, because some bugs appear only without certain other faults.
+    // Each kind of fault is active in half of all seeds, because some bugs appear only without
+    // certain other faults.
     this.#perhaps(4, 'skew', () => cluster.advance(random.pick([100, 500, 1000]), [member()]));
     this.#perhaps(10, 'reorder', () => this.#deliverAny());
     this.#perhaps(5, 'burst', () => this.#deliverBurst());
     this.#perhaps(2, 'damage', () => this.#onMessage(damageSnapshot));
     this.#perhaps(3, 'drop', () => this.#onMessage((message) => cluster.network.drop(message)));
-    this.#perhaps(3, 'duplicate', () => this.#onMessage((message) => cluster.network.duplicate(message)));
+    this.#perhaps(3, 'duplicate', () =>
+      this.#onMessage((message) => cluster.network.duplicate(message)),
+    );
     this.#perhaps(4, 'disk', () => this.#disk(member()));
     this.#perhaps(2, 'crash', () => this.#crashOrRestart(member()));
     this.#perhaps(1, 'isolate', () => cluster.isolate(member()));
@@ -149,15 +161,20 @@ class Schedule {
 
   #propose(): void {
     const member = this.random.pick(this.cluster.all);
-    if (member.node) this.cluster.clients.push(new ProposalClient(`c${++this.#proposals}`, member, 5000));
+    if (member.node) {
+      this.cluster.clients.push(new ProposalClient(`c${++this.#proposals}`, member, 5000));
+    }
   }
 
   #read(): void {
     const { cluster } = this;
     const member = this.random.pick(cluster.all);
     const { highestCommit } = cluster.invariants;
-    if (member.node)
-      new ReadClient('r', member, 5000, (index) => cluster.invariants.onRead(member, index, highestCommit));
+    if (member.node) {
+      new ReadClient('r', member, 5000, (index) =>
+        cluster.invariants.onRead(member, index, highestCommit),
+      );
+    }
   }
 
   #transfer(member: Member): void {
@@ -172,7 +189,11 @@ class Schedule {
       if (raft?.role !== 'leader') continue;
       const { voters, learners } = raft.configuration;
       const isVoter = voters.includes(member.id);
-      const words = isVoter ? ['remove'] : learners.includes(member.id) ? ['promote', 'remove'] : ['add', 'learn'];
+      const words = isVoter
+        ? ['remove']
+        : learners.includes(member.id)
+          ? ['promote', 'remove']
+          : ['add', 'learn'];
       if (isVoter && voters.length === 1) continue;
       requestChange(raft, this.random.pick(words), member);
     }
@@ -186,9 +207,13 @@ class Schedule {
       if (seconds > 60) throw new Error(`nobody has come to lead: ${cluster.picture()}`);
       await cluster.run(1000);
     }
-    const { voters, learners } = cluster.soleLeader()?.raft?.configuration ?? { voters: [], learners: [] };
-    for (const member of cluster.all)
+    const { voters, learners } = cluster.soleLeader()?.raft?.configuration ?? {
+      voters: [],
+      learners: [],
+    };
+    for (const member of cluster.all) {
       if (![...voters, ...learners].includes(member.id) && member.node) cluster.crash(member);
+    }
     await cluster.drain();
   }
 
@@ -205,13 +230,14 @@ function damageSnapshot(message: Message): void {
 }
 
 function failLoudly(cluster: Cluster): void {
-  for (const { name, unreportedFailure } of cluster.all)
+  for (const { name, unreportedFailure } of cluster.all) {
     if (unreportedFailure !== null) throw new Error(`${name} stopped: ${unreportedFailure}`);
+  }
 }
 
 /**
- * Checks the state after the faults: one leader, equal logs, everything applied on all members, and at most one reply
- * per proposal.
+ * Checks the state after the faults: one leader, equal logs, everything applied on all members, and
+ * at most one reply per proposal.
  */
 function checkAgreement(cluster: Cluster): void {
   failLoudly(cluster);
@@ -222,12 +248,20 @@ function checkAgreement(cluster: Cluster): void {
   for (const { id, name, node, applied } of cluster.all) {
     if (!node || ![...voters, ...learners].includes(id)) continue; // it was removed, or never added
     const { log, commitIndex, lastApplied } = node.raft;
-    if (commitIndex !== log.lastIndex || lastApplied !== commitIndex)
-      throw new Error(`${name} stays at commit ${commitIndex} and applied ${lastApplied} of ${log.lastIndex}`);
-    if (log.lastIndex !== leaders[0]?.raft?.log.lastIndex) throw new Error(`${name} has a log of its own`);
-    if (applied.join(' ') !== expected) throw new Error(`${name} applied ${applied.join(' ')}, expected ${expected}`);
+    if (commitIndex !== log.lastIndex || lastApplied !== commitIndex) {
+      throw new Error(
+        `${name} stays at commit ${commitIndex} and applied ${lastApplied} of ${log.lastIndex}`,
+      );
+    }
+    if (log.lastIndex !== leaders[0]?.raft?.log.lastIndex) {
+      throw new Error(`${name} has a log of its own`);
+    }
+    if (applied.join(' ') !== expected) {
+      throw new Error(`${name} applied ${applied.join(' ')}, expected ${expected}`);
+    }
     const proposals = applied.filter((command) => !command.includes(':'));
-    if (new Set(proposals).size !== proposals.length)
+    if (new Set(proposals).size !== proposals.length) {
       throw new Error(`a proposal was applied twice: ${applied.join(' ')}`);
+    }
   }
 }

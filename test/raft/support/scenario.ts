@@ -12,14 +12,18 @@ interface Step {
 export interface Outcome {
   /** The whole file with the actual output. */
   readonly text: string;
-  readonly differences: readonly { readonly step: number; readonly expected: string[]; readonly seen: string[] }[];
+  readonly differences: readonly {
+    readonly step: number;
+    readonly expected: string[];
+    readonly seen: string[];
+  }[];
 }
 
 const RULE = '----';
 
 /**
- * Runs a scenario file. A step is commands, a rule, and what must be seen; an empty line after that begins the next.
- * `members` begins a new cluster, in the same file too.
+ * Runs a scenario file. A step is commands, a rule, and what must be seen; an empty line after that
+ * begins the next. `members` begins a new cluster, in the same file too.
  * @throws Error that names the line of a command which could not run, or an invariant that broke.
  */
 export async function runScenario(text: string): Promise<Outcome> {
@@ -32,13 +36,17 @@ export async function runScenario(text: string): Promise<Outcome> {
       try {
         await stage.run(text, (words) => seen.push(words));
       } catch (error) {
-        throw new Error(`line ${line}, '${text}': ${error instanceof Error ? error.message : String(error)}`, {
-          cause: error,
-        });
+        throw new Error(
+          `line ${line}, '${text}': ${error instanceof Error ? error.message : String(error)}`,
+          {
+            cause: error,
+          },
+        );
       }
     }
-    if (seen.join('\n') !== step.expected.join('\n'))
+    if (seen.join('\n') !== step.expected.join('\n')) {
       differences.push({ step: position + 1, expected: [...step.expected], seen });
+    }
     blocks.push([...step.verbatim, RULE, ...seen].join('\n'));
   }
   await stage.close();
@@ -55,7 +63,10 @@ class Stage {
     if (name === 'members') {
       await this.close();
       const plus = words.indexOf('+');
-      this.#cluster = plus < 0 ? new Cluster(words) : new Cluster(words.slice(0, plus), {}, words.slice(plus + 1));
+      this.#cluster =
+        plus < 0
+          ? new Cluster(words)
+          : new Cluster(words.slice(0, plus), {}, words.slice(plus + 1));
       return;
     }
     const cluster = this.#cluster;
@@ -70,7 +81,9 @@ class Stage {
     if (!command) throw new Error('unknown command');
     await command({ cluster, words, see });
     for (const member of cluster.all) {
-      if (member.unreportedFailure !== null) see(`${member.name}: stopped, ${member.unreportedFailure}`);
+      if (member.unreportedFailure !== null) {
+        see(`${member.name}: stopped, ${member.unreportedFailure}`);
+      }
       member.unreportedFailure = null;
     }
   }
@@ -88,16 +101,22 @@ function parse(text: string): Step[] {
   let commands: { line: number; text: string }[] = [];
   let expected: string[] | null = null;
   const end = (): void => {
-    if (expected) steps.push({ commands, expected, verbatim });
-    else if (commands.length > 0) throw new Error(`the commands at the end have no '${RULE}' after them`);
+    if (expected) {
+      steps.push({ commands, expected, verbatim });
+    } else if (commands.length > 0) {
+      throw new Error(`the commands at the end have no '${RULE}' after them`);
+    }
     [verbatim, commands, expected] = [[], [], null];
   };
   for (const [position, raw] of text.split('\n').entries()) {
     const line = raw.trimEnd();
-    if (expected && line === '') end();
-    else if (expected) expected.push(line);
-    else if (line === RULE) expected = [];
-    else {
+    if (expected && line === '') {
+      end();
+    } else if (expected) {
+      expected.push(line);
+    } else if (line === RULE) {
+      expected = [];
+    } else {
       if (verbatim.length > 0 || line !== '') verbatim.push(line);
       const command = line.replace(/(^|\s)# .*$/, '').trim();
       if (command !== '' && command !== '#') commands.push({ line: position + 1, text: command });

@@ -1,6 +1,12 @@
 import { crc32 } from '../../../src/lib/crc32.js';
 import { InvariantError } from '../../../src/raft/errors.js';
-import type { Configuration, Entry, LogIndex, SnapshotMarker, Term } from '../../../src/raft/messages.js';
+import type {
+  Configuration,
+  Entry,
+  LogIndex,
+  SnapshotMarker,
+  Term,
+} from '../../../src/raft/messages.js';
 import type { IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../../src/raft/ports.js';
 
 /** The state: all applied commands in their order. */
@@ -79,16 +85,22 @@ export class ToyMachine implements StateMachine {
   checkEntry(): void {}
 
   apply(entries: readonly Entry[]): void | Promise<void> {
-    if (this.volume.applying.isHeld) return this.volume.applying.pass().then(() => this.#apply(entries));
+    if (this.volume.applying.isHeld) {
+      return this.volume.applying.pass().then(() => this.#apply(entries));
+    }
     this.#apply(entries);
   }
 
   async persist(): Promise<{ index: LogIndex; term: Term }> {
-    if (this.isAlive && this.state.index >= this.volume.durable.index) this.volume.durable = this.state;
+    if (this.isAlive && this.state.index >= this.volume.durable.index) {
+      this.volume.durable = this.state;
+    }
     return this.state;
   }
 
-  async openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot> {
+  async openSnapshot(
+    configurationAt: (index: LogIndex) => Configuration,
+  ): Promise<OutgoingSnapshot> {
     if (this.volume.isUnreadable) throw new Error('snapshot can not be read');
     const { index, term } = this.state;
     const bytes = serialise(this.state);
@@ -113,8 +125,9 @@ export class ToyMachine implements StateMachine {
   async installSnapshot(marker: SnapshotMarker, incoming: ToyIncoming): Promise<void> {
     await this.volume.applying.pass();
     const state = incoming.read();
-    if (state.index !== marker.index)
+    if (state.index !== marker.index) {
       throw new InvariantError(`snapshot of ${state.index} under marker ${marker.index}`);
+    }
     if (!this.isAlive) return;
     this.state = state;
     this.volume.isUnreadable = false;
@@ -124,7 +137,9 @@ export class ToyMachine implements StateMachine {
     for (const entry of entries) {
       if (!this.isAlive) return;
       if (entry.index !== this.state.index + 1) {
-        throw new InvariantError(`entry ${entry.index} was applied after entry ${this.state.index}`);
+        throw new InvariantError(
+          `entry ${entry.index} was applied after entry ${this.state.index}`,
+        );
       }
       const commands = [...this.state.commands];
       if (entry.payload.length > 0) commands.push(entry.payload.toString());
@@ -146,7 +161,9 @@ export class ToyIncoming implements IncomingSnapshot {
 
   async finish(): Promise<void> {
     const bytes = this.#received();
-    if (bytes.length < 4 || crc32(bytes.subarray(4)) !== bytes.readUInt32BE(0)) throw new Error('snapshot is damaged');
+    if (bytes.length < 4 || crc32(bytes.subarray(4)) !== bytes.readUInt32BE(0)) {
+      throw new Error('snapshot is damaged');
+    }
   }
 
   async abandon(): Promise<void> {

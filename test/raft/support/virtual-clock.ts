@@ -23,7 +23,10 @@ export class VirtualClock implements Clock {
     this.#deferred.push(task);
   }
 
-  /** Advances the time and then wakes up all sleeps that are due. A large step simulates a paused process. */
+  /**
+   * Advances the time and then wakes up all sleeps that are due. A large step simulates a paused
+   * process.
+   */
   advance(ms: number): void {
     this.#nowMs += ms;
     const due = this.#sleepers.filter((sleeper) => sleeper.until <= this.#nowMs);

@@ -15,7 +15,9 @@ export async function runKvClient(sim: Simulation, random: SeededRandom): Promis
   while (sim.phase !== 'ending') {
     const send = random.chance(writes) ? write : read;
     const host = random.pick(sim.cluster.hosts);
-    const answer = await sim.ask(host, random.real(50, maxTimeoutMs), (member) => send(sim, member, random));
+    const answer = await sim.ask(host, random.real(50, maxTimeoutMs), (member) =>
+      send(sim, member, random),
+    );
     if (answer) sim.count(`answered: ${send.name}`);
     await sim.sleep(random.exponential(thinkMs));
   }
@@ -24,18 +26,34 @@ export async function runKvClient(sim: Simulation, random: SeededRandom): Promis
 function write({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
   const [key, other] = random.shuffle(KEYS);
   const revision = Math.max(1, oracle.model.revision - random.below(20));
-  const value = Buffer.alloc(random.chance(0.02) ? LARGE_VALUE_BYTES : 8, random.word().toString(36));
+  const value = Buffer.alloc(
+    random.chance(0.02) ? LARGE_VALUE_BYTES : 8,
+    random.word().toString(36),
+  );
   const put = { key, value, prevKv: true };
   if (random.chance(0.5)) return oracle.write(member, 'put', api.PutRequest.encode(put));
-  if (random.chance(0.05)) return oracle.write(member, 'compact', api.CompactionRequest.encode({ revision }));
+  if (random.chance(0.05)) {
+    return oracle.write(member, 'compact', api.CompactionRequest.encode({ revision }));
+  }
   if (random.chance(0.3)) {
     const rangeEnd = random.chance(0.2) ? 'l' : '';
-    return oracle.write(member, 'deleteRange', api.DeleteRangeRequest.encode({ key, rangeEnd, prevKv: true }));
+    return oracle.write(
+      member,
+      'deleteRange',
+      api.DeleteRangeRequest.encode({ key, rangeEnd, prevKv: true }),
+    );
   }
   const target = api.Compare_CompareTarget.MOD;
   const get = { request: { case: 'requestRange', value: { key } } } as const;
   const txn = api.TxnRequest.encode({
-    compare: [{ key, target, result: random.below(4), targetUnion: { case: 'modRevision', value: revision } }],
+    compare: [
+      {
+        key,
+        target,
+        result: random.below(4),
+        targetUnion: { case: 'modRevision', value: revision },
+      },
+    ],
     success: [
       { request: { case: 'requestPut', value: put } },
       { request: { case: 'requestDeleteRange', value: { key: other } } },
@@ -49,7 +67,9 @@ function write({ oracle }: Simulation, member: Member, random: SeededRandom): Pr
 function read({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
   const [key, other] = random.shuffle(KEYS);
   if (random.chance(0.15)) return oracle.read(member, { key }, { key: other });
-  const revision = random.chance(0.1) ? Math.max(1, oracle.model.revision + 2 - random.below(40)) : 0;
+  const revision = random.chance(0.1)
+    ? Math.max(1, oracle.model.revision + 2 - random.below(40))
+    : 0;
   const range = random.chance(0.2) ? { key, rangeEnd: 'm', limit: random.below(8) } : { key };
   return oracle.read(member, { ...range, revision, serializable: random.chance(0.2) });
 }

@@ -5,7 +5,10 @@ import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
 
-/** Grants leases, attaches keys to them, renews them for a while, and then revokes them or lets them expire. */
+/**
+ * Grants leases, attaches keys to them, renews them for a while, and then revokes them or lets them
+ * expire.
+ */
 export async function runLeaseClient(sim: Simulation, random: SeededRandom): Promise<void> {
   const thinkMs = random.logUniform(10, 1_000);
   while (sim.phase !== 'ending') {
@@ -16,9 +19,14 @@ export async function runLeaseClient(sim: Simulation, random: SeededRandom): Pro
 
 async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Promise<void> {
   const { oracle, scheduler, cluster } = sim;
-  const ask = <T>(call: (member: Member) => Promise<T>) => sim.ask(random.pick(cluster.hosts), 3_000, call);
+  const ask = <T>(call: (member: Member) => Promise<T>) =>
+    sim.ask(random.pick(cluster.hosts), 3_000, call);
   const assertGone = (): void =>
-    assertInvariant(!oracle.model.leases.has(id), 'leases', () => `a member denies lease ${id}, which exists`);
+    assertInvariant(
+      !oracle.model.leases.has(id),
+      'leases',
+      () => `a member denies lease ${id}, which exists`,
+    );
   const renew = async (member: Member): Promise<void> => {
     const receivedMs = scheduler.nowMs;
     const { ttlSeconds } = await member.leaseKeepAlive(id);
@@ -30,7 +38,11 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
     const { ttlSeconds, grantedTtlSeconds } = await member.leaseTimeToLive(id, true);
     if (ttlSeconds === -1) assertGone();
     // A new leader extends leases by an election timeout.
-    assertInvariant(ttlSeconds <= grantedTtlSeconds + 1, 'leases', () => `lease ${id} has ${ttlSeconds} s left`);
+    assertInvariant(
+      ttlSeconds <= grantedTtlSeconds + 1,
+      'leases',
+      () => `lease ${id} has ${ttlSeconds} s left`,
+    );
   };
   const attach = (member: Member) =>
     oracle.write(member, 'put', PutRequest.encode({ key: `l${random.below(6)}`, lease: id }));

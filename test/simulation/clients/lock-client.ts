@@ -16,13 +16,19 @@ import { assertInvariant } from '../violation.js';
 import { SimChannel } from './sim-channel.js';
 
 /** Applications compete for a lock. After the faults each must get it once more. */
-export async function runLockClients(sim: Simulation, randoms: readonly SeededRandom[]): Promise<void> {
+export async function runLockClients(
+  sim: Simulation,
+  randoms: readonly SeededRandom[],
+): Promise<void> {
   const all: Application[] = [];
   for (const random of randoms) all.push(new Application(sim, random, all));
   await Promise.all(all.map((application) => application.run()));
 }
 
-/** An application on a machine of its own. It takes a lock with the real client and the real recipe, and trusts its signal. */
+/**
+ * An application on a machine of its own. It takes a lock with the real client and the real recipe,
+ * and trusts its signal.
+ */
 class Application extends Machine {
   readonly #clock: SimClock;
   readonly #coordinator: Coordinator;
@@ -38,7 +44,11 @@ class Application extends Machine {
     super(all.length, `a${all.length + 1}`);
     this.start();
     const { scheduler, cluster } = sim;
-    const clock = (this.#clock = new SimClock(scheduler, this, random, { offsetMs: 0, rate: 1, jitterMs: 0.5 }));
+    const clock = (this.#clock = new SimClock(scheduler, this, random, {
+      offsetMs: 0,
+      rate: 1,
+      jitterMs: 0.5,
+    }));
     const connection = {
       scheduler,
       random,
@@ -56,7 +66,9 @@ class Application extends Machine {
   async run(): Promise<void> {
     const { sim, random } = this;
     sim.repeat(`stall of ${this.name}`, random.logUniform(1_000, 30_000), () => this.#stall());
-    while (sim.phase !== 'ending') await this.#lock(random.chance(0.2) ? 0 : random.real(100, 10_000));
+    while (sim.phase !== 'ending') {
+      await this.#lock(random.chance(0.2) ? 0 : random.real(100, 10_000));
+    }
     while (!(await this.#lock(60_000)));
     await this.#coordinator.close();
   }
@@ -83,8 +95,14 @@ class Application extends Machine {
     const untilMs = this.#clock.now() + this.random.logUniform(10, 5_000);
     while (!lock.signal.aborted && this.#clock.now() < untilMs) {
       // A paused application does not act. It is checked when it resumes.
-      const holders = this.all.filter((other) => other.status === 'up' && other.#held?.signal.aborted === false);
-      assertInvariant(holders.length === 1, 'locks', () => `${holder}, and so does another application`);
+      const holders = this.all.filter(
+        (other) => other.status === 'up' && other.#held?.signal.aborted === false,
+      );
+      assertInvariant(
+        holders.length === 1,
+        'locks',
+        () => `${holder}, and so does another application`,
+      );
       await this.#clock.sleep(this.random.real(5, 60));
     }
     this.#held = null;
@@ -119,7 +137,10 @@ function servicesOn(machine: Machine): LocalChannel | null {
     } = member;
     const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock, random });
     const services = new LocalServices(tables, maxRequestBytes, silentLogger);
-    channels.set(member, new LocalChannel({ endpoint: machine.name, clock, services: () => services }));
+    channels.set(
+      member,
+      new LocalChannel({ endpoint: machine.name, clock, services: () => services }),
+    );
   }
   return channels.get(member) ?? null;
 }

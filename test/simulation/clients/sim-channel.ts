@@ -1,4 +1,4 @@
-import { Status } from '../../../src/http2/handlers.js';
+import type { LocalChannel } from '../../../src/api/local-channel.js';
 import {
   type Channel,
   type ChannelCall,
@@ -7,16 +7,19 @@ import {
   type ChannelStreamListener,
 } from '../../../src/client/channel.js';
 import { ClientError } from '../../../src/client/errors.js';
+import { Status } from '../../../src/http2/handlers.js';
 import { asError } from '../../../src/lib/errors.js';
-import type { LocalChannel } from '../../../src/api/local-channel.js';
-import type { Machine, Scheduler } from '../../../src/testing/simulation/scheduler.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { Machine, Scheduler } from '../../../src/testing/simulation/scheduler.js';
 
 /** Mean delay between application and member, in one direction. */
 const DELAY_MS = 0.5;
 /** How often the channel checks whether the peer still exists. */
 const POLL_MS = 250;
-/** A connection that carries nothing is closed after this long: a keepalive interval and its timeout. */
+/**
+ * A connection that carries nothing is closed after this long: a keepalive interval and its
+ * timeout.
+ */
 const KEEPALIVE_MS = 8_500;
 
 /** The network between one application and the members. */
@@ -32,8 +35,8 @@ interface Connection {
 }
 
 /**
- * A connection from an application to a member over a network that delays messages and fails. The real services of the
- * member answer, inside the member's process.
+ * A connection from an application to a member over a network that delays messages and fails. The
+ * real services of the member answer, inside the member's process.
  */
 export class SimChannel implements Channel {
   readonly endpoint: string;
@@ -54,12 +57,17 @@ export class SimChannel implements Channel {
     const { isCut, servicesOn } = this.#connection;
     const { endpoint } = this;
     if (this.#isClosed || signal?.aborted === true) {
-      throw new ClientError('CLIENT_ABORTED', 'the client is closed, or the call was given up', { endpoint });
+      throw new ClientError('CLIENT_ABORTED', 'the client is closed, or the call was given up', {
+        endpoint,
+      });
     }
     const isUnreachable = isCut(this.#to);
     await this.#pass(isUnreachable ? timeoutMs : this.#delay());
     if (isUnreachable || this.#to.status !== 'up' || servicesOn(this.#to) === null) {
-      throw new ClientError('CLIENT_UNREACHABLE', `${endpoint} does not answer`, { endpoint, retryable: true });
+      throw new ClientError('CLIENT_UNREACHABLE', `${endpoint} does not answer`, {
+        endpoint,
+        retryable: true,
+      });
     }
   }
 
@@ -126,13 +134,16 @@ export class SimChannel implements Channel {
 
   close(): void {
     this.#isClosed = true;
-    for (const fail of [...this.#open]) fail(new ChannelError(Status.CANCELLED, 'the client is closed'));
+    for (const fail of [...this.#open]) {
+      fail(new ChannelError(Status.CANCELLED, 'the client is closed'));
+    }
   }
 
   /**
    * Begins a call, which fails with its deadline, its signal or its connection.
    *
-   * @returns a function that ends the call and returns whether it was still active; with `true` it only returns that
+   * @returns a function that ends the call and returns whether it was still active; with `true` it
+   *   only returns that
    */
   #begin(call: ChannelCall, fail: (error: ChannelError) => void): (onlyAsk?: boolean) => boolean {
     const { scheduler, from, isCut } = this.#connection;
@@ -170,7 +181,10 @@ export class SimChannel implements Channel {
     return end;
   }
 
-  /** Delivers something to the member. If the network is cut, it is lost, and the connection breaks later. */
+  /**
+   * Delivers something to the member. If the network is cut, it is lost, and the connection breaks
+   * later.
+   */
   #deliver(run: (services: LocalChannel) => void, delayMs = this.#delay()): void {
     const { scheduler, servicesOn, isCut } = this.#connection;
     if (isCut(this.#to)) return;

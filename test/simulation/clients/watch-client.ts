@@ -8,7 +8,10 @@ import { InvariantViolation } from '../violation.js';
 
 const POLL_MS = 100;
 
-/** Watches at one member, is slow now and then, and continues at another member when its own is gone. Compares all events with the model. */
+/**
+ * Watches at one member, is slow now and then, and continues at another member when its own is
+ * gone. Compares all events with the model.
+ */
 export class Watcher {
   #request: WatchRequest;
   /** All events before this revision have arrived. 0: a watch from now on that has not begun. */
@@ -35,7 +38,10 @@ export class Watcher {
       await this.#follow(host, this.#open(host.serving));
       if (this.#state !== 'compacted' && random.chance(0.5)) continue;
       this.#request = this.#draw();
-      this.#next = random.pick([0, Math.max(1, sim.oracle.model.revision + random.between(-60, 20))]);
+      this.#next = random.pick([
+        0,
+        Math.max(1, sim.oracle.model.revision + random.between(-60, 20)),
+      ]);
     }
   }
 
@@ -44,7 +50,13 @@ export class Watcher {
     const { random } = this;
     const filters = { noPut: random.chance(0.1), noDelete: random.chance(0.1) };
     const key = `${random.pick(['k', 'k', 'l'])}${random.below(6)}`;
-    return { key, rangeEnd: random.pick(['', 'l6', 'm']), startRevision: 0, prevKv: random.chance(0.5), ...filters };
+    return {
+      key,
+      rangeEnd: random.pick(['', 'l6', 'm']),
+      startRevision: 0,
+      prevKv: random.chance(0.5),
+      ...filters,
+    };
   }
 
   /** How many events of the revision `#next`, or of the next one with events, came in parts. */
@@ -68,7 +80,10 @@ export class Watcher {
     });
   }
 
-  /** Checks the progress that the watch reports, and reads again after it was slow, until the watch or its member ends. */
+  /**
+   * Checks the progress that the watch reports, and reads again after it was slow, until the watch
+   * or its member ends.
+   */
   async #follow(host: Host, watch: Watch): Promise<void> {
     const { sim, random } = this;
     const { boot } = host;
@@ -77,7 +92,9 @@ export class Watcher {
       if (!host.runs(boot) || this.#state === 'ended' || this.#state === 'compacted') return;
       if (host.status === 'paused') continue;
       const synced = Math.min(watch.syncedRevision, sim.oracle.model.revision);
-      if (this.#expected(synced).length > 0) this.#violate(`reports progress through ${synced} before its events`);
+      if (this.#expected(synced).length > 0) {
+        this.#violate(`reports progress through ${synced} before its events`);
+      }
       this.#next = Math.max(this.#next, synced + 1);
       if (sim.phase === 'faults' && random.chance(0.05)) {
         this.#state = 'ended';
@@ -96,15 +113,17 @@ export class Watcher {
     if (this.#state !== 'reading') this.#violate(`received events while it was ${this.#state}`);
     const rest = this.#expected(through).slice(this.#partialEvents);
     const expected = isPartial ? rest.slice(0, Math.min(events.length, rest.length - 1)) : rest;
-    if (events.length !== expected.length)
+    if (events.length !== expected.length) {
       this.#violate(`received ${events.length} of ${expected.length} events through ${through}`);
+    }
     for (const [position, { key, event, revision }] of expected.entries()) {
       const bytes = events[position]?.encoded(prevKv) ?? Buffer.alloc(0);
       if (prevKv && isEncoded('mvccpb.Event', event, bytes)) continue;
       // The previous value may be compacted.
       const mayLackPrevious = !prevKv || revision <= sim.oracle.model.compactRevision;
-      if (!mayLackPrevious || !isEncoded('mvccpb.Event', { ...event, prev_kv: undefined }, bytes))
+      if (!mayLackPrevious || !isEncoded('mvccpb.Event', { ...event, prev_kv: undefined }, bytes)) {
         this.#violate(`received a wrong event for ${key} at ${revision}`);
+      }
     }
     sim.count('watch: events');
     if (sim.phase === 'faults' && this.random.chance(0.1)) {
@@ -119,7 +138,9 @@ export class Watcher {
   #expected(through: number) {
     const { key: first, rangeEnd, noPut, noDelete } = this.#request;
     return Array.from({ length: through + 1 - this.#next }, (_, offset) => this.#next + offset)
-      .flatMap((revision) => this.sim.oracle.model.eventsAt(revision).map((change) => ({ ...change, revision })))
+      .flatMap((revision) =>
+        this.sim.oracle.model.eventsAt(revision).map((change) => ({ ...change, revision })),
+      )
       .filter(({ key }) => key === first || (key > first && key < rangeEnd))
       .filter(({ event }) => (event['type'] === 'DELETE' ? !noDelete : !noPut));
   }

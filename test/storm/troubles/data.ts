@@ -65,7 +65,9 @@ export const DATA_TROUBLES: readonly Trouble[] = [
       const count = scene.between('transactions', 12, 20);
       const { honest, ledger } = scene.stage;
       await honest.fill('ignored/', keys, Buffer.alloc(MIB, 'v'));
-      const puts = times(keys, (index) => ({ request_put: { key: `ignored/${index}`, ignore_value: true } }));
+      const puts = times(keys, (index) => ({
+        request_put: { key: `ignored/${index}`, ignore_value: true },
+      }));
       const token = await scene.logIn();
       const [connection] = (await scene.connections(1)) as [GrpcConnection];
       const send = (key: string) =>

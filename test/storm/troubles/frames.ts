@@ -1,6 +1,14 @@
 import { gzipSync } from 'node:zlib';
 import { INDEXED, literalField, NOT_INDEXED } from '../../../src/http2/hpack.js';
-import { CONTINUATION, DATA, END_HEADERS, END_STREAM, frame, HEADERS, message } from '../../http2/raw-client.js';
+import {
+  CONTINUATION,
+  DATA,
+  END_HEADERS,
+  END_STREAM,
+  frame,
+  HEADERS,
+  message,
+} from '../../http2/raw-client.js';
 import { KIB, type Metadata } from '../requests.js';
 
 /* Frames that an ordinary client would not send. */
@@ -14,13 +22,20 @@ export const FIELD_BEFORE_LATEST = Buffer.of(0xbf);
 export const GZIP: Metadata = [['grpc-encoding', 'gzip']];
 export const gzipMessage = (content: Buffer): Buffer => message(gzipSync(content), 1);
 
-export const plainField = (name: string, value: string): Buffer => literalField(NOT_INDEXED, name, value);
-export const indexedField = (name: string, value: string): Buffer => literalField(INDEXED, name, value);
+export const plainField = (name: string, value: string): Buffer =>
+  literalField(NOT_INDEXED, name, value);
+export const indexedField = (name: string, value: string): Buffer =>
+  literalField(INDEXED, name, value);
 
 /** The header block of a call. */
 export function headerBlock(path: string, ...fields: Buffer[]): Buffer {
   const pathField = plainField(':path', path);
-  return Buffer.concat([METHOD_AND_SCHEME, pathField, plainField('content-type', 'application/grpc'), ...fields]);
+  return Buffer.concat([
+    METHOD_AND_SCHEME,
+    pathField,
+    plainField('content-type', 'application/grpc'),
+    ...fields,
+  ]);
 }
 
 export const streamOfCall = (call: number): number => 2 * call + 1;

@@ -1,5 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { frame, largeWindow, opening, PING, RST_STREAM, SETTINGS, uint32 } from '../../http2/raw-client.js';
+import {
+  frame,
+  largeWindow,
+  opening,
+  PING,
+  RST_STREAM,
+  SETTINGS,
+  uint32,
+} from '../../http2/raw-client.js';
 import { auth, messages, methods } from '../../wire/etcd-messages.js';
 import { framed, type GrpcConnection } from '../../wire/grpc-connection.js';
 import { encode } from '../../wire/protobuf.js';
@@ -35,7 +43,8 @@ export function leaveOpen(
   return new Promise((resolve) => connection.start(path, body, resolve, metadata, true));
 }
 
-const tokenFields = (token: string): Buffer[] => metadataOf(token).map(([name, value]) => plainField(name, value));
+const tokenFields = (token: string): Buffer[] =>
+  metadataOf(token).map(([name, value]) => plainField(name, value));
 
 export const GRPC_TROUBLES: readonly Trouble[] = [
   {
@@ -46,11 +55,17 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const calls = scene.between('calls', 150, 400);
       const end = scene.pick('end', ['deadline', 'reset', 'disconnect']);
       const deadline = end === 'deadline' ? [plainField('grpc-timeout', '1S')] : [];
-      const block = headerBlock(methods.range.path, ...deadline, ...tokenFields(await scene.logIn()));
+      const block = headerBlock(
+        methods.range.path,
+        ...deadline,
+        ...tokenFields(await scene.logIn()),
+      );
       const lists = Buffer.concat(times(calls, (call) => callFrames(call, block, LIST)));
       const sockets = times(connections, () => scene.send([opening, largeWindow, lists]).resume());
       await sleep(1_000);
-      const resets = Buffer.concat(times(calls, (call) => frame(RST_STREAM, 0, streamOfCall(call), CANCEL)));
+      const resets = Buffer.concat(
+        times(calls, (call) => frame(RST_STREAM, 0, streamOfCall(call), CANCEL)),
+      );
       for (const socket of sockets) {
         if (end === 'reset') socket.write(resets);
         else if (end === 'disconnect') socket.destroy();
@@ -66,7 +81,9 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const path = scene.pick('path', [methods.range.path, WATCH_PATH, auth.authenticate.path]);
       const first = headerBlock(path, indexedField('padding', 'x'.repeat(3_900)));
       const block = headerBlock(path, ...times(15, () => LATEST_FIELD));
-      const frames = Buffer.concat(times(calls, (call) => callFrames(call, call === 0 ? first : block)));
+      const frames = Buffer.concat(
+        times(calls, (call) => callFrames(call, call === 0 ? first : block)),
+      );
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames]).resume()));
     },
   },
@@ -77,11 +94,15 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const connections = scene.between('connections', 1, 4);
       const calls = scene.between('calls', 5_000, 10_000);
       const name = scene.pick('letter', ['%', '\xe9']).repeat(3_900);
-      const path = scene.pick('path', ['/etcdserverpb.KV/NAME', '/NAME/Range', 'NAME']).replace('NAME', name);
+      const path = scene
+        .pick('path', ['/etcdserverpb.KV/NAME', '/NAME/Range', 'NAME'])
+        .replace('NAME', name);
       const type = indexedField('content-type', 'application/grpc');
       const first = Buffer.concat([METHOD_AND_SCHEME, indexedField(':path', path), type]);
       const block = Buffer.concat([METHOD_AND_SCHEME, FIELD_BEFORE_LATEST, LATEST_FIELD]);
-      const frames = Buffer.concat(times(calls, (call) => callFrames(call, call === 0 ? first : block)));
+      const frames = Buffer.concat(
+        times(calls, (call) => callFrames(call, call === 0 ? first : block)),
+      );
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames]).resume()));
     },
   },
@@ -97,7 +118,9 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const bomb = gzipMessage(Buffer.alloc(1.5 * MIB, Buffer.of(0x78, 0x00)));
       const body = Buffer.concat(times(Math.ceil(count / streams), () => bomb));
       const [connection] = (await scene.connections(1)) as [GrpcConnection];
-      await scene.waitFor(times(streams, () => leaveOpen(connection, path, body, [...GZIP, ...metadataOf(token)])));
+      await scene.waitFor(
+        times(streams, () => leaveOpen(connection, path, body, [...GZIP, ...metadataOf(token)])),
+      );
     },
   },
   {
@@ -109,7 +132,11 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const path = scene.pick('path', [methods.put.path, WATCH_PATH]);
       const metadata = metadataOf(scene.pick('loggedIn', [false, true]) ? await scene.logIn() : '');
       const connections = await scene.connections(count);
-      await scene.waitFor(connections.flatMap((one) => times(200 / count, () => leaveOpen(one, path, body, metadata))));
+      await scene.waitFor(
+        connections.flatMap((one) =>
+          times(200 / count, () => leaveOpen(one, path, body, metadata)),
+        ),
+      );
     },
   },
   {
@@ -143,7 +170,12 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const metadata = metadataOf(await scene.logIn());
       for (const connection of await scene.connections(count)) {
         connection.stopReading();
-        void leaveOpen(connection, WATCH_PATH, Buffer.concat(times(watches, () => create)), metadata);
+        void leaveOpen(
+          connection,
+          WATCH_PATH,
+          Buffer.concat(times(watches, () => create)),
+          metadata,
+        );
       }
       for (let round = 0; round < 8; round++) await honest.fill('unread/', 1, value);
     },
@@ -174,9 +206,14 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
         ping: () => frame(PING, 0, 0, Buffer.alloc(8)),
         settings: () => frame(SETTINGS),
         reset: (call: number) =>
-          Buffer.concat([callFrames(call, block, SMALL_GET), frame(RST_STREAM, 0, streamOfCall(call), CANCEL)]),
+          Buffer.concat([
+            callFrames(call, block, SMALL_GET),
+            frame(RST_STREAM, 0, streamOfCall(call), CANCEL),
+          ]),
       };
-      const frames = Buffer.concat(times(40_000, kinds[scene.pick('kind', ['ping', 'settings', 'reset'])]));
+      const frames = Buffer.concat(
+        times(40_000, kinds[scene.pick('kind', ['ping', 'settings', 'reset'])]),
+      );
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames])));
     },
   },
@@ -186,12 +223,19 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
     needsUsers: true,
     async run(scene) {
       const connections = scene.pick('connections', [4, 20, 100]);
-      const parts = ['{"alg":"HS256","typ":"JWT"}', '{"username":"root","revision":1}', 'x'.repeat(32)];
+      const parts = [
+        '{"alg":"HS256","typ":"JWT"}',
+        '{"username":"root","revision":1}',
+        'x'.repeat(32),
+      ];
       const jwt = parts.map((part) => Buffer.from(part).toString('base64url')).join('.');
       // A simple token names the entry of the log that the member has to wait for.
-      const token = scene.pick('form', ['jwt', 'simple']) === 'jwt' ? jwt : 'abcdefghijklmnop.99999999';
+      const token =
+        scene.pick('form', ['jwt', 'simple']) === 'jwt' ? jwt : 'abcdefghijklmnop.99999999';
       const block = headerBlock(methods.range.path, ...tokenFields(token));
-      const frames = Buffer.concat(times(100_000 / connections, (call) => callFrames(call, block, SMALL_GET)));
+      const frames = Buffer.concat(
+        times(100_000 / connections, (call) => callFrames(call, block, SMALL_GET)),
+      );
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames]).resume()));
     },
   },
@@ -205,7 +249,11 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const hangsUp = scene.pick('hangsUp', [false, true]);
       const block = headerBlock(auth.authenticate.path);
       const guess = (call: number) =>
-        callFrames(call, block, encode(auth.authenticate.request, { name: VICTIM, password: `guess ${call}` }));
+        callFrames(
+          call,
+          block,
+          encode(auth.authenticate.request, { name: VICTIM, password: `guess ${call}` }),
+        );
       const frames = Buffer.concat(times(calls, guess));
       const sockets = times(connections, () => scene.send([opening, frames]).resume());
       await scene.waitUntilSent(sockets);
@@ -219,7 +267,8 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
       const letter = scene.pick('letter', ['x', '"']);
       const scrapes = scene.between('scrapes', 60, 120);
       const token = tokenFields(await scene.logIn());
-      const version = (call: number) => plainField('client-api-version', `${call}${letter.repeat(60_000)}`);
+      const version = (call: number) =>
+        plainField('client-api-version', `${call}${letter.repeat(60_000)}`);
       const calls = times(120, (call) =>
         callFrames(call, headerBlock(methods.range.path, version(call), ...token), SMALL_GET),
       );

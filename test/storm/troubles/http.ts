@@ -18,7 +18,12 @@ interface Watcher {
 }
 
 /** Opens JSON watches that read everything, and writes one value for them. */
-async function broadcast(scene: Scene, folder: string, count: number, valueBytes: number): Promise<Watcher[]> {
+async function broadcast(
+  scene: Scene,
+  folder: string,
+  count: number,
+  valueBytes: number,
+): Promise<Watcher[]> {
   const { honest } = scene.stage;
   const token = await scene.logIn();
   const watch = { key: base64(`${folder}0`), start_revision: String(await honest.revision()) };
@@ -53,14 +58,23 @@ export const HTTP_TROUBLES: readonly Trouble[] = [
       const valueBytes = scene.between('KiB', 390, 450) * KIB;
       const watchers = await broadcast(scene, 'broadcast/', count, valueBytes);
       const { verdict } = scene.stage;
-      await verdict.eventually('the honest client is served', 'JSON watches receive a value', () => {
-        const waiting = watchers.filter(({ isClosed, receivedBytes }) => !isClosed && receivedBytes < valueBytes);
-        assert.ok(waiting.length === 0, `${waiting.length} of ${count} still wait`);
-        return Promise.resolve();
-      });
+      await verdict.eventually(
+        'the honest client is served',
+        'JSON watches receive a value',
+        () => {
+          const waiting = watchers.filter(
+            ({ isClosed, receivedBytes }) => !isClosed && receivedBytes < valueBytes,
+          );
+          assert.ok(waiting.length === 0, `${waiting.length} of ${count} still wait`);
+          return Promise.resolve();
+        },
+      );
       const closed = watchers.filter(({ isClosed }) => isClosed).length;
       if (closed > 0) {
-        verdict.report('the honest client is served', `${closed} of ${count} JSON watches that read were closed`);
+        verdict.report(
+          'the honest client is served',
+          `${closed} of ${count} JSON watches that read were closed`,
+        );
       }
     },
   },
@@ -71,7 +85,10 @@ export const HTTP_TROUBLES: readonly Trouble[] = [
       const rounds = scene.between('rounds', 5, 7);
       const token = await scene.logIn();
       const send = (key: string) => {
-        const success = [{ request_put: { key: base64(key) } }, ...times(2, () => ({ request_range: LARGE_RANGE }))];
+        const success = [
+          { request_put: { key: base64(key) } },
+          ...times(2, () => ({ request_range: LARGE_RANGE })),
+        ];
         return responseTo(scene.post('/v3/kv/txn', { success }, token));
       };
       // All at once, they would time out on a busy machine.
@@ -100,7 +117,8 @@ export const HTTP_TROUBLES: readonly Trouble[] = [
       const count = scene.between('requests', 20, 200);
       const path = scene.pick('path', ['/metrics', '/readyz', '/v3/kv/range']);
       const body = path === '/v3/kv/range' ? JSON.stringify(LARGE_RANGE) : '';
-      const request = head(body === '' ? 'GET' : 'POST', path, body.length, await scene.logIn()) + body;
+      const request =
+        head(body === '' ? 'GET' : 'POST', path, body.length, await scene.logIn()) + body;
       await scene.waitUntilSent(times(connections, () => scene.send([request.repeat(count)])));
     },
   },
@@ -109,13 +127,18 @@ export const HTTP_TROUBLES: readonly Trouble[] = [
     description: 'connections to either port that send nothing, or half of their first words',
     async run(scene) {
       const count = scene.between('connections', 300, 1_500);
-      const port = scene.pick('port', ['client', 'peer']) === 'client' ? scene.target.port : scene.target.peerPort;
+      const port =
+        scene.pick('port', ['client', 'peer']) === 'client'
+          ? scene.target.port
+          : scene.target.peerPort;
       const beginnings = {
         nothing: '',
         preface: 'PRI * HTTP/2',
         headers: `GET / HTTP/1.1\r\nA: ${'x'.repeat(60_000)}`,
       };
-      const beginning = Buffer.from(beginnings[scene.pick('sends', ['nothing', 'preface', 'headers'])]);
+      const beginning = Buffer.from(
+        beginnings[scene.pick('sends', ['nothing', 'preface', 'headers'])],
+      );
       await scene.waitUntilSent(times(count, () => scene.send([beginning], port)));
     },
   },

@@ -3,7 +3,11 @@ import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandKind, encodeCommand } from '../../../src/kv/commands.js';
-import { type Introduction, PeerMessage, RaftService } from '../../../src/rpc/generated/raftkv.raft.js';
+import {
+  type Introduction,
+  PeerMessage,
+  RaftService,
+} from '../../../src/rpc/generated/raftkv.raft.js';
 import { WireWriter } from '../../../src/rpc/wire.js';
 import { methods } from '../../wire/etcd-messages.js';
 import { framed, messagesOf } from '../../wire/grpc-connection.js';
@@ -27,28 +31,44 @@ const forwarded = (term: number, originId: bigint, proposal: Buffer): Buffer =>
 
 /** Messages that no member sends. None of them is a valid step of consensus. */
 const MALFORMED: Readonly<Record<string, (term: number, sender: bigint) => Buffer>> = {
-  'unknown-command': (term, sender) => forwarded(term, sender, encodeCommand(UNKNOWN_KIND, 1, 1, NO_MESSAGE)),
+  'unknown-command': (term, sender) =>
+    forwarded(term, sender, encodeCommand(UNKNOWN_KIND, 1, 1, NO_MESSAGE)),
   'short-command': (term, sender) => forwarded(term, sender, Buffer.of(CommandKind.put)),
-  'damaged-put': (term, sender) => forwarded(term, sender, encodeCommand(CommandKind.put, 1, 1, NO_MESSAGE)),
+  'damaged-put': (term, sender) =>
+    forwarded(term, sender, encodeCommand(CommandKind.put, 1, 1, NO_MESSAGE)),
   'damaged-member': (term, sender) =>
     forwarded(term, sender, encodeCommand(CommandKind.publishMember, 1, 1, NO_MESSAGE)),
   'empty-request': (term, originId) =>
-    PeerMessage.encode({ number: 1, request: { case: 'forwardRequest', value: { term, originId } } }),
-  'unasked-response': () => PeerMessage.encode({ number: 7, response: { case: 'failure', value: 'none' } }),
+    PeerMessage.encode({
+      number: 1,
+      request: { case: 'forwardRequest', value: { term, originId } },
+    }),
+  'unasked-response': () =>
+    PeerMessage.encode({ number: 7, response: { case: 'failure', value: 'none' } }),
   'no-message': () => NO_MESSAGE,
 };
 
 /** Introduces itself at the peer port, and sends `message` after the answer, which it returns. */
-async function converse(port: number, introduction: Partial<Introduction>, message?: Buffer): Promise<Introduction> {
+async function converse(
+  port: number,
+  introduction: Partial<Introduction>,
+  message?: Buffer,
+): Promise<Introduction> {
   const session = connect(`http://${HOST}:${port}`);
   // The errors of the session reach the stream too.
   session.on('error', () => undefined);
   try {
-    const stream = session.request({ ':method': 'POST', ':path': STREAM_PATH, 'content-type': 'application/grpc' });
+    const stream = session.request({
+      ':method': 'POST',
+      ':path': STREAM_PATH,
+      'content-type': 'application/grpc',
+    });
     // After the answer, the member may reset the stream.
     stream.on('error', () => undefined);
     stream.write(framed(PeerMessage.encode({ introduction })));
-    const [bytes] = (await once(stream, 'data', { signal: AbortSignal.timeout(5_000) })) as [Buffer];
+    const [bytes] = (await once(stream, 'data', { signal: AbortSignal.timeout(5_000) })) as [
+      Buffer,
+    ];
     const answer = PeerMessage.decode(messagesOf(bytes)[0] as Buffer).introduction;
     assert.ok(answer, 'the first message is no introduction');
     if (message) {
@@ -62,18 +82,34 @@ async function converse(port: number, introduction: Partial<Introduction>, messa
 }
 
 /** Sends one message to the leader in the name of a follower. */
-async function impersonate({ stage }: Scene, messageOf: (term: number, sender: bigint) => Buffer): Promise<void> {
+async function impersonate(
+  { stage }: Scene,
+  messageOf: (term: number, sender: bigint) => Buffer,
+): Promise<void> {
   const { honest, leader, follower, verdict } = stage;
   const list = (await honest.call(methods.memberList, {})) as Decoded;
   const header = list['header'] as { cluster_id: bigint; raft_term: bigint };
-  const idOf = (name: string) => (list['members'] as Decoded[]).find((one) => one['name'] === name)?.['ID'] as bigint;
-  const names = { clusterId: header.cluster_id, fromId: idOf(follower.name), toId: idOf(leader.name) };
-  await verdict.eventually('the honest client is served', `a peer connects to ${leader.name}`, async () => {
-    // The leader refuses this introduction, but its answer has the start that it expects.
-    const { knownStart, version } = await converse(leader.peerPort, names);
-    const introduction = { ...names, version, start: knownStart ?? { number: 1, id: 1n } };
-    await converse(leader.peerPort, introduction, messageOf(Number(header.raft_term), names.fromId));
-  });
+  const idOf = (name: string) =>
+    (list['members'] as Decoded[]).find((one) => one['name'] === name)?.['ID'] as bigint;
+  const names = {
+    clusterId: header.cluster_id,
+    fromId: idOf(follower.name),
+    toId: idOf(leader.name),
+  };
+  await verdict.eventually(
+    'the honest client is served',
+    `a peer connects to ${leader.name}`,
+    async () => {
+      // The leader refuses this introduction, but its answer has the start that it expects.
+      const { knownStart, version } = await converse(leader.peerPort, names);
+      const introduction = { ...names, version, start: knownStart ?? { number: 1, id: 1n } };
+      await converse(
+        leader.peerPort,
+        introduction,
+        messageOf(Number(header.raft_term), names.fromId),
+      );
+    },
+  );
 }
 
 export const PEER_TROUBLES: readonly Trouble[] = [
@@ -85,7 +121,9 @@ export const PEER_TROUBLES: readonly Trouble[] = [
       const emptyProposals = Buffer.alloc(scene.pick('MiB', [4, 60]) * MIB, Buffer.of(0x1a, 0x00));
       const bomb = gzipMessage(new WireWriter().bytes(3, [emptyProposals]).finish());
       const connections = await scene.connections(count, scene.target.peerPort);
-      await scene.waitFor(connections.map((connection) => leaveOpen(connection, STREAM_PATH, bomb, GZIP)));
+      await scene.waitFor(
+        connections.map((connection) => leaveOpen(connection, STREAM_PATH, bomb, GZIP)),
+      );
     },
   },
   {
@@ -95,7 +133,9 @@ export const PEER_TROUBLES: readonly Trouble[] = [
       const sizeMib = scene.pick('MiB', [4, 15, 60]);
       const body = framed(Buffer.alloc(sizeMib * MIB)).subarray(0, -1);
       const connections = await scene.connections(300 / sizeMib, scene.target.peerPort);
-      await scene.waitFor(connections.map((connection) => leaveOpen(connection, STREAM_PATH, body, [])));
+      await scene.waitFor(
+        connections.map((connection) => leaveOpen(connection, STREAM_PATH, body, [])),
+      );
     },
   },
   {
@@ -105,7 +145,9 @@ export const PEER_TROUBLES: readonly Trouble[] = [
     takes: ['a member'],
     async run(scene) {
       const kinds = times(3, () => scene.pick('message', Object.keys(MALFORMED)));
-      for (const kind of kinds) await impersonate(scene, MALFORMED[kind] as (typeof MALFORMED)[string]);
+      for (const kind of kinds) {
+        await impersonate(scene, MALFORMED[kind] as (typeof MALFORMED)[string]);
+      }
     },
   },
 ];
