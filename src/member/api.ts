@@ -9,9 +9,9 @@ import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
-import type { DiskSpaceStatus } from './disk-space.js';
-import type { Maintenance } from './maintenance.js';
+import type { Maintenance } from './maintenance/maintenance.js';
 import type { Membership } from './membership/membership.js';
+import type { DiskSpaceStatus } from './space/disk-space.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
 

@@ -2,7 +2,7 @@ import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js
 import type { Credentials } from '../kv/auth/permissions.js';
 import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
-import type { Applier } from './applier.js';
+import type { Applier } from './apply/applier.js';
 
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.

@@ -16,10 +16,10 @@ import { createMemberStore, readMemberMarker } from '../storage/member-store.js'
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
 import { snapshotChunks, SnapshotWriter } from '../storage/snapshot.js';
 import type { Backup } from './api.js';
-import { backupChunks } from './backup.js';
+import { backupChunks } from './backups/backup.js';
 import { MemberError } from './errors.js';
-import { OpenView, OpenViews } from './open-views.js';
 import type { MemberOptions } from './options.js';
+import { OpenView, OpenViews } from './space/open-views.js';
 
 type Identity = Pick<MemberOptions, 'memberId' | 'clusterId' | 'initialMembers' | 'joinedMembers'>;
 

@@ -30,33 +30,33 @@ import {
   type WatchListener,
   type WatchRequest,
 } from './api.js';
-import type { AppliedWaiters } from './applied-waiters.js';
-import { Applier } from './applier.js';
+import type { AppliedWaiters } from './apply/applied-waiters.js';
+import { Applier } from './apply/applier.js';
 import { AS_ROOT, authOf, Tokens, withRevision } from './auth.js';
-import { runPublisher } from './background-tasks.js';
-import { memberStatus, StatusReporter } from './cluster-status.js';
 import { commandVersionOf, requireUpToDate } from './command-version.js';
 import { MemberError } from './errors.js';
-import { Leases } from './leases.js';
-import { Maintenance, runFlusher, untilCompacted } from './maintenance.js';
+import { Leases } from './leases/leases.js';
+import { Maintenance, runFlusher, untilCompacted } from './maintenance/maintenance.js';
 import { type MemberDisk, openMemberDisk } from './member-disk.js';
 import type { MemberPorts } from './member-ports.js';
 import { MemberStarts } from './membership/member-starts.js';
 import { Membership, REMOVED_TEXT, transferLeadership } from './membership/membership.js';
-import { type MemberMeters, metersOf } from './meters.js';
+import { runPublisher } from './membership/publisher.js';
 import {
   DEFAULT_MAX_LEARNERS,
   DEFAULT_TOKEN_TTL_MS,
   type MemberOptions,
   requestTimeoutMs,
 } from './options.js';
-import { OWN_COMMANDS, PendingProposals, writeRefusal } from './proposals.js';
-import { Queries, ReadBarrier, runHash } from './reads.js';
-import { metricNameOf, RequestDurations } from './request-durations.js';
-import { SpaceReclaimer } from './space-reclaimer.js';
+import { OWN_COMMANDS, PendingProposals, writeRefusal } from './requests/proposals.js';
+import { Queries, ReadBarrier, runHash } from './requests/reads.js';
+import { metricNameOf, RequestDurations } from './requests/request-durations.js';
+import { WriteCosts } from './requests/write-costs.js';
+import { SpaceReclaimer } from './space/space-reclaimer.js';
+import { memberStatus, StatusReporter } from './status/cluster-status.js';
+import { type MemberMeters, metersOf } from './status/meters.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
-import { WriteCosts } from './write-costs.js';
 
 export type { MemberPorts };
 

@@ -8,7 +8,7 @@ import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import type { ConnectionBudget } from '../lib/listener.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberStatus } from '../member/api.js';
-import type { MemberMeters } from '../member/meters.js';
+import type { MemberMeters } from '../member/status/meters.js';
 import type { Account } from '../net/account.js';
 import type { DiskMeters } from '../storage/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';

@@ -3,7 +3,7 @@ import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { hexId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
-import { forceNewCluster } from '../member/force-new-cluster.js';
+import { forceNewCluster } from '../member/membership/force-new-cluster.js';
 import type { Disk } from '../storage/disk.js';
 import { readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
 

@@ -5,8 +5,8 @@ import { ConfigError } from '../config/errors.js';
 import { identifyCluster, type InitialMember } from '../config/initial-cluster.js';
 import { checkWalDir, flagOf } from '../config/server-config.js';
 import { PARTIAL } from '../lib/files.js';
-import { type BackupReading, withBackup } from '../member/etcd-backup.js';
-import { restoreMember, type RestoreOptions } from '../member/restore.js';
+import { type BackupReading, withBackup } from '../member/backups/etcd-backup.js';
+import { restoreMember, type RestoreOptions } from '../member/backups/restore.js';
 import { LOCK_NAME } from '../storage/directory-lock.js';
 import { type Disk, kvDatabase, RAFT_DATABASE } from '../storage/disk.js';
 import { removeDurably } from '../storage/files.js';
@@ -15,7 +15,7 @@ import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../storage/memb
 import { CHECKPOINT_FILE } from '../storage/raft-store.js';
 import { prepareDataDir } from './data-directory.js';
 
-export { inspectBackup, verifyBackup } from '../member/etcd-backup.js';
+export { inspectBackup, verifyBackup } from '../member/backups/etcd-backup.js';
 
 export interface Restore extends BackupReading {
   readonly backup: string;

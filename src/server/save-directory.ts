@@ -4,8 +4,12 @@ import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
-import { verifyBackup } from '../member/etcd-backup.js';
-import { backUpStopped, KV_DATABASES, type SavedDirectory } from '../member/stopped-backup.js';
+import { verifyBackup } from '../member/backups/etcd-backup.js';
+import {
+  backUpStopped,
+  KV_DATABASES,
+  type SavedDirectory,
+} from '../member/backups/stopped-backup.js';
 import { lockDirectory } from '../storage/directory-lock.js';
 import { type Disk, RAFT_DATABASE } from '../storage/disk.js';
 import { DamageError } from '../storage/errors.js';

@@ -4,7 +4,7 @@ import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { verifyBackup } from '../member/etcd-backup.js';
+import { verifyBackup } from '../member/backups/etcd-backup.js';
 import type { Member } from '../member/member.js';
 import { BackupDirectory } from '../storage/backup-files.js';
 

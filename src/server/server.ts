@@ -14,9 +14,9 @@ import { type ConnectionLimits, connectionLimitsOfProcess } from '../lib/listene
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
-import { isPublished } from '../member/background-tasks.js';
-import { checkBeforeStart } from '../member/corruption-check.js';
+import { checkBeforeStart } from '../member/maintenance/corruption-check.js';
 import { Member } from '../member/member.js';
+import { isPublished } from '../member/membership/publisher.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
@@ -41,7 +41,7 @@ const READY_POLL_MS = 10;
 /** Without a leader, a member with data serves clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
 
-/** Disk space to keep free for the log and for compactions. See member/disk-space.ts. */
+/** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */
 const MIN_FREE_BYTES = 128 * 1024 * 1024;
 
 /**

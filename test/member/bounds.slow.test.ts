@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { MAX_TURN_MS } from '../../src/member/applier.js';
+import { MAX_TURN_MS } from '../../src/member/apply/applier.js';
 import { MemberError } from '../../src/member/errors.js';
-import { MAX_PENDING_WRITES } from '../../src/member/proposals.js';
+import { MAX_PENDING_WRITES } from '../../src/member/requests/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';

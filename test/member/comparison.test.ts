@@ -7,8 +7,8 @@ import {
   checkBeforeStart,
   type ComparedMember,
   membersThatDiffer,
-} from '../../src/member/corruption-check.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+} from '../../src/member/maintenance/corruption-check.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { ManualClock } from '../manual-clock.js';

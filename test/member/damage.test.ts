@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
-import { isPublished } from '../../src/member/background-tasks.js';
 import type { Member } from '../../src/member/member.js';
+import { isPublished } from '../../src/member/membership/publisher.js';
 import {
   CompactionRequest,
   PutRequest,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import { STEP_KEYS } from '../../src/member/reads.js';
+import { STEP_KEYS } from '../../src/member/requests/reads.js';
 import { LeaseTimeToLiveResponse, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { put } from '../kv/support.js';
 import { startLeader, write } from './support.js';

@@ -3,7 +3,7 @@ import { suite, test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type LeaseGranted, promised } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
-import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases.js';
+import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases/leases.js';
 import type { Member } from '../../src/member/member.js';
 import {
   LeaseLeasesResponse,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
 import { promised } from '../../src/member/api.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
 import type { Member } from '../../src/member/member.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { rangeOf } from '../kv/support.js';

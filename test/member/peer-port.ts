@@ -1,6 +1,6 @@
 import { GrpcClient } from '../../src/http2/client.js';
 import type { CallStatus } from '../../src/http2/handlers.js';
-import { isPublished } from '../../src/member/background-tasks.js';
+import { isPublished } from '../../src/member/membership/publisher.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';

@@ -3,7 +3,12 @@ import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { FlowControl } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
-import { LongReads, MAX_LONG_READS, MAX_READ_TURN_MS, STEP_KEYS } from '../../src/member/reads.js';
+import {
+  LongReads,
+  MAX_LONG_READS,
+  MAX_READ_TURN_MS,
+  STEP_KEYS,
+} from '../../src/member/requests/reads.js';
 import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { until } from '../until.js';

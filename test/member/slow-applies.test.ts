@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
-import { SlowApplies } from '../../src/member/slow-applies.js';
+import { SlowApplies } from '../../src/member/apply/slow-applies.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { ManualClock } from '../manual-clock.js';
 

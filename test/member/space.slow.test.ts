@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { Backup } from '../../src/member/api.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
 import type { Member } from '../../src/member/member.js';
 import { CompactionRequest, DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
-import { OpenView } from '../../src/member/open-views.js';
-import { SpaceReclaimer } from '../../src/member/space-reclaimer.js';
+import { OpenView } from '../../src/member/space/open-views.js';
+import { SpaceReclaimer } from '../../src/member/space/space-reclaimer.js';
 import { LevelDatabase } from '../../src/storage/level-database.js';
 import { temporaryDisk } from '../storage/fixtures.js';
 

@@ -8,8 +8,8 @@ import {
   INTRODUCED_IN,
 } from '../../src/kv/commands.js';
 import { lowestVersion } from '../../src/lib/version.js';
-import { isPublished } from '../../src/member/background-tasks.js';
 import type { MemberError } from '../../src/member/errors.js';
+import { isPublished } from '../../src/member/membership/publisher.js';
 import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';

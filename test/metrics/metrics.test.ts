@@ -6,7 +6,7 @@ import { CallMeters } from '../../src/http2/call-meters.js';
 import { Status } from '../../src/http2/handlers.js';
 import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/histogram.js';
 import { ConnectionBudget } from '../../src/lib/listener.js';
-import { MaintenanceMeters, type MemberMeters } from '../../src/member/meters.js';
+import { MaintenanceMeters, type MemberMeters } from '../../src/member/status/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
 import { Account } from '../../src/net/account.js';

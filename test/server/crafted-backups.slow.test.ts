@@ -10,7 +10,7 @@ import { gunzipSync } from 'node:zlib';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { decodeKeyValue, type StoredKeyValue } from '../../src/kv/wire/key-value.js';
-import { revisionKey } from '../../src/member/etcd-backup.js';
+import { revisionKey } from '../../src/member/backups/etcd-backup.js';
 import {
   AuthService,
   KVService,

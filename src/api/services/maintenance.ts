@@ -9,7 +9,7 @@ import { type Alarm, AlarmAction, AlarmType, encodeAlarms } from '../../kv/alarm
 import type { Logger } from '../../lib/logger.js';
 import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
 import type { Backup, MemberApi } from '../../member/api.js';
-import { databaseBytesOf } from '../../member/backup.js';
+import { databaseBytesOf } from '../../member/backups/backup.js';
 import { MemberError } from '../../member/errors.js';
 import {
   type AlarmRequest,

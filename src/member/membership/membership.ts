@@ -13,7 +13,7 @@ import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/genera
 import { type CallContext, type MemberChange, promised } from '../api.js';
 import { MemberError } from '../errors.js';
 import type { Member } from '../member.js';
-import { type PendingProposals, writeRefusal } from '../proposals.js';
+import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import { readChangeRequest } from './received-changes.js';
 import {
   CHANGE_REFUSALS,

@@ -1,13 +1,13 @@
-import { AlarmAction, AlarmType, encodeAlarmCommand } from '../kv/alarms.js';
-import { TRUSTED } from '../kv/auth/permissions.js';
-import { CommandKind } from '../kv/commands.js';
-import type { KeySpaceHash } from '../kv/hash.js';
-import { asError } from '../lib/errors.js';
-import type { MemberId } from '../raft/messages.js';
-import type { PeerClient } from '../raft/ports.js';
-import type { HashRequest, HashResponse } from '../rpc/generated/raftkv.raft.js';
-import { InconsistentError } from './errors.js';
-import type { Member } from './member.js';
+import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
+import { CommandKind } from '../../kv/commands.js';
+import type { KeySpaceHash } from '../../kv/hash.js';
+import { asError } from '../../lib/errors.js';
+import type { MemberId } from '../../raft/messages.js';
+import type { PeerClient } from '../../raft/ports.js';
+import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.js';
+import { InconsistentError } from '../errors.js';
+import type { Member } from '../member.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */
 const RETRY_MS = 200;

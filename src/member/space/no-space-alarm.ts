@@ -1,11 +1,11 @@
-import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../kv/alarms.js';
-import { TRUSTED } from '../kv/auth/permissions.js';
-import { CommandKind } from '../kv/commands.js';
-import type { KvError } from '../kv/errors.js';
-import { hasPut } from '../kv/txn.js';
-import { TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../../kv/alarms.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
+import { CommandKind } from '../../kv/commands.js';
+import type { KvError } from '../../kv/errors.js';
+import { hasPut } from '../../kv/txn.js';
+import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { Member } from '../member.js';
 import type { DiskSpace } from './disk-space.js';
-import type { Member } from './member.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;

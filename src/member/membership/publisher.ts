@@ -1,8 +1,8 @@
-import { CommandKind } from '../kv/commands.js';
-import { asError } from '../lib/errors.js';
-import { Member as MemberMessage } from '../rpc/generated/raftkv.store.js';
-import { commandVersionOf } from './command-version.js';
-import type { Member } from './member.js';
+import { CommandKind } from '../../kv/commands.js';
+import { asError } from '../../lib/errors.js';
+import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
+import { commandVersionOf } from '../command-version.js';
+import type { Member } from '../member.js';
 
 const RETRY_PAUSE_MS = 100;
 

@@ -1,20 +1,20 @@
-import { type Alarm, type AlarmRequest, AlarmType, encodeAlarmCommand } from '../kv/alarms.js';
-import { TRUSTED } from '../kv/auth/permissions.js';
-import { CommandKind } from '../kv/commands.js';
-import type { KvResult } from '../kv/results.js';
-import type { PeerClient } from '../raft/ports.js';
-import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
-import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import { type CallContext, promised } from './api.js';
+import { type Alarm, type AlarmRequest, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
+import { CommandKind } from '../../kv/commands.js';
+import type { KvResult } from '../../kv/results.js';
+import type { PeerClient } from '../../raft/ports.js';
+import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { PeerRequest, PeerResponse } from '../../rpc/generated/raftkv.raft.js';
+import { type CallContext, promised } from '../api.js';
+import { MemberError } from '../errors.js';
+import type { Member } from '../member.js';
+import type { AutoCompaction } from '../options.js';
+import { DiskSpace } from '../space/disk-space.js';
+import { NoSpaceAlarm } from '../space/no-space-alarm.js';
+import type { OpenViews } from '../space/open-views.js';
+import type { SpaceReclaimer } from '../space/space-reclaimer.js';
+import { MaintenanceMeters } from '../status/meters.js';
 import { CorruptionChecker } from './corruption-check.js';
-import { DiskSpace } from './disk-space.js';
-import { MemberError } from './errors.js';
-import type { Member } from './member.js';
-import { MaintenanceMeters } from './meters.js';
-import { NoSpaceAlarm } from './no-space-alarm.js';
-import type { OpenViews } from './open-views.js';
-import type { AutoCompaction } from './options.js';
-import type { SpaceReclaimer } from './space-reclaimer.js';
 
 /** How often a member runs its maintenance, in ms. */
 export const MAINTENANCE_POLL_MS = 500;

@@ -1,14 +1,18 @@
-import { CommandKind, encodeCommand } from '../kv/commands.js';
-import { encodeMemberChange, type MemberChange } from '../kv/members.js';
-import { type Logger, silentLogger } from '../lib/logger.js';
-import { makeEntry } from '../raft/entry-codec.js';
-import { RaftLog } from '../raft/log.js';
-import type { Configuration, Entry, MemberId } from '../raft/messages.js';
-import type { Disk } from '../storage/disk.js';
-import { DamageError } from '../storage/errors.js';
-import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
-import { MemberError } from './errors.js';
-import { openMemberDisk } from './member-disk.js';
+import { CommandKind, encodeCommand } from '../../kv/commands.js';
+import { encodeMemberChange, type MemberChange } from '../../kv/members.js';
+import { type Logger, silentLogger } from '../../lib/logger.js';
+import { makeEntry } from '../../raft/entry-codec.js';
+import { RaftLog } from '../../raft/log.js';
+import type { Configuration, Entry, MemberId } from '../../raft/messages.js';
+import type { Disk } from '../../storage/disk.js';
+import { DamageError } from '../../storage/errors.js';
+import {
+  type MemberMarker,
+  readMemberMarker,
+  writeMemberMarker,
+} from '../../storage/member-store.js';
+import { MemberError } from '../errors.js';
+import { openMemberDisk } from '../member-disk.js';
 
 /**
  * Added to the number of the last start. The log may hold later starts, if this directory is an

@@ -1,7 +1,7 @@
-import { exponentialBounds, Histogram, type OutcomeHistograms } from '../lib/histogram.js';
-import type { DiskSpaceStatus } from './disk-space.js';
-import type { Lessor } from './lessor.js';
-import type { Member } from './member.js';
+import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
+import type { Lessor } from '../leases/lessor.js';
+import type { Member } from '../member.js';
+import type { DiskSpaceStatus } from '../space/disk-space.js';
 
 /** Durations of maintenance work, with the buckets of etcd's metrics. */
 export class MaintenanceMeters {

@@ -1,18 +1,29 @@
-import { admitForwardedCommand, type Command, CommandKind, decodeCommand } from '../kv/commands.js';
-import { KvError } from '../kv/errors.js';
-import type { ApplyOutcome } from '../kv/results.js';
-import type { KvStateMachine } from '../kv/state-machine.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
-import type { Configuration, Entry, LogIndex, MemberId, SnapshotMarker } from '../raft/messages.js';
-import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../raft/ports.js';
-import type { Backup } from './api.js';
+import {
+  admitForwardedCommand,
+  type Command,
+  CommandKind,
+  decodeCommand,
+} from '../../kv/commands.js';
+import { KvError } from '../../kv/errors.js';
+import type { ApplyOutcome } from '../../kv/results.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import { LimitedLog, type Logger } from '../../lib/logger.js';
+import type {
+  Configuration,
+  Entry,
+  LogIndex,
+  MemberId,
+  SnapshotMarker,
+} from '../../raft/messages.js';
+import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
+import type { Backup } from '../api.js';
+import type { KeySpace } from '../member-disk.js';
+import { checkChangeEntry } from '../membership/received-changes.js';
+import type { MemberOptions } from '../options.js';
+import type { PendingProposals } from '../requests/proposals.js';
+import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
-import type { KeySpace } from './member-disk.js';
-import { checkChangeEntry } from './membership/received-changes.js';
-import type { MemberOptions } from './options.js';
-import type { PendingProposals } from './proposals.js';
 import { SlowApplies } from './slow-applies.js';
-import type { WatchHub } from './watches/hub.js';
 
 /**
  * The most bytes of applied changes that are not flushed yet. Beyond it the applier waits for the

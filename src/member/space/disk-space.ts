@@ -1,11 +1,11 @@
-import { asError } from '../lib/errors.js';
-import { majorityOf } from '../raft/configuration.js';
-import type { MemberId } from '../raft/messages.js';
-import type { PeerClient } from '../raft/ports.js';
-import { bestSuccessor } from '../raft/rpc/timeout-now.js';
-import type { DiskSpaceResponse } from '../rpc/generated/raftkv.raft.js';
-import { MemberError } from './errors.js';
-import type { Member } from './member.js';
+import { asError } from '../../lib/errors.js';
+import { majorityOf } from '../../raft/configuration.js';
+import type { MemberId } from '../../raft/messages.js';
+import type { PeerClient } from '../../raft/ports.js';
+import { bestSuccessor } from '../../raft/rpc/timeout-now.js';
+import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
+import { MemberError } from '../errors.js';
+import type { Member } from '../member.js';
 
 /**
  * The disk has enough space again when this many times the reserve is free. A compaction of LevelDB

@@ -7,21 +7,21 @@ import {
   ROOT,
   SETTINGS_KEY,
   userKey,
-} from '../kv/auth/auth-store.js';
-import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
-import type { Key } from '../kv/key.js';
-import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../kv/lease-table.js';
-import { FRESH_STATE, type StateRecord } from '../kv/load.js';
-import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
-import type { KvWrite, Revision } from '../kv/ports.js';
-import { chunkWrites, decodeChunk, type StoredChange } from '../kv/revision-chunks.js';
-import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../kv/wire/key-value.js';
-import { Role as EtcdRole, User as EtcdUser } from '../rpc/generated/authpb.js';
-import { BackupLease } from '../rpc/generated/raftkv.store.js';
-import { MalformedMessageError } from '../rpc/wire.js';
-import { checkHash } from '../storage/backup-files.js';
-import { BboltFile, type Pair } from '../storage/bbolt.js';
-import { SnapshotStreamError } from '../storage/errors.js';
+} from '../../kv/auth/auth-store.js';
+import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
+import type { Key } from '../../kv/key.js';
+import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
+import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
+import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
+import type { KvWrite, Revision } from '../../kv/ports.js';
+import { chunkWrites, decodeChunk, type StoredChange } from '../../kv/revision-chunks.js';
+import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
+import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
+import { BackupLease } from '../../rpc/generated/raftkv.store.js';
+import { MalformedMessageError } from '../../rpc/wire.js';
+import { checkHash } from '../../storage/backup-files.js';
+import { BboltFile, type Pair } from '../../storage/bbolt.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
 
 /*
  * Reads backups; backup.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4

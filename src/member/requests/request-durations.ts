@@ -1,9 +1,9 @@
-import { AuthOperation, CommandKind } from '../kv/commands.js';
-import type { KvResult } from '../kv/results.js';
-import type { Clock } from '../lib/clock.js';
-import { exponentialBounds, OutcomeHistograms } from '../lib/histogram.js';
-import type { Done } from './api.js';
-import { MemberError } from './errors.js';
+import { AuthOperation, CommandKind } from '../../kv/commands.js';
+import type { KvResult } from '../../kv/results.js';
+import type { Clock } from '../../lib/clock.js';
+import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
+import type { Done } from '../api.js';
+import { MemberError } from '../errors.js';
 
 const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, string>> = {
   [CommandKind.put]: 'Put',

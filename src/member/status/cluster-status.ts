@@ -1,10 +1,10 @@
-import { etcdClusterVersion } from '../kv/commands.js';
-import { VERSION } from '../lib/version.js';
-import type { PeerClient } from '../raft/ports.js';
-import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import type { DescribedMember, MemberStatus } from '../rpc/generated/raftkv.status.js';
-import type * as api from './api.js';
-import type { Member } from './member.js';
+import { etcdClusterVersion } from '../../kv/commands.js';
+import { VERSION } from '../../lib/version.js';
+import type { PeerClient } from '../../raft/ports.js';
+import type { PeerRequest, PeerResponse } from '../../rpc/generated/raftkv.raft.js';
+import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
+import type * as api from '../api.js';
+import type { Member } from '../member.js';
 
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;

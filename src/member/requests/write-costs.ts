@@ -1,9 +1,9 @@
-import type { Credentials } from '../kv/auth/permissions.js';
-import { KvError } from '../kv/errors.js';
-import type { KvStateMachine } from '../kv/state-machine.js';
-import type { PutRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import type { Done } from './api.js';
-import { MemberError } from './errors.js';
+import type { Credentials } from '../../kv/auth/permissions.js';
+import { KvError } from '../../kv/errors.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { PutRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { Done } from '../api.js';
+import { MemberError } from '../errors.js';
 
 /** The most bytes that the pending writes of a member copy with `ignore_value`. */
 export const MAX_PENDING_COPIED_BYTES = 128 * 1024 * 1024;

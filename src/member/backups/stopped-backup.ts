@@ -1,10 +1,10 @@
-import { KvStateMachine } from '../kv/state-machine.js';
-import type { Entry } from '../raft/messages.js';
-import { type Disk, kvDatabase } from '../storage/disk.js';
-import { DamageError } from '../storage/errors.js';
-import { KvStoreOnDisk } from '../storage/kv-store.js';
-import { LogRemains } from '../storage/log-remains.js';
-import { decodeOrRefuse, MAX_UNFLUSHED_BYTES } from './applier.js';
+import { KvStateMachine } from '../../kv/state-machine.js';
+import type { Entry } from '../../raft/messages.js';
+import { type Disk, kvDatabase } from '../../storage/disk.js';
+import { DamageError } from '../../storage/errors.js';
+import { KvStoreOnDisk } from '../../storage/kv-store.js';
+import { LogRemains } from '../../storage/log-remains.js';
+import { decodeOrRefuse, MAX_UNFLUSHED_BYTES } from '../apply/applier.js';
 import { backupChunks } from './backup.js';
 
 export interface SavedDirectory {

@@ -1,11 +1,11 @@
-import { type Command, CommandKind } from '../kv/commands.js';
-import { KvError } from '../kv/errors.js';
-import type { ApplyOutcome } from '../kv/results.js';
-import { exponentialBounds, OutcomeHistograms } from '../lib/histogram.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
-import type { Clock } from '../raft/ports.js';
-import { DEFAULT_SLOW_APPLY_MS } from './options.js';
-import { metricNameOf } from './request-durations.js';
+import { type Command, CommandKind } from '../../kv/commands.js';
+import { KvError } from '../../kv/errors.js';
+import type { ApplyOutcome } from '../../kv/results.js';
+import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
+import { LimitedLog, type Logger } from '../../lib/logger.js';
+import type { Clock } from '../../raft/ports.js';
+import { DEFAULT_SLOW_APPLY_MS } from '../options.js';
+import { metricNameOf } from '../requests/request-durations.js';
 
 const NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(CommandKind).map(([name, kind]) => [kind, name]),

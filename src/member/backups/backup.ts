@@ -1,13 +1,13 @@
-import { type AuthRecord, decodeAuthRecord, encodeUser, Role } from '../kv/auth/auth-store.js';
-import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../kv/lease-table.js';
-import { loadState, loadTable, type StateRecord } from '../kv/load.js';
-import { FIRST_REVISION, NEVER_COMPACTED } from '../kv/mvcc.js';
-import type { KvStore } from '../kv/ports.js';
-import { decodeChunk, REVISION_BYTES } from '../kv/revision-chunks.js';
-import { deletedKeyOf } from '../kv/wire/key-value.js';
-import { BackupLease } from '../rpc/generated/raftkv.store.js';
-import { withHash } from '../storage/backup-files.js';
-import { bboltBytes, bboltChunks, type Bucket, type Pair } from '../storage/bbolt.js';
+import { type AuthRecord, decodeAuthRecord, encodeUser, Role } from '../../kv/auth/auth-store.js';
+import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../../kv/lease-table.js';
+import { loadState, loadTable, type StateRecord } from '../../kv/load.js';
+import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
+import type { KvStore } from '../../kv/ports.js';
+import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
+import { deletedKeyOf } from '../../kv/wire/key-value.js';
+import { BackupLease } from '../../rpc/generated/raftkv.store.js';
+import { withHash } from '../../storage/backup-files.js';
+import { bboltBytes, bboltChunks, type Bucket, type Pair } from '../../storage/bbolt.js';
 import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
 
 /** The key space at one moment. */

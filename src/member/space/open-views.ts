@@ -1,5 +1,5 @@
-import type { KvStateMachine } from '../kv/state-machine.js';
-import type { KvStoreOnDisk } from '../storage/kv-store.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
 /** A view that is being read may keep as much removed data as it has data, and this much more. */

@@ -1,8 +1,8 @@
-import { type StateRecord, stateWrite } from '../kv/load.js';
-import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../kv/members.js';
-import type { KvStore, KvWrite } from '../kv/ports.js';
-import type { Disk } from '../storage/disk.js';
-import { createMemberStore } from '../storage/member-store.js';
+import { type StateRecord, stateWrite } from '../../kv/load.js';
+import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
+import type { KvStore, KvWrite } from '../../kv/ports.js';
+import type { Disk } from '../../storage/disk.js';
+import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY } from './etcd-backup.js';
 
 /** Each write is synced, so it should not be small. */

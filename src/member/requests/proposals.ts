@@ -1,11 +1,11 @@
-import { CommandKind } from '../kv/commands.js';
-import { KvError } from '../kv/errors.js';
-import type { ApplyOutcome, KvResult } from '../kv/results.js';
-import { RequestMap } from '../lib/request-map.js';
-import type { RaftNode } from '../raft/node.js';
-import type { ProposalOutcome } from '../raft/waiting-requests.js';
-import type { Done } from './api.js';
-import { MemberError } from './errors.js';
+import { CommandKind } from '../../kv/commands.js';
+import { KvError } from '../../kv/errors.js';
+import type { ApplyOutcome, KvResult } from '../../kv/results.js';
+import { RequestMap } from '../../lib/request-map.js';
+import type { RaftNode } from '../../raft/node.js';
+import type { ProposalOutcome } from '../../raft/waiting-requests.js';
+import type { Done } from '../api.js';
+import { MemberError } from '../errors.js';
 
 /** Memory for commands that may have to be sent again. Beyond it a command is sent only once. */
 const MAX_KEPT_BYTES = 64 * 1024 * 1024;

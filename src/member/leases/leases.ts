@@ -1,15 +1,15 @@
-import { CommandKind } from '../kv/commands.js';
-import { MAX_LEASE_TTL_SECONDS } from '../kv/execute.js';
-import { bytesOf, type Key } from '../kv/key.js';
-import type { KvResult } from '../kv/results.js';
-import { EMPTY_BODY, encodeInSteps } from '../kv/wire/responses.js';
+import { CommandKind } from '../../kv/commands.js';
+import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
+import { bytesOf, type Key } from '../../kv/key.js';
+import type { KvResult } from '../../kv/results.js';
+import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
 import {
   LeaseGrantRequest,
   LeaseRevokeRequest,
   LeaseStatus,
-} from '../rpc/generated/etcdserverpb.js';
-import type { LeaseTimeRequest, LeaseTimesRequest } from '../rpc/generated/raftkv.raft.js';
-import type { WireWriter } from '../rpc/wire.js';
+} from '../../rpc/generated/etcdserverpb.js';
+import type { LeaseTimeRequest, LeaseTimesRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { WireWriter } from '../../rpc/wire.js';
 import {
   type CallContext,
   type Done,
@@ -18,11 +18,11 @@ import {
   type LeaseRenewed,
   type LeaseTimeToLive,
   promised,
-} from './api.js';
-import { MemberError } from './errors.js';
+} from '../api.js';
+import { MemberError } from '../errors.js';
+import type { Member } from '../member.js';
+import type { Queries } from '../requests/reads.js';
 import { EXPIRING, Lessor } from './lessor.js';
-import type { Member } from './member.js';
-import type { Queries } from './reads.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
 const LEASE_POLL_MS = 100;

@@ -1,18 +1,18 @@
-import type { KeySpaceHash } from '../kv/hash.js';
-import type { RangePart, SteppedRange } from '../kv/range.js';
-import type { KvResult } from '../kv/results.js';
-import type { KvStateMachine } from '../kv/state-machine.js';
-import { StepBudget, type Steps } from '../kv/steps.js';
-import { isSerializableTxn } from '../kv/txn.js';
-import type { Clock } from '../lib/clock.js';
-import { asError } from '../lib/errors.js';
-import { Queue } from '../lib/queue.js';
-import type { RaftNode } from '../raft/node.js';
-import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import { type CallContext, type Done, type FlowControl, promised } from './api.js';
-import type { AppliedWaiters } from './applied-waiters.js';
-import type { Applier } from './applier.js';
-import { MemberError } from './errors.js';
+import type { KeySpaceHash } from '../../kv/hash.js';
+import type { RangePart, SteppedRange } from '../../kv/range.js';
+import type { KvResult } from '../../kv/results.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import { StepBudget, type Steps } from '../../kv/steps.js';
+import { isSerializableTxn } from '../../kv/txn.js';
+import type { Clock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import { Queue } from '../../lib/queue.js';
+import type { RaftNode } from '../../raft/node.js';
+import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import { type CallContext, type Done, type FlowControl, promised } from '../api.js';
+import type { AppliedWaiters } from '../apply/applied-waiters.js';
+import type { Applier } from '../apply/applier.js';
+import { MemberError } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** The most reads that may wait until their read index is applied. */

@@ -1,8 +1,8 @@
-import { CommandKind } from '../kv/commands.js';
-import type { Lease } from '../kv/lease-table.js';
-import { LeaseExpire } from '../rpc/generated/raftkv.commands.js';
-import type { LeaseTimeRequest } from '../rpc/generated/raftkv.raft.js';
-import type { Member } from './member.js';
+import { CommandKind } from '../../kv/commands.js';
+import type { Lease } from '../../kv/lease-table.js';
+import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
+import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { Member } from '../member.js';
 
 /** The response for a lease that cannot be renewed and is not removed yet. */
 export const EXPIRING = -2;
