@@ -1,13 +1,15 @@
 import type { TlsOptions } from '../client/tls-options.js';
 import type { Login, Token } from '../client/types.js';
+import { type Flags, readFlags, type Values } from './flags.js';
+import type { CommandLine } from './parse.js';
 
-/** A command of `raftkv`. Parsing, help, completion and docs/commands.md follow from it. */
-export interface Command {
+/** What a command declares. Parsing, help, completion and docs/commands.md follow from it. */
+export interface Declaration<Declared extends Flags> {
   /** Name and arguments: `get <key> [range_end]`. A last `...` stands for any number. */
   readonly usage: string;
   /** The first sentence is also shown in the list of all commands. */
   readonly description: string;
-  readonly flags?: Flags;
+  readonly flags?: Declared;
   /** Command lines, each with an optional `# comment`. */
   readonly examples: readonly string[];
   /** The command supports -w table. */
@@ -16,38 +18,38 @@ export interface Command {
   readonly maxOwnArgs?: number;
   /** The command also accepts the flags of `raftkv server`. */
   readonly hasServerFlags?: true;
-  /** Returns an exit code, if it is not 0. */
-  run(call: Invocation): Promise<number | void>;
 }
 
-export interface Flag {
-  readonly type: 'boolean' | 'string';
-  readonly describe: string;
-  readonly default?: string | boolean;
-  readonly alias?: string;
-  readonly choices?: readonly string[];
-}
-export type Flags = Readonly<Record<string, Flag>>;
+/** The flags of a command that declares none. */
+export type NoFlags = Record<never, never>;
 
-/** A flag without a value. */
-export const toggle = (describe: string): Flag => ({ type: 'boolean', describe });
-/** A flag with a value. */
-export const value = (describe: string, otherwise?: string): Flag => ({
-  type: 'string',
-  describe,
-  ...(otherwise !== undefined && { default: otherwise }),
-});
-
-/** The arguments of a command. Flags have their default unless they are set. */
-export interface Invocation {
-  readonly args: readonly string[];
-  /** The arguments after `--`, which `args` contains too. Null without `--`. */
-  readonly dashed: readonly string[] | null;
-  /** Flags of `raftkv server`, as `--name=value`. */
-  readonly serverFlags: readonly string[];
-  text(flag: string): string;
-  isSet(flag: string): boolean;
+/** What a command receives. */
+export interface Invocation<Declared extends Flags = NoFlags> extends Omit<CommandLine, 'given'> {
+  readonly flags: Values<Declared>;
   readonly globals: Globals;
+}
+
+interface Definition<Declared extends Flags> extends Declaration<Declared> {
+  /** Returns an exit code, if it is not 0. */
+  run(call: Invocation<Declared>): Promise<number | void>;
+}
+
+/** A command of `raftkv`, as `defineCommand` returns it. */
+export interface Command extends Declaration<Flags> {
+  /** Converts the flags and runs the command. Returns an exit code, if it is not 0. */
+  execute(line: CommandLine, globals: Globals): Promise<number | void>;
+}
+
+/** Makes a command whose `run` receives the flags that it declares, each with its type. */
+export function defineCommand<Declared extends Flags = NoFlags>(
+  definition: Definition<Declared>,
+): Command {
+  const declared = definition.flags ?? ({} as Declared);
+  return {
+    ...definition,
+    execute: async ({ given, ...line }, globals) =>
+      definition.run({ ...line, flags: readFlags(declared, given), globals }),
+  };
 }
 
 export const FORMATS = ['simple', 'json', 'fields', 'table'] as const;

@@ -4,7 +4,15 @@ import type { Coordinator } from '../coordination/types.js';
 import { RaftkvError } from '../lib/errors.js';
 import type { Input, MessageType } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
-import type { Command, Globals, Invocation } from './command.js';
+import {
+  type Command,
+  type Declaration,
+  defineCommand,
+  type Globals,
+  type Invocation,
+  type NoFlags,
+} from './command.js';
+import type { Flags } from './flags.js';
 import { fieldLines, type Output, plainMessage, toJson } from './print.js';
 import { note, writeOut } from './stdio.js';
 
@@ -81,26 +89,33 @@ export async function withCoordinator<T>(
 }
 
 /** A command that sends one request and prints the response. */
-interface RequestCommand<Request, Response extends object> extends Omit<Command, 'run'> {
+interface RequestCommand<
+  Request,
+  Response extends object,
+  Declared extends Flags,
+> extends Declaration<Declared> {
   readonly method: Method<Request, Response>;
-  request(call: Invocation, client: RemoteClient): Input<Request> | Promise<Input<Request>>;
+  request(
+    call: Invocation<Declared>,
+    client: RemoteClient,
+  ): Input<Request> | Promise<Input<Request>>;
   /** What -w simple and -w table print. A text gets a line feed. */
   simple(
     response: Answer<Response>,
-    call: Invocation,
+    call: Invocation<Declared>,
     client: RemoteClient,
   ): string | Output | Promise<Output>;
   /** What -w json prints, unless it is the message. */
   json?(response: Answer<Response>): unknown;
   /** Returns the exit code. */
-  end?(response: Answer<Response>, call: Invocation): number;
+  end?(response: Answer<Response>, call: Invocation<Declared>): number;
 }
 
-export function request<Request, Response extends object>(
-  definition: RequestCommand<Request, Response>,
+export function request<Request, Response extends object, Declared extends Flags = NoFlags>(
+  definition: RequestCommand<Request, Response, Declared>,
 ): Command {
   const { method } = definition;
-  return {
+  return defineCommand<Declared>({
     ...definition,
     run: (call) =>
       withClient(call.globals, async (client) => {
@@ -116,7 +131,7 @@ export function request<Request, Response extends object>(
         }
         return definition.end?.(response, call);
       }),
-  };
+  });
 }
 
 /** With -w json or -w fields. @param json replaces the message in JSON */

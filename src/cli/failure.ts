@@ -3,7 +3,6 @@ import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import { EtcdError } from '../rpc/status.js';
 import { TlsFileError } from '../tls/certificate-files.js';
-import type { Globals } from './command.js';
 
 /** The exit codes of etcdctl, and `lockLost`. */
 export const ExitCode = {
@@ -44,7 +43,10 @@ const ADVICE: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** How the client that has failed was configured. */
-type ClientGlobals = Pick<Globals, 'endpoints' | 'auth'>;
+interface ClientGlobals {
+  readonly endpoints: readonly string[];
+  readonly auth?: object | undefined;
+}
 
 /** The message and exit code for an error. Null: the error is a bug, and needs its stack trace. */
 export function explain(

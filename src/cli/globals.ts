@@ -1,18 +1,17 @@
-import { type Flags, type Format, FORMATS, type Globals, toggle, value } from './command.js';
+import { type Format, FORMATS, type Globals } from './command.js';
 import { ExitCode, Failure } from './failure.js';
-import { readBoolean } from './parse.js';
+import { duration, type Flags, parsed, readFlags, toggle, value, type Values } from './flags.js';
 import { readLogin } from './stdio.js';
-import { durationOf } from './values.js';
 
 /**
  * The flags of all commands. Each can also be an environment variable, such as RAFTKV_ENDPOINTS or
  * ETCDCTL_ENDPOINTS.
  */
 export const globalFlags = {
-  endpoints: value('comma-separated client URLs of members', '127.0.0.1:2379'),
-  'dial-timeout': value('timeout for connecting', '2s'),
-  'command-timeout': value('timeout for a request', '5s'),
-  'write-out': { ...value('output format', 'simple'), alias: 'w', choices: FORMATS },
+  endpoints: parsed(listOf, 'comma-separated client URLs of members', '127.0.0.1:2379'),
+  'dial-timeout': duration('timeout for connecting', '2s'),
+  'command-timeout': duration('timeout for a request', '5s'),
+  'write-out': { ...parsed(formatOf, 'output format', 'simple'), alias: 'w', choices: FORMATS },
   hex: toggle('print keys and values as hex-encoded strings, and IDs in hexadecimal'),
   cacert: value('verify server certificates with this CA bundle; enables TLS'),
   cert: value('client certificate (PEM file)'),
@@ -46,43 +45,50 @@ export const acceptedFlags: Flags = {
   debug: toggle(''),
 };
 
-export type FindText = (flag: keyof typeof globalFlags) => string;
+type GlobalValues = Values<typeof globalFlags>;
 
 /**
- * The text of a global flag: from the command line, else from the environment, else its default.
+ * Reads each global flag from the command line, else from the environment, else its default.
  * @param isForServer --discovery-srv and its variable belong to `raftkv server`
+ * @throws Failure
  */
-export function findText(given: ReadonlyMap<string, string>, isForServer: boolean): FindText {
-  return (flag) => {
-    const name = flag.toUpperCase().replaceAll('-', '_');
-    const variable = process.env[`RAFTKV_${name}`] || process.env[`ETCDCTL_${name}`];
-    const text = given.get(flag) ?? (isForServer && flag === 'discovery-srv' ? '' : variable);
-    if (globalFlags[flag].type === 'boolean' && text) return String(readBoolean(flag, text));
-    return text ?? String(globalFlags[flag].default ?? '');
+export async function readGlobals(
+  given: ReadonlyMap<string, string>,
+  isForServer: boolean,
+): Promise<Globals> {
+  const variables = readVariables();
+  if (isForServer) variables.delete('discovery-srv');
+  const flags = readFlags(globalFlags, new Map([...variables, ...given]));
+  const discovered = flags['discovery-srv'] === '' ? [] : await discover(flags);
+  const token = flags['auth-jwt-token'];
+  return {
+    endpoints: discovered.length > 0 ? discovered : flags.endpoints,
+    dialTimeoutMs: flags['dial-timeout'],
+    commandTimeoutMs: flags['command-timeout'],
+    format: flags['write-out'],
+    hex: flags.hex,
+    tls: readTls(flags),
+    auth: token === '' ? await readLogin(flags.user, flags.password) : { token },
   };
 }
 
-/** @throws Failure */
-export async function readGlobals(textOf: FindText): Promise<Globals> {
-  const format = textOf('write-out') as Format;
-  if (!FORMATS.includes(format)) {
-    throw new Failure(
-      ExitCode.unsupported,
-      `unsupported output format "${format}"; use one of ${FORMATS.join(', ')}`,
-    );
+/** The texts of the environment variables, by the name of the flag. */
+function readVariables(): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const [flag, { type }] of Object.entries(globalFlags)) {
+    const name = flag.toUpperCase().replaceAll('-', '_');
+    const text = process.env[`RAFTKV_${name}`] || process.env[`ETCDCTL_${name}`];
+    // An empty variable must not turn off a boolean that is true by default.
+    if (text !== undefined && (text !== '' || type === 'string')) texts.set(flag, text);
   }
-  const domain = textOf('discovery-srv');
-  const discovered = domain === '' ? [] : await discover(domain, textOf);
-  const token = textOf('auth-jwt-token');
-  return {
-    endpoints: discovered.length > 0 ? discovered : listOf(textOf('endpoints')),
-    dialTimeoutMs: durationOf('--dial-timeout', textOf('dial-timeout')),
-    commandTimeoutMs: durationOf('--command-timeout', textOf('command-timeout')),
-    format,
-    hex: textOf('hex') === 'true',
-    tls: readTls(textOf),
-    auth: token === '' ? await readLogin(textOf('user'), textOf('password')) : { token },
-  };
+  return texts;
+}
+
+function formatOf(text: string): Format {
+  const format = FORMATS.find((known) => known === text);
+  if (format !== undefined) return format;
+  const message = `unsupported output format "${text}"; use one of ${FORMATS.join(', ')}`;
+  throw new Failure(ExitCode.unsupported, message);
 }
 
 function listOf(endpoints: string): string[] {
@@ -92,20 +98,22 @@ function listOf(endpoints: string): string[] {
     .filter((endpoint) => endpoint !== '');
 }
 
-async function discover(domain: string, textOf: FindText): Promise<readonly string[]> {
+async function discover(flags: GlobalValues): Promise<readonly string[]> {
   const { discoverEndpoints } = await import('./discovery.js');
-  const isInsecure = textOf('insecure-discovery') === 'true';
-  return discoverEndpoints({ domain, serviceName: textOf('discovery-srv-name'), isInsecure });
+  return discoverEndpoints({
+    domain: flags['discovery-srv'],
+    serviceName: flags['discovery-srv-name'],
+    isInsecure: flags['insecure-discovery'],
+  });
 }
 
 /** TLS is enabled by a certificate or by `--insecure-transport=false`, as in etcdctl. */
-function readTls(textOf: FindText): Globals['tls'] {
-  const files = { caFile: textOf('cacert'), certFile: textOf('cert'), keyFile: textOf('key') };
+function readTls(flags: GlobalValues): Globals['tls'] {
+  const files = { caFile: flags.cacert, certFile: flags.cert, keyFile: flags.key };
   const given = Object.fromEntries(Object.entries(files).filter(([, path]) => path !== ''));
-  const insecureSkipVerify = textOf('insecure-skip-tls-verify') === 'true';
-  const isSecure = Object.keys(given).length > 0 || textOf('insecure-transport') === 'false';
+  const insecureSkipVerify = flags['insecure-skip-tls-verify'];
+  const isSecure = Object.keys(given).length > 0 || !flags['insecure-transport'];
   // --insecure-skip-tls-verify alone does not enable TLS for endpoints without a scheme.
-  return isSecure || (insecureSkipVerify && /https:/i.test(textOf('endpoints')))
-    ? { ...given, insecureSkipVerify }
-    : null;
+  const hasHttps = flags.endpoints.some((endpoint) => /https:/i.test(endpoint));
+  return isSecure || (insecureSkipVerify && hasHttps) ? { ...given, insecureSkipVerify } : null;
 }

@@ -2,7 +2,7 @@ import yargs, { type Argv, type Options } from 'yargs';
 import { boolean } from '../config/option.js';
 import { optionKeys, options } from '../config/options.js';
 import { serverHelp } from '../config/reference.js';
-import { type Command, type Flags, nameOf } from './command.js';
+import { type Command, nameOf } from './command.js';
 import { commands } from './commands/index.js';
 import { ExitCode, Failure } from './failure.js';
 import { globalFlags } from './globals.js';
@@ -129,7 +129,7 @@ async function complete(argv: readonly string[]): Promise<void> {
 
 /** yargs would complete short flags with two dashes. */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
-  const ofServer: Flags = Object.fromEntries(
+  const ofServer: Record<string, Options> = Object.fromEntries(
     optionKeys.map((key) => {
       const { flag, kind, help } = options[key];
       const choices =
@@ -139,7 +139,11 @@ function completedFlags({ flags, hasServerFlags }: Command): Record<string, Opti
       return [flag, { type: kind === boolean ? 'boolean' : 'string', describe: help, ...choices }];
     }),
   );
-  const all: Flags = { ...globalFlags, ...(hasServerFlags && ofServer), ...flags };
+  const all: Record<string, Options> = {
+    ...globalFlags,
+    ...(hasServerFlags && ofServer),
+    ...flags,
+  };
   return Object.fromEntries(
     Object.entries(all).map(([name, flag]) => [name, { ...flag, alias: [] }]),
   );

@@ -2,8 +2,8 @@ import { didYouMean } from '../lib/names.js';
 import { type Command, type Globals, nameOf } from './command.js';
 import { commands } from './commands/index.js';
 import { ExitCode, explain, Failure } from './failure.js';
-import { acceptedFlags, findText, readGlobals } from './globals.js';
-import { checkArguments, invocation, parseFlags } from './parse.js';
+import { acceptedFlags, readGlobals } from './globals.js';
+import { parseCommandLine } from './parse.js';
 import { ignorePipeErrors, note } from './stdio.js';
 
 /** Runs `raftkv` with these arguments, and sets the exit code. */
@@ -35,27 +35,26 @@ async function run(argv: readonly string[]): Promise<number> {
     await showHelp(argv);
     return ExitCode.ok;
   }
-  const before = parseFlags(argv, acceptedFlags, 1);
+  const before = parseCommandLine(argv, { flags: acceptedFlags, maxOwnArgs: 1 });
   const words = nameFirst(before.args);
   const command = findCommand(words);
   const own = words.slice(nameOf(command).split(' ').length);
-  const flags = { ...acceptedFlags, ...command.flags };
-  const { hasServerFlags = false } = command;
-  const isServerFlag = hasServerFlags
-    ? (await import('../config/flags.js')).isBooleanFlag
-    : undefined;
-  const line = parseFlags(own, flags, command.maxOwnArgs, isServerFlag);
-  const given = new Map([...before.flags, ...line.flags]);
-  const globals = await readGlobals(findText(given, hasServerFlags));
-  const call = invocation({ ...line, flags: given }, flags, globals);
-  checkArguments(command, call);
+  const { maxOwnArgs, hasServerFlags = false } = command;
+  const server = hasServerFlags ? await import('../config/flags.js') : undefined;
+  const line = parseCommandLine(own, {
+    flags: { ...acceptedFlags, ...command.flags },
+    maxOwnArgs,
+    isServerBoolean: server?.isBooleanFlag,
+  });
+  const globals = await readGlobals(new Map([...before.given, ...line.given]), hasServerFlags);
+  checkArguments(command, line.args);
   if (globals.format === 'table' && command.hasTable !== true) {
     throw new Failure(
       ExitCode.unsupported,
       'table not supported as output format by this command; use -w json',
     );
   }
-  return command.run(call).then(
+  return command.execute(line, globals).then(
     (exitCode) => exitCode ?? ExitCode.ok,
     (thrown: unknown) => report(thrown, globals),
   );
@@ -84,4 +83,16 @@ function findCommand(words: readonly string[]): Command {
     didYouMean(typed, commands.map(nameOf)) ||
     `; see raftkv ${group.length === 0 ? '' : `${first} `}--help`;
   throw new Failure(ExitCode.error, `unknown command "${typed}" for "raftkv"${advice}`);
+}
+
+/** @throws Failure unless the number of arguments is the one in `usage` */
+function checkArguments({ usage, examples }: Command, args: readonly string[]): void {
+  const least = usage.match(/</g)?.length ?? 0;
+  const most = usage.endsWith('...]') ? Infinity : least + (usage.match(/\[/g)?.length ?? 0);
+  if (args.length >= least && args.length <= most) return;
+  const problem = args.length < least ? 'too few arguments' : 'too many arguments';
+  throw new Failure(
+    ExitCode.badArguments,
+    `${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`,
+  );
 }

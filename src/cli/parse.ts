@@ -1,91 +1,157 @@
-import { type CommandLine, splitCommandLine } from '../lib/go-flags.js';
+import yargs, { type Options, type ParserConfigurationOptions } from 'yargs';
 import { didYouMean } from '../lib/names.js';
-import type { Command, Flags, Globals, Invocation } from './command.js';
 import { ExitCode, Failure } from './failure.js';
+import { booleanOf, type Flags } from './flags.js';
 
-/**
- * Returns true for a boolean flag of `raftkv server`, false for another one, and undefined if it
- * has no such flag.
- */
-type IsServerFlag = (name: string) => boolean | undefined;
+/** What a command accepts. */
+export interface Syntax {
+  readonly flags: Flags;
+  /** The words after so many arguments are arguments too, also if they look like flags. */
+  readonly maxOwnArgs?: number | undefined;
+  /**
+   * For a command that also accepts the flags of `raftkv server`. Returns whether such a flag is a
+   * boolean, or undefined if the server has no flag with this name.
+   */
+  readonly isServerBoolean?: ((name: string) => boolean | undefined) | undefined;
+}
 
-/**
- * Reads flags as Go does: `-w json`, `-wjson` and `-w=json` are the same.
- * @param maxArgs everything after so many arguments belongs to another program
- * @param isServerFlag also accepts the flags of `raftkv server`, whose parser reports unknown ones
- * @throws Failure
- */
-export function parseFlags(
-  argv: readonly string[],
-  known: Flags,
-  maxArgs?: number,
-  isServerFlag?: IsServerFlag,
-): CommandLine {
-  return splitCommandLine(argv, {
-    maxArgs,
-    missingValue: (word) => new Failure(ExitCode.error, `flag needs an argument: ${word}`),
-    read(word) {
-      const [, dashes = '', typed = '', value] = /^(--?)([^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
-      const letter =
-        dashes === '-'
-          ? Object.keys(known).find((name) => known[name]?.alias === typed[0])
-          : undefined;
-      const name = letter ?? (dashes === '--' ? typed : '');
-      const flag = Object.hasOwn(known, name) ? known[name] : undefined;
-      const isBoolean = isServerFlag?.(typed);
-      if (isServerFlag !== undefined && (flag === undefined || isBoolean !== undefined)) {
-        return { name: `--${typed}`, isBoolean: isBoolean ?? true, value };
+/** A parsed command line. */
+export interface CommandLine {
+  /** The texts of the flags that were given, by name. The last one of a name counts. */
+  readonly given: ReadonlyMap<string, string>;
+  readonly args: readonly string[];
+  /** The arguments after `--`, which `args` contains too. Null without `--`. */
+  readonly dashed: readonly string[] | null;
+  /** Flags of `raftkv server`, as `--name=value`. */
+  readonly serverFlags: readonly string[];
+}
+
+/** The settings with which yargs reads a line as etcdctl does. */
+const LIKE_ETCDCTL: Partial<ParserConfigurationOptions> = {
+  // `007` and `1e3` are keys and values, not numbers.
+  'parse-numbers': false,
+  'parse-positional-numbers': false,
+  // The word after a flag is its value, also in `--password -x`.
+  'nargs-eats-options': true,
+  'duplicate-arguments-array': false,
+  // A flag has no other names than those that it declares. `--no-password` is one.
+  'boolean-negation': false,
+  'camel-case-expansion': false,
+  'dot-notation': false,
+  'short-option-groups': false,
+};
+
+/** Parses the words of a command line with yargs. @throws Failure */
+export function parseCommandLine(words: readonly string[], syntax: Syntax): CommandLine {
+  const { maxOwnArgs } = syntax;
+  if (maxOwnArgs !== undefined) {
+    // yargs can stop only at the first argument. So it gets one more word at a time.
+    for (let count = maxOwnArgs; count < words.length; count++) {
+      const line = parseWords(words.slice(0, count), syntax);
+      if (line?.args.length === maxOwnArgs) {
+        return { ...line, args: [...line.args, ...words.slice(count)] };
       }
-      if (flag === undefined) throw unknownFlag(`${dashes}${typed}`, known);
-      // `-wjson`: the value follows the letter.
-      const text = letter !== undefined && typed.length > 1 ? word.slice(2) : value;
-      if (flag.type === 'string') return { name, isBoolean: false, value: text };
-      return {
-        name,
-        isBoolean: true,
-        value: text === undefined ? undefined : String(readBoolean(name, text)),
-      };
-    },
-  });
+    }
+  }
+  const line = parseWords(words, syntax);
+  if (line === null) throw new Failure(ExitCode.error, `flag needs an argument: ${words.at(-1)}`);
+  return line;
 }
 
-function unknownFlag(word: string, known: Flags): Failure {
-  const advice = word.startsWith('--')
-    ? didYouMean(word.slice(2), Object.keys(known), '--')
-    : '; put a key or value that begins with "-" after "--"';
-  return new Failure(ExitCode.error, `unknown flag: ${word}${advice}`);
+/** Returns null if the last word is a flag that lacks its value. */
+function parseWords(words: readonly string[], syntax: Syntax): CommandLine | null {
+  const adapted = adapt(words, syntax);
+  if (adapted === null) return null;
+  const found = yargs(adapted.words)
+    .parserConfiguration(LIKE_ETCDCTL)
+    .help(false)
+    .version(false)
+    .options(yargsOptions(syntax.flags))
+    .fail(false)
+    .parseSync();
+  const names = Object.keys(syntax.flags).filter((name) => found[name] !== undefined);
+  return {
+    given: new Map(names.map((name) => [name, String(found[name])])),
+    args: found._.map(String),
+    dashed: adapted.dashed,
+    serverFlags: adapted.serverFlags,
+  };
 }
 
-/** Reads a boolean as Go does. @throws Failure */
-export function readBoolean(name: string, text: string): boolean {
-  if (/^(1|t|true)$/i.test(text)) return true;
-  if (/^(0|f|false)$/i.test(text)) return false;
-  throw new Failure(
-    ExitCode.error,
-    `invalid argument "${text}" for "--${name}": expected true or false`,
-  );
+/** Without the defaults, because environment variables come before them. */
+function yargsOptions(flags: Flags): Record<string, Options> {
+  const options = Object.entries(flags).map(([name, { type, alias = [] }]): [string, Options] => [
+    name,
+    type === 'string' ? { type, alias, nargs: 1 } : { type, alias },
+  ]);
+  return Object.fromEntries(options);
 }
 
-export function invocation(
-  { flags: given, args, dashed }: CommandLine,
-  flags: Flags,
-  globals: Globals,
-): Invocation {
-  const text = (flag: string): string => given.get(flag) ?? String(flags[flag]?.default ?? '');
-  const serverFlags = [...given].flatMap(([name, value]) =>
-    name.startsWith('--') ? `${name}=${value}` : [],
-  );
-  return { args, dashed, serverFlags, globals, text, isSet: (flag) => text(flag) === 'true' };
+interface Adapted extends Pick<CommandLine, 'dashed' | 'serverFlags'> {
+  readonly words: readonly string[];
 }
 
-/** @throws Failure unless the number of arguments is the one in `usage` */
-export function checkArguments({ usage, examples }: Command, { args }: Invocation): void {
-  const least = usage.match(/</g)?.length ?? 0;
-  const most = usage.endsWith('...]') ? Infinity : least + (usage.match(/\[/g)?.length ?? 0);
-  if (args.length >= least && args.length <= most) return;
-  const problem = args.length < least ? 'too few arguments' : 'too many arguments';
-  throw new Failure(
-    ExitCode.badArguments,
-    `${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`,
-  );
+/**
+ * Rewrites the flags for which no setting makes yargs agree with etcdctl, and takes out those of
+ * the server. Returns null if the last word is a flag that lacks its value.
+ *
+ * - `--prefix` becomes `--prefix=true`. Otherwise `get --prefix true` would lose its key.
+ * - `--prefix=1` becomes `--prefix=true`. yargs takes every other text for false.
+ * - `-wjson` becomes `--write-out=json`.
+ * - Unknown flags are rejected here. yargs would take `-1` and `---` for arguments.
+ */
+function adapt(words: readonly string[], syntax: Syntax): Adapted | null {
+  const adapted: string[] = [];
+  const serverFlags: string[] = [];
+  const rest = [...words];
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    if (word === '--') return { words: [...adapted, word, ...rest], dashed: rest, serverFlags };
+    if (word === '-' || !word.startsWith('-')) {
+      adapted.push(word);
+      continue;
+    }
+    const { name, isBoolean, isForServer, text } = identify(word, syntax);
+    const following = text === undefined && !isBoolean ? rest.shift() : null;
+    if (following === undefined) return null;
+    if (isForServer) serverFlags.push(`${name}=${text ?? following ?? 'true'}`);
+    else if (following !== null) adapted.push(word, following);
+    else adapted.push(`${name}=${isBoolean ? booleanOf(text ?? 'true', name) : text}`);
+  }
+  return { words: adapted, dashed: null, serverFlags };
+}
+
+interface FlagWord {
+  /** The long form, such as `--write-out`. */
+  readonly name: string;
+  readonly isBoolean: boolean;
+  readonly isForServer: boolean;
+  /** The value in the same word. */
+  readonly text: string | undefined;
+}
+
+/** Finds the flag for a word that begins with `-`. @throws Failure */
+function identify(word: string, { flags, isServerBoolean }: Syntax): FlagWord {
+  const [, dashes = '', typed = '', text] = /^(--?)([^=]*)(?:=(.*))?$/s.exec(word) ?? [];
+  const isShort = dashes === '-';
+  const [name, flag] =
+    Object.entries(flags).find(([long, { alias }]) =>
+      isShort ? alias !== undefined && typed.startsWith(alias) : typed === long,
+    ) ?? [];
+  const isBoolean = isServerBoolean?.(typed);
+  // The parser of the server also gets the unknown flags, and reports them.
+  if (isServerBoolean !== undefined && (flag === undefined || isBoolean !== undefined)) {
+    return { name: `--${typed}`, isBoolean: isBoolean ?? true, isForServer: true, text };
+  }
+  if (flag === undefined) {
+    const advice = isShort
+      ? '; put a key or value that begins with "-" after "--"'
+      : didYouMean(typed, Object.keys(flags), '--');
+    throw new Failure(ExitCode.error, `unknown flag: ${dashes}${typed}${advice}`);
+  }
+  return {
+    name: `--${name}`,
+    isBoolean: flag.type === 'boolean',
+    isForServer: false,
+    text: isShort && typed.length > 1 ? word.slice(2) : text,
+  };
 }

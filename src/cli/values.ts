@@ -1,20 +1,9 @@
 import { keyOf } from '../client/messages.js';
 import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
-import type { Invocation } from './command.js';
 import { ExitCode, Failure } from './failure.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */
-
-/** An integer flag, in any format that Go accepts. */
-export function integerOf(call: Invocation, flag: string): number {
-  const value = parseGoInteger(call.text(flag));
-  if (value !== null) return value;
-  throw new Failure(
-    ExitCode.error,
-    `invalid argument "${call.text(flag)}" for "--${flag}": expected a whole number`,
-  );
-}
 
 /** An integer argument. */
 export function parseWholeNumber(text = ''): number {
@@ -35,9 +24,9 @@ export function durationOf(name: string, text: string, leastMs = 1): number {
   );
 }
 
-/** The flag --ttl in whole seconds, as leases need it. */
-export function ttlSecondsOf(call: Invocation): number {
-  return Math.ceil(durationOf('--ttl', call.text('ttl')) / 1000);
+/** A time to live in whole seconds, as leases need it. */
+export function ttlSecondsOf(text: string, name: string): number {
+  return Math.ceil(durationOf(name, text) / 1000);
 }
 
 /** A lease or member id in hexadecimal. */
@@ -56,15 +45,19 @@ export interface RangeFields {
   readonly rangeEnd: string;
 }
 
+interface RangeFlags {
+  readonly prefix: boolean;
+  readonly 'from-key'?: boolean;
+}
+
 /**
  * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd`: only the key.
  */
 export function rangeFields(
-  call: Invocation,
+  flags: RangeFlags,
   [key = '', rangeEnd]: readonly string[],
 ): RangeFields {
-  const prefix = call.isSet('prefix');
-  const fromKey = call.isSet('from-key');
+  const { prefix, 'from-key': fromKey = false } = flags;
   if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {
     throw new Failure(
       ExitCode.badArguments,
@@ -78,8 +71,8 @@ export function rangeFields(
 }
 
 /** The flag --consistency. */
-export function isLinearizable(call: Invocation): boolean {
-  const text = call.text('consistency');
-  if (text === 'l' || text === 's') return text === 'l';
+export function consistencyOf(text: string): 'linearizable' | 'serializable' {
+  if (text === 'l') return 'linearizable';
+  if (text === 's') return 'serializable';
   throw new Failure(ExitCode.unsupported, `unknown consistency flag "${text}"; use l or s`);
 }

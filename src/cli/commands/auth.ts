@@ -3,9 +3,10 @@ import { prefixEnd } from '../../client/ranges.js';
 import { type Permission, Permission_Type as Type } from '../../rpc/generated/authpb.js';
 import { type AuthRoleGetResponse, AuthService } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
-import { type Command, type Flags, toggle, value } from '../command.js';
+import type { Command } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
+import { toggle, value } from '../flags.js';
 import { readNewPassword } from '../stdio.js';
 import { type RangeFields, rangeFields } from '../values.js';
 
@@ -72,16 +73,16 @@ const userCommands = [
     method: AuthService.UserAdd,
     async request(call) {
       const [given = ''] = call.args;
-      if (call.isSet('no-password')) return { name: given, options: { noPassword: true } };
-      if (call.text('new-user-password') !== '') {
-        return { name: given, password: call.text('new-user-password') };
+      if (call.flags['no-password']) return { name: given, options: { noPassword: true } };
+      if (call.flags['new-user-password'] !== '') {
+        return { name: given, password: call.flags['new-user-password'] };
       }
       const [, name = '', password] = /^([^:]*)(?::([\s\S]*))?$/.exec(given) ?? [];
       if (name === '') throw new Failure(ExitCode.badArguments, 'empty user name is not allowed');
       return { name, password: password ?? (await readNewPassword(name)) };
     },
     simple: (_, call) => {
-      const name = call.isSet('no-password') ? call.args[0] : call.args[0]?.replace(/:.*/s, '');
+      const name = call.flags['no-password'] ? call.args[0] : call.args[0]?.replace(/:.*/s, '');
       return `User ${name} created`;
     },
   }),
@@ -101,7 +102,7 @@ const userCommands = [
     method: AuthService.UserGet,
     request: ({ args: [name = ''] }) => ({ name }),
     async simple({ roles }, call, client) {
-      if (!call.isSet('detail')) {
+      if (!call.flags.detail) {
         return [`User: ${call.args[0]}\nRoles:${roles.map((role) => ` ${role}`).join('')}\n`];
       }
       const details = await Promise.all(
@@ -148,7 +149,7 @@ const userCommands = [
   }),
 ];
 
-const rangeFlags: Flags = {
+const rangeFlags = {
   prefix: toggle('all keys with this prefix'),
   'from-key': toggle('all keys greater than or equal to this key'),
 };
@@ -205,7 +206,7 @@ const roleCommands = [
           `invalid permission type: ${type}; choose one of read, write, readwrite`,
         );
       }
-      return { name, perm: { permType, ...permittedRange(rangeFields(call, range)) } };
+      return { name, perm: { permType, ...permittedRange(rangeFields(call.flags, range)) } };
     },
     simple: (_, { args }) => `Role ${args[0]} updated`,
   }),
@@ -217,11 +218,11 @@ const roleCommands = [
     method: AuthService.RoleRevokePermission,
     request: (call) => ({
       role: call.args[0] ?? '',
-      ...permittedRange(rangeFields(call, call.args.slice(1))),
+      ...permittedRange(rangeFields(call.flags, call.args.slice(1))),
     }),
     simple(_, call) {
       const [role, key = '', ...end] = call.args;
-      const { rangeEnd } = rangeFields(call, [key, ...end]);
+      const { rangeEnd } = rangeFields(call.flags, [key, ...end]);
       const shown =
         rangeEnd === ''
           ? `key ${key}`

@@ -14,9 +14,10 @@ import {
 } from '../../rpc/generated/etcdserverpb.js';
 import type { MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
-import { type Command, type Globals, type Invocation, toggle, value } from '../command.js';
+import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { printMessage, request, withClient, withEndpoint } from '../connect.js';
 import { ExitCode, explainEndpoint, Failure } from '../failure.js';
+import { integer, parsed, toggle } from '../flags.js';
 import {
   fieldLines,
   humanBytes,
@@ -27,21 +28,18 @@ import {
   toJson,
 } from '../print.js';
 import { note, writeOut } from '../stdio.js';
-import { idOf, integerOf, isLinearizable } from '../values.js';
+import { consistencyOf, idOf } from '../values.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
 /** As Go writes %16x. */
 const padded = (id: bigint): string => shortHexId(id).padStart(16);
 
-const peerUrls = value('comma-separated peer URLs of the member');
+const peerUrls = parsed(peerUrlsOf, 'comma-separated peer URLs of the member');
 
 /** The URLs in `--peer-urls`. @throws Failure */
-export function peerUrlsOf(call: Invocation): string[] {
-  const urls = call
-    .text('peer-urls')
-    .split(',')
-    .map((url) => url.trim());
+export function peerUrlsOf(text: string): string[] {
+  const urls = text.split(',').map((url) => url.trim());
   const wrong = urls.find(
     (url) => !/^(https?:\/\/(\[[\da-f:.%]+\]|[^:[\]@/]+):\d{1,5}|unixs?:\/\/.+)$/i.test(url),
   );
@@ -83,14 +81,14 @@ const memberCommands = [
     description:
       'Lists all members in the cluster. Columns of -w simple: ' +
       `${MEMBER_COLUMNS.join(', ').toLowerCase()}.`,
-    flags: { consistency: value('l: linearizable, s: serializable', 'l') },
+    flags: { consistency: parsed(consistencyOf, 'l: linearizable, s: serializable', 'l') },
     examples: [
       'raftkv member list -w table',
       'raftkv member list --consistency s  # also without a leader',
     ],
     hasTable: true,
     method: ClusterService.MemberList,
-    request: (call) => ({ linearizable: isLinearizable(call) }),
+    request: (call) => ({ linearizable: call.flags.consistency === 'linearizable' }),
     simple: ({ members }, { globals }) => {
       const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
         return [
@@ -117,7 +115,7 @@ const memberCommands = [
       'raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it',
     ],
     method: ClusterService.MemberAdd,
-    request: (call) => ({ peerURLs: peerUrlsOf(call), isLearner: call.isSet('learner') }),
+    request: ({ flags }) => ({ peerURLs: flags['peer-urls'], isLearner: flags.learner }),
     simple: ({ header, member, members }, { args: [name = ''] }) => {
       if (header === undefined || member === undefined) return [];
       const how = member.isLearner ? 'added as learner to' : 'added to';
@@ -145,7 +143,7 @@ const memberCommands = [
         'moving the member',
     ],
     method: ClusterService.MemberUpdate,
-    request: (call) => ({ ID: idOf(call.args[0]), peerURLs: peerUrlsOf(call) }),
+    request: (call) => ({ ID: idOf(call.args[0]), peerURLs: call.flags['peer-urls'] }),
     simple: ({ header }, { args }) => changed(args[0], 'updated in', header),
   }),
   request({
@@ -168,9 +166,11 @@ function changed(
 
 const cluster = toggle('use all endpoints from the cluster member list');
 
+type ClusterCall = Invocation<{ cluster: typeof cluster }>;
+
 /** The endpoints in --endpoints or, with --cluster, those in the member list. */
-async function endpointsOf(call: Invocation): Promise<readonly string[]> {
-  if (!call.isSet('cluster')) return call.globals.endpoints;
+async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
+  if (!call.flags.cluster) return call.globals.endpoints;
   const { members } = await withClient(call.globals, (client) =>
     client.call(ClusterService.MemberList, {}),
   );
@@ -179,7 +179,7 @@ async function endpointsOf(call: Invocation): Promise<readonly string[]> {
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
 async function askEach<Response>(
-  call: Invocation,
+  call: ClusterCall,
   [what, name]: readonly [what: string, name: string],
   type: MessageType<Response>,
   ask: (client: RemoteClient) => Promise<Response>,
@@ -287,7 +287,7 @@ async function checkHealth(globals: Globals, endpoint: string): Promise<Health> 
 }
 
 const endpointCommands: readonly Command[] = [
-  {
+  defineCommand({
     usage: 'endpoint health',
     description: 'Checks the health of the endpoints in --endpoints',
     flags: { cluster },
@@ -324,8 +324,8 @@ const endpointCommands: readonly Command[] = [
         throw new Failure(ExitCode.error, 'unhealthy cluster');
       }
     },
-  },
-  {
+  }),
+  defineCommand({
     usage: 'endpoint status',
     description:
       'Prints the status of the endpoints in --endpoints. Columns of -w simple: endpoint, ' +
@@ -342,21 +342,21 @@ const endpointCommands: readonly Command[] = [
         STATUS.map(([, value]) => String(value(status))),
       );
     },
-  },
-  {
+  }),
+  defineCommand({
     usage: 'endpoint hashkv',
     description:
       'Prints a hash of the keys and their history for each endpoint. ' +
       'Members with the same compaction ' +
       'revision must have the same hash at the same revision.',
-    flags: { cluster, rev: value('maximum revision to hash; 0: the latest', '0') },
+    flags: { cluster, rev: integer('maximum revision to hash; 0: the latest', 0) },
     examples: [
       'raftkv endpoint hashkv --cluster --rev 1200 -w table  # compares all members at a revision',
     ],
     hasTable: true,
     run(call) {
       const { HashKV } = MaintenanceService;
-      const revision = integerOf(call, 'rev');
+      const revision = call.flags.rev;
       const ask = (client: RemoteClient) => client.call(HashKV, { revision });
       const columns = ['HASH', 'HASH REVISION'];
       return askEach(call, ['hash', 'HashKV'], HashKV.response, ask, columns, (one) => [
@@ -364,7 +364,7 @@ const endpointCommands: readonly Command[] = [
         `${one.hashRevision}`,
       ]);
     },
-  },
+  }),
 ];
 
 function alarmName({ alarm }: AlarmMember): string {
@@ -388,7 +388,7 @@ const maintenanceCommands: readonly Command[] = [
     request: () => ({}),
     simple: ({ alarms }) => alarmLines(alarms),
   }),
-  {
+  defineCommand({
     usage: 'alarm disarm',
     description:
       'Disarms all alarms. Fix the cause first: free space, or replace the corrupt member.',
@@ -414,8 +414,8 @@ const maintenanceCommands: readonly Command[] = [
             : printMessage(globals, MaintenanceService.Alarm.response, response),
         );
       }),
-  },
-  {
+  }),
+  defineCommand({
     usage: 'defrag',
     description:
       'Defragments the storage of the endpoints in --endpoints. ' +
@@ -447,8 +447,8 @@ const maintenanceCommands: readonly Command[] = [
       }
       return exitCode;
     },
-  },
-  {
+  }),
+  defineCommand({
     usage: 'move-leader <transferee-ID>',
     description:
       'Transfers leadership to the member with this ID (see `raftkv member list`). ' +
@@ -484,7 +484,7 @@ const maintenanceCommands: readonly Command[] = [
         `no leader endpoint given at [${given}]; list all members in --endpoints`,
       );
     },
-  },
+  }),
 ];
 
 export const clusterCommands: readonly Command[] = [

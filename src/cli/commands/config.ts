@@ -1,13 +1,14 @@
 import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
-import { type Command, toggle } from '../command.js';
+import { type Command, defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
+import { toggle } from '../flags.js';
 import { shortHexId, toJson } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 // These modules need much code of the server.
 const installation = () => import('../installation.js');
 
-const check: Command = {
+const check = defineCommand({
   usage: 'config check [file]',
   description:
     'Validates the configuration of `raftkv server` without starting a member. Reads the file, ' +
@@ -32,9 +33,9 @@ const check: Command = {
       await writeOut([...lines, `ok: member ${config.name} (${member}) in cluster ${cluster}\n`]);
     }
   },
-};
+});
 
-const print: Command = {
+const print = defineCommand({
   usage: 'config print [file]',
   description:
     'Prints the value and the source of every option of `raftkv server`. A source is a flag, ' +
@@ -50,10 +51,10 @@ const print: Command = {
   async run(call) {
     const read = await (await installation()).readConfig(call);
     const all = effectiveOptions(read, read.config);
-    const shown = call.isSet('changed') ? all.filter(({ source }) => source !== 'default') : all;
+    const shown = call.flags.changed ? all.filter(({ source }) => source !== 'default') : all;
     await writeOut(call.globals.format === 'json' ? [`${toJson(shown)}\n`] : shown.map(yamlLine));
   },
-};
+});
 
 function yamlLine({ flag, value, source }: EffectiveOption): string {
   if (value === null) return `# ${flag}:\n`;
@@ -62,7 +63,7 @@ function yamlLine({ flag, value, source }: EffectiveOption): string {
   return `${flag}: ${isPlain ? value : JSON.stringify(value)}  # ${source}\n`;
 }
 
-const doctor: Command = {
+const doctor = defineCommand({
   usage: 'doctor [file]',
   description:
     'Checks an installation for problems and suggests how to fix them. ' +
@@ -90,6 +91,6 @@ const doctor: Command = {
     );
     return isWell ? ExitCode.ok : ExitCode.error;
   },
-};
+});
 
 export const configCommands: readonly Command[] = [check, print, doctor];

@@ -5,11 +5,11 @@ import { join, relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
-import { type Command, type Invocation, toggle, value } from '../command.js';
+import { defineCommand } from '../command.js';
 import { ExitCode, Failure } from '../failure.js';
+import { integer, toggle, value } from '../flags.js';
 import { interruption } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
-import { integerOf } from '../values.js';
 
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
@@ -57,9 +57,9 @@ export function serverArguments(
 
 /** Fails unless the directory and the ports are free. @throws Failure */
 async function prepare(
-  call: Invocation,
   directory: string,
   layouts: readonly Layout[],
+  { fresh, restore: backup }: { readonly fresh: boolean; readonly restore: string },
 ): Promise<void> {
   for (const { clientPort, peerPort } of layouts) {
     for (const port of [clientPort, peerPort]) {
@@ -76,10 +76,9 @@ async function prepare(
       await new Promise((done) => server.close(done));
     }
   }
-  const backup = call.text('restore');
   const { inspectBackup, restoreBackup } = await import('../../server/restore-backup.js');
   if (backup !== '') await inspectBackup(backup); // before data are deleted
-  if (call.isSet('fresh')) {
+  if (fresh) {
     const { requireUnused } = await import('../../server/data-directory.js');
     for (const { dataDir } of layouts) if (fs.existsSync(dataDir)) await requireUnused(dataDir);
     for (const { dataDir, logFile } of layouts) {
@@ -213,7 +212,7 @@ async function watchLeader(
   }
 }
 
-export const dev: Command = {
+export const dev = defineCommand({
   usage: 'dev',
   description:
     'Runs a cluster on this machine for development. Each member is a process of its own. ' +
@@ -221,14 +220,14 @@ export const dev: Command = {
     'After a kill -9 of this command the members continue to run: ' +
     'stop them by the process ids that it has printed.',
   flags: {
-    members: value('number of members', '3'),
+    members: integer('number of members', 3),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),
     fresh: toggle('delete the data of earlier runs first'),
     restore: value('start with the data of this file of raftkv snapshot save'),
-    'base-port': value(
+    'base-port': integer(
       'client port of n1; its peer port is one higher, the ports of n2 are 10 higher. 0: 2379, ' +
         '22379, 32379',
-      '0',
+      0,
     ),
   },
   examples: [
@@ -236,17 +235,13 @@ export const dev: Command = {
     'raftkv dev --members 1 --fresh  # a single member without data',
     'raftkv dev --fresh --restore backup.db  # deletes the data and restores a backup',
   ],
-  async run(call) {
-    const directory = resolve(call.text('data-dir'));
-    const layouts = planLayouts(
-      integerOf(call, 'members'),
-      directory,
-      integerOf(call, 'base-port'),
-    );
+  async run({ flags }) {
+    const directory = resolve(flags['data-dir']);
+    const layouts = planLayouts(flags.members, directory, flags['base-port']);
     if (layouts.length === 0) {
       throw new Failure(ExitCode.badArguments, '--members: expected 1 or more');
     }
-    await prepare(call, directory, layouts);
+    await prepare(directory, layouts, flags);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
     const raftkv = script.includes('node_modules')
@@ -278,7 +273,7 @@ export const dev: Command = {
     }
     await writeOut([`stopped; data is kept in ${relative('', directory)}\n`]);
   },
-};
+});
 
 /** The text that is printed when the cluster is ready. @param raftkv the command to run raftkv */
 function welcome(

@@ -1,5 +1,5 @@
 import { ETCD_VERSION, VERSION, withoutPatch } from '../../lib/version.js';
-import type { Command } from '../command.js';
+import { type Command, defineCommand } from '../command.js';
 import { writeOut } from '../stdio.js';
 import { accessCommands } from './auth.js';
 import { clusterCommands } from './cluster.js';
@@ -14,22 +14,22 @@ import { status } from './status.js';
 import { txn } from './txn.js';
 import { watch } from './watch.js';
 
-const server: Command = {
+const server = defineCommand({
   usage: 'server',
   description: 'Runs a member of a cluster',
   examples: ['raftkv server --config-file config/n1.yaml'],
   hasServerFlags: true,
   run: async ({ serverFlags }) => (await import('../server.js')).runServer(serverFlags),
-};
+});
 
-const version: Command = {
+const version = defineCommand({
   usage: 'version',
   description: 'Prints the version of raftkv and of the API it speaks',
   examples: ['raftkv version'],
   async run() {
     await writeOut([`raftkv version: ${VERSION}\nAPI version: ${withoutPatch(ETCD_VERSION)}\n`]);
   },
-};
+});
 
 /** All commands, in the order of the help. */
 export const commands: readonly Command[] = [

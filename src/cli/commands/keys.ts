@@ -13,93 +13,92 @@ import {
 } from '../../rpc/generated/etcdserverpb.js';
 import type { KeyValue } from '../../rpc/generated/mvccpb.js';
 import type { Input } from '../../rpc/message.js';
-import { type Command, type Flags, type Invocation, toggle, value } from '../command.js';
+import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
+import { type Flag, type Flags, integer, parsed, toggle } from '../flags.js';
 import { hexEscaped, type Output } from '../print.js';
 import { note, readStdin, writeOut } from '../stdio.js';
-import {
-  integerOf,
-  isLinearizable,
-  leaseOf,
-  parseWholeNumber,
-  rangeFields,
-  ttlSecondsOf,
-} from '../values.js';
+import { consistencyOf, leaseOf, parseWholeNumber, rangeFields, ttlSecondsOf } from '../values.js';
+
+/** The arguments and flags of a command, or of a request in `txn`. */
+type Operation<Declared extends Flags> = Pick<Invocation<Declared>, 'args' | 'flags'>;
 
 /** Prints keys and values, a line each. */
-export function keyLines(kvs: readonly KeyValue[], call: Invocation): Output {
-  const line = (bytes: Buffer) => [call.globals.hex ? hexEscaped(bytes) : bytes, '\n'];
-  return kvs.flatMap(({ key, value }) => [
-    ...(call.isSet('print-value-only') ? [] : line(key)),
-    ...line(value),
-  ]);
+export function keyLines(kvs: readonly KeyValue[], { hex }: Globals, isValueOnly = false): Output {
+  const line = (bytes: Buffer) => [hex ? hexEscaped(bytes) : bytes, '\n'];
+  return kvs.flatMap(({ key, value }) => [...(isValueOnly ? [] : line(key)), ...line(value)]);
 }
 
-const rangeFlags: Flags = {
+/** A flag that names a value of an enum of the API, in any case. Null unless it is given. */
+function sortFlag<Value>(
+  values: Readonly<Record<string, Value>>,
+  describe: string,
+): Flag<Value | null> {
+  const read = (text: string, name: string): Value | null => {
+    const key = text.toUpperCase().replace('MODIFY', 'MOD');
+    if (key === '') return null;
+    if (Object.hasOwn(values, key)) return values[key] as Value;
+    throw new Failure(ExitCode.unsupported, `bad ${name} "${key}"; see raftkv get --help`);
+  };
+  return parsed(read, describe);
+}
+
+const rangeFlags = {
   prefix: toggle('match all keys with the prefix <key>'),
   'from-key': toggle('match all keys greater than or equal to <key>'),
 };
 
-export const getFlags: Flags = {
+export const getFlags = {
   ...rangeFlags,
-  limit: value('maximum number of results; 0: no limit', '0'),
-  rev: value('read at this revision; 0: the latest', '0'),
-  order: { ...value('order of results'), choices: ['ASCEND', 'DESCEND'] },
-  'sort-by': { ...value('sort target'), choices: ['CREATE', 'KEY', 'MODIFY', 'VALUE', 'VERSION'] },
+  limit: integer('maximum number of results; 0: no limit', 0),
+  rev: integer('read at this revision; 0: the latest', 0),
+  order: { ...sortFlag(SortOrder, 'order of results'), choices: ['ASCEND', 'DESCEND'] },
+  'sort-by': {
+    ...sortFlag(SortTarget, 'sort target'),
+    choices: ['CREATE', 'KEY', 'MODIFY', 'VALUE', 'VERSION'],
+  },
   'keys-only': toggle('get only the keys'),
   'count-only': toggle('get only the number of keys, with -w json or -w fields'),
   'print-value-only': toggle('print only the values, with -w simple'),
-  consistency: value('l: linearizable, s: serializable', 'l'),
-  'min-create-rev': value('minimum create revision', '0'),
-  'max-create-rev': value('maximum create revision', '0'),
-  'min-mod-rev': value('minimum modification revision', '0'),
-  'max-mod-rev': value('maximum modification revision', '0'),
+  consistency: parsed(consistencyOf, 'l: linearizable, s: serializable', 'l'),
+  'min-create-rev': integer('minimum create revision', 0),
+  'max-create-rev': integer('maximum create revision', 0),
+  'min-mod-rev': integer('minimum modification revision', 0),
+  'max-mod-rev': integer('maximum modification revision', 0),
 };
 
 /** @throws Failure */
-export function getRequest(call: Invocation): Input<RangeRequest> {
-  const choice = <T>(flag: string, choices: Readonly<Record<string, T>>, otherwise: T): T => {
-    const text = call.text(flag).toUpperCase().replace('MODIFY', 'MOD');
-    if (text === '') return otherwise;
-    if (Object.hasOwn(choices, text)) return choices[text] as T;
-    throw new Failure(ExitCode.unsupported, `bad --${flag} "${text}"; see raftkv get --help`);
-  };
-  const sortTarget = choice('sort-by', SortTarget, SortTarget.KEY);
-  const sortOrder = choice(
-    'order',
-    SortOrder,
-    sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND,
-  );
+export function getRequest({ args, flags }: Operation<typeof getFlags>): Input<RangeRequest> {
+  const sortTarget = flags['sort-by'] ?? SortTarget.KEY;
+  const sortOrder =
+    flags.order ?? (sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND);
   return {
-    ...rangeFields(call, call.args),
-    limit: integerOf(call, 'limit'),
-    revision: integerOf(call, 'rev'),
-    serializable: !isLinearizable(call),
+    ...rangeFields(flags, args),
+    limit: flags.limit,
+    revision: flags.rev,
+    serializable: flags.consistency === 'serializable',
     // The server returns keys in ascending order unless asked otherwise.
     sortOrder:
       sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
     sortTarget,
-    keysOnly: call.isSet('keys-only'),
-    countOnly: call.isSet('count-only'),
-    minCreateRevision: integerOf(call, 'min-create-rev'),
-    maxCreateRevision: integerOf(call, 'max-create-rev'),
-    minModRevision: integerOf(call, 'min-mod-rev'),
-    maxModRevision: integerOf(call, 'max-mod-rev'),
+    keysOnly: flags['keys-only'],
+    countOnly: flags['count-only'],
+    minCreateRevision: flags['min-create-rev'],
+    maxCreateRevision: flags['max-create-rev'],
+    minModRevision: flags['min-mod-rev'],
+    maxModRevision: flags['max-mod-rev'],
   };
 }
 
 type Read = (range: Input<RangeRequest>) => Promise<RangeResponse>;
+type Print = (kvs: readonly KeyValue[]) => Output;
 
 /**
  * Prints a range of any size while it is read in parts, all at the same revision. Returns the
  * number of keys.
  */
-async function printRange(
-  read: Read,
-  range: Input<RangeRequest>,
-  call: Invocation,
-): Promise<number> {
+async function printRange(read: Read, range: Input<RangeRequest>, print: Print): Promise<number> {
   let pageKeys = FIRST_PAGE_KEYS;
   let { key = '', revision = 0 } = range;
   for (let count = 0; ;) {
@@ -109,7 +108,7 @@ async function printRange(
       revision,
       limit: range.limit || pageKeys,
     });
-    const isOpen = await writeOut(keyLines(kvs, call));
+    const isOpen = await writeOut(print(kvs));
     const last = kvs.at(-1);
     count += kvs.length;
     if (!isOpen || !more || last === undefined || range.limit) return count;
@@ -119,7 +118,7 @@ async function printRange(
   }
 }
 
-const get: Command = {
+const get = defineCommand({
   usage: 'get <key> [range_end]',
   description: 'Gets the key or a range of keys',
   flags: {
@@ -136,7 +135,9 @@ const get: Command = {
   async run(call) {
     const { format } = call.globals;
     const range = getRequest(call);
-    if (format === 'simple' ? range.countOnly : call.isSet('print-value-only')) {
+    const isValueOnly = call.flags['print-value-only'];
+    const print: Print = (kvs) => keyLines(kvs, call.globals, isValueOnly);
+    if (format === 'simple' ? range.countOnly : isValueOnly) {
       throw new Failure(
         ExitCode.badArguments,
         '--count-only needs -w json or fields, --print-value-only needs -w simple',
@@ -146,23 +147,23 @@ const get: Command = {
       const read: Read = (part) =>
         client.call(KVService.Range, part, { requireLeader: range.serializable !== true });
       if (format === 'simple' && range.sortOrder === SortOrder.NONE) {
-        return printRange(read, range, call);
+        return printRange(read, range, print);
       }
       const response = await read(range);
       const isSimple = format === 'simple';
       await writeOut(
         isSimple
-          ? keyLines(response.kvs, call)
+          ? print(response.kvs)
           : printMessage(call.globals, KVService.Range.response, response),
       );
       return response.count;
     });
-    return call.isSet('must-exist') && count === 0 ? ExitCode.error : ExitCode.ok;
+    return call.flags['must-exist'] && count === 0 ? ExitCode.error : ExitCode.ok;
   },
-};
+});
 
-export const putFlags: Flags = {
-  lease: value('id of the lease to attach to the key, in hexadecimal', '0'),
+export const putFlags = {
+  lease: parsed(leaseOf, 'id of the lease to attach to the key, in hexadecimal', '0'),
   'prev-kv': toggle('return the previous key-value pair'),
   'ignore-value': toggle('update the key with its current value'),
   'ignore-lease': toggle('update the key with its current lease'),
@@ -170,11 +171,11 @@ export const putFlags: Flags = {
 
 /** @param read reads the value when it is not an argument. @throws Failure */
 export async function putFields(
-  call: Invocation,
+  call: Operation<typeof putFlags>,
   read: () => Promise<Buffer>,
 ): Promise<Input<PutRequest>> {
   const [key = '', text] = call.args;
-  const ignoreValue = call.isSet('ignore-value');
+  const ignoreValue = call.flags['ignore-value'];
   const given = text === undefined && !ignoreValue ? await read() : Buffer.from(text ?? '');
   if (ignoreValue ? text !== undefined : text === undefined && given.length === 0) {
     throw new Failure(
@@ -185,16 +186,16 @@ export async function putFields(
   return {
     key: keyOf(key),
     value: given,
-    lease: leaseOf(call.text('lease')),
-    prevKv: call.isSet('prev-kv'),
+    lease: call.flags.lease,
+    prevKv: call.flags['prev-kv'],
     ignoreValue,
-    ignoreLease: call.isSet('ignore-lease'),
+    ignoreLease: call.flags['ignore-lease'],
   };
 }
 
-export const printPut = (prevKv: KeyValue | undefined, call: Invocation): Output => [
+export const printPut = (prevKv: KeyValue | undefined, globals: Globals): Output => [
   'OK\n',
-  ...keyLines(prevKv === undefined ? [] : [prevKv], call),
+  ...keyLines(prevKv === undefined ? [] : [prevKv], globals),
 ];
 
 const put = request({
@@ -204,7 +205,10 @@ const put = request({
     'Put a key or value that begins with "-" after "--".',
   flags: {
     ...putFlags,
-    ttl: value('delete the key after this time, such as 30s; a number means seconds'),
+    ttl: parsed(
+      (text, name) => (text === '' ? null : ttlSecondsOf(text, name)),
+      'delete the key after this time, such as 30s; a number means seconds',
+    ),
   },
   examples: [
     'raftkv put greeting "hello, raft"',
@@ -215,7 +219,7 @@ const put = request({
   method: KVService.Put,
   async request(call, client) {
     const message = await putFields(call, readStdin);
-    if (call.text('ttl') === '') return message;
+    if (call.flags.ttl === null) return message;
     if (message.lease !== 0n || message.ignoreLease === true) {
       throw new Failure(
         ExitCode.badArguments,
@@ -223,28 +227,28 @@ const put = request({
       );
     }
     // If the put fails, the lease has no keys and expires.
-    const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: ttlSecondsOf(call) });
+    const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: call.flags.ttl });
     return { ...message, lease };
   },
-  simple: ({ prevKv }, call) => printPut(prevKv, call),
+  simple: ({ prevKv }, { globals }) => printPut(prevKv, globals),
 });
 
-export const delFlags: Flags = {
+export const delFlags = {
   ...rangeFlags,
   'prev-kv': toggle('return the deleted key-value pairs'),
   range: toggle('delete [key, range_end) at once, without a delay of two seconds'),
 };
 
 /** @throws Failure */
-export function delRequest(call: Invocation): Input<DeleteRangeRequest> {
-  return { ...rangeFields(call, call.args), prevKv: call.isSet('prev-kv') };
+export function delRequest(call: Operation<typeof delFlags>): Input<DeleteRangeRequest> {
+  return { ...rangeFields(call.flags, call.args), prevKv: call.flags['prev-kv'] };
 }
 
 export const printDel = (
   deleted: number,
   prevKvs: readonly KeyValue[],
-  call: Invocation,
-): Output => [`${deleted}\n`, ...keyLines(prevKvs, call)];
+  globals: Globals,
+): Output => [`${deleted}\n`, ...keyLines(prevKvs, globals)];
 
 const del = request({
   usage: 'del <key> [range_end]',
@@ -261,7 +265,7 @@ const del = request({
   method: KVService.DeleteRange,
   async request(call) {
     const message = delRequest(call);
-    if (call.args.length > 1 && !call.isSet('range')) {
+    if (call.args.length > 1 && !call.flags.range) {
       // As in etcdctl, users who meant two keys can interrupt the command.
       note(
         `deleting all keys from ${call.args.join(' up to, but not including, ')} in two ` +
@@ -271,7 +275,7 @@ const del = request({
     }
     return message;
   },
-  simple: ({ deleted, prevKvs }, call) => printDel(deleted, prevKvs, call),
+  simple: ({ deleted, prevKvs }, { globals }) => printDel(deleted, prevKvs, globals),
 });
 
 const compaction = request({
@@ -283,10 +287,7 @@ const compaction = request({
     'raftkv compaction --physical 1200  # wait for the compaction',
   ],
   method: KVService.Compact,
-  request: (call) => ({
-    revision: parseWholeNumber(call.args[0]),
-    physical: call.isSet('physical'),
-  }),
+  request: (call) => ({ revision: parseWholeNumber(call.args[0]), physical: call.flags.physical }),
   simple: (_, { args }) => `compacted revision ${args[0]}`,
 });
 

@@ -3,9 +3,10 @@ import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
 import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
-import { type Command, type Invocation, toggle } from '../command.js';
+import { type Command, defineCommand } from '../command.js';
 import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
+import { toggle } from '../flags.js';
 import { leaseHex, type Output } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { durationOf, leaseOf } from '../values.js';
@@ -52,11 +53,11 @@ const timeToLive = request({
   flags: { keys: toggle('also list the keys of the lease') },
   examples: ['raftkv lease timetolive --keys 694d5765fc71500b  # with its keys'],
   method: LeaseService.LeaseTimeToLive,
-  request: (call) => ({ ID: leaseOf(call.args[0]), keys: call.isSet('keys') }),
+  request: (call) => ({ ID: leaseOf(call.args[0]), keys: call.flags.keys }),
   simple: ({ ID, TTL, grantedTTL, keys }, call) => {
     if (TTL < 0) return `lease ${leaseHex(ID)} already expired`;
     const list = keys.flatMap((key, position) => (position === 0 ? [key] : [' ', key]));
-    const shown = call.isSet('keys') ? [', attached keys([', ...list, '])'] : [];
+    const shown = call.flags.keys ? [', attached keys([', ...list, '])'] : [];
     return [
       `lease ${leaseHex(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`,
       ...shown,
@@ -113,7 +114,7 @@ async function renew(
   await writeOut([`lease ${leaseHex(id)} expired or revoked.\n`]);
 }
 
-const keepAlive: Command = {
+const keepAlive = defineCommand({
   usage: 'lease keep-alive <leaseID>',
   description: 'Keeps a lease alive until it expires or is revoked',
   flags: { once: toggle('renew the lease once and exit') },
@@ -121,7 +122,7 @@ const keepAlive: Command = {
     'raftkv lease keep-alive 694d5765fc71500b',
     'raftkv lease keep-alive --once 694d5765fc71500b',
   ],
-  run: (call: Invocation) =>
+  run: (call) =>
     withClient(call.globals, async (client) => {
       const id = leaseOf(call.args[0]);
       const tell = (response: LeaseKeepAliveResponse): Promise<boolean> => {
@@ -135,11 +136,11 @@ const keepAlive: Command = {
             : printMessage(call.globals, LeaseService.LeaseKeepAlive.response, response, json),
         );
       };
-      if (!call.isSet('once')) return renew(client, id, tell);
+      if (!call.flags.once) return renew(client, id, tell);
       const response = await client.call(LeaseService.LeaseKeepAlive, { ID: id });
       if (response.TTL <= 0) throw new Failure(ExitCode.badConnection, EtcdError.leaseNotFound);
       await tell(response);
     }),
-};
+});
 
 export const leaseCommands: readonly Command[] = [grant, revoke, timeToLive, list, keepAlive];

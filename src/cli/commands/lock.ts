@@ -7,9 +7,10 @@ import {
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../../rpc/generated/etcdserverpb.js';
-import { type Command, type Invocation, toggle, value } from '../command.js';
+import { defineCommand, type Globals } from '../command.js';
 import { printMessage, withCoordinator } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
+import { parsed, toggle } from '../flags.js';
 import { interruption, type Program, startProgram } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
 import { ttlSecondsOf } from '../values.js';
@@ -28,7 +29,7 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
  * Prints the oldest key below `name/`: the owner of a lock or the leader. Returns false if stdout
  * is closed.
  */
-async function printOwner(client: RemoteClient, name: string, call: Invocation): Promise<boolean> {
+async function printOwner(client: RemoteClient, name: string, globals: Globals): Promise<boolean> {
   const prefix = `${name}/`;
   const oldest = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND, limit: 1 };
   const response = await client.call(KVService.Range, {
@@ -36,15 +37,15 @@ async function printOwner(client: RemoteClient, name: string, call: Invocation):
     rangeEnd: keyOf(prefixEnd(prefix)),
     ...oldest,
   });
-  const isSimple = call.globals.format === 'simple';
+  const isSimple = globals.format === 'simple';
   return writeOut(
     isSimple
-      ? keyLines(response.kvs, call)
-      : printMessage(call.globals, KVService.Range.response, response),
+      ? keyLines(response.kvs, globals)
+      : printMessage(globals, KVService.Range.response, response),
   );
 }
 
-export const lock: Command = {
+export const lock = defineCommand({
   usage: 'lock <name> [command arg...]',
   description:
     'Acquires a named lock and runs a command while holding it. ' +
@@ -61,7 +62,8 @@ export const lock: Command = {
     'Do not store other keys below the name of the lock: a key without a ' +
     'lease blocks the lock until it is deleted.',
   flags: {
-    ttl: value(
+    ttl: parsed(
+      ttlSecondsOf,
       'release the lock of a crashed holder after this time; a number means seconds',
       '10s',
     ),
@@ -73,7 +75,7 @@ export const lock: Command = {
   maxOwnArgs: 2,
   async run(call) {
     const [name = '', ...command] = call.args;
-    const ttlMs = ttlSecondsOf(call) * 1000;
+    const ttlMs = call.flags.ttl * 1000;
     let program: Program | undefined;
     // The terminal sends SIGINT to the command too.
     const interrupted = interruption(
@@ -89,7 +91,7 @@ export const lock: Command = {
           `lock ${name} is lost or at risk (${(lost.reason as Error).message})`;
         try {
           if (command.length === 0) {
-            await printOwner(client, name, call);
+            await printOwner(client, name, call.globals);
             await anyAbort(interrupted, lost);
             if (interrupted.aborted) return ExitCode.ok;
             throw new Failure(ExitCode.lockLost, message());
@@ -117,9 +119,9 @@ export const lock: Command = {
       throw new Failure(ExitCode.error, `interrupted while waiting for lock ${name}`);
     }
   },
-};
+});
 
-export const elect: Command = {
+export const elect = defineCommand({
   usage: 'elect <name> [proposal]',
   description:
     'Takes part in a leader election. Waits until it is elected, prints its key and proposal, ' +
@@ -127,7 +129,8 @@ export const elect: Command = {
     'interrupted. With --listen, only observes the election.',
   flags: {
     listen: { ...toggle('observe the election'), alias: 'l' },
-    ttl: value(
+    ttl: parsed(
+      ttlSecondsOf,
       'end the leadership of a crashed leader after this time; a number means seconds',
       '60s',
     ),
@@ -139,20 +142,20 @@ export const elect: Command = {
   ],
   async run(call) {
     const [name = '', proposal] = call.args;
-    const isListening = call.isSet('listen');
+    const isListening = call.flags.listen;
     if (isListening === (proposal !== undefined)) {
       throw new Failure(
         ExitCode.badArguments,
         'elect takes either a proposal, to campaign, or -l, to observe',
       );
     }
-    const ttlMs = ttlSecondsOf(call) * 1000;
+    const ttlMs = call.flags.ttl * 1000;
     const interrupted = interruption();
     try {
       await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
         if (proposal === undefined) {
           for await (const leader of coordinator.leader(name, { signal: interrupted })) {
-            if (leader !== undefined && !(await printOwner(client, name, call))) return;
+            if (leader !== undefined && !(await printOwner(client, name, call.globals))) return;
           }
           return;
         }
@@ -160,7 +163,7 @@ export const elect: Command = {
         // leadership.
         const over = new AbortController();
         const lead = async ({ signal: lost }: { readonly signal: AbortSignal }): Promise<void> => {
-          await printOwner(client, name, call);
+          await printOwner(client, name, call.globals);
           await anyAbort(interrupted, lost);
           over.abort(new Failure(ExitCode.error, 'elect: session expired'));
         };
@@ -174,4 +177,4 @@ export const elect: Command = {
       if (!interrupted.aborted || thrown !== interrupted.reason) throw thrown;
     }
   },
-};
+});

@@ -2,13 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { hasMessage } from '../../client/errors.js';
 import { ClusterService, type Member } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
-import { type Command, toggle, value } from '../command.js';
+import { defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
 import { ExitCode, explain, Failure } from '../failure.js';
+import { duration, parsed, toggle } from '../flags.js';
 import { shortHexId, toJson } from '../print.js';
 import { interruption } from '../processes.js';
 import { writeOut } from '../stdio.js';
-import { durationOf, idOf } from '../values.js';
+import { idOf } from '../values.js';
 import { joiningSettings, peerUrlsOf, settingLines } from './cluster.js';
 import { type MemberView, shownName, verdict, viewMembers } from './status.js';
 
@@ -91,7 +92,7 @@ export function planReplacement(
   };
 }
 
-export const replaceMember: Command = {
+export const replaceMember = defineCommand({
   usage: 'member replace <ID of the failed member> <name of the new member>',
   description:
     'Replaces a failed member with a new one. Removes the failed member, ' +
@@ -99,15 +100,15 @@ export const replaceMember: Command = {
     'it, waits until it has caught up, and promotes it. After an error or an interruption, ' +
     'run the same command again to continue.',
   flags: {
-    'peer-urls': value('comma-separated peer URLs of the new member'),
+    'peer-urls': parsed(peerUrlsOf, 'comma-separated peer URLs of the new member'),
     'dry-run': toggle('check the cluster and print the steps without executing them'),
-    wait: value('maximum time for the new member to start and to catch up', '10m'),
+    wait: duration('maximum time for the new member to start and to catch up', '10m'),
   },
   examples: ['raftkv member replace 8a3789516544c8da n4 --peer-urls http://h4:2380'],
   async run(call) {
     const [id, name = ''] = call.args;
-    const wanted = { failedId: idOf(id), name, peerURLs: peerUrlsOf(call) };
-    const deadline = performance.now() + durationOf('--wait', call.text('wait'));
+    const wanted = { failedId: idOf(id), name, peerURLs: call.flags['peer-urls'] };
+    const deadline = performance.now() + call.flags.wait;
     const plan = planReplacement(await viewMembers(call.globals, true), wanted);
     const tell = async (
       step: string,
@@ -120,7 +121,7 @@ export const replaceMember: Command = {
         call.globals.format === 'json' ? json : `Member ${shortHexId(member)} ${text}\n`,
       ]);
     };
-    if (call.isSet('dry-run')) {
+    if (call.flags['dry-run']) {
       await writeOut([`steps: ${plan.steps.join(', ') || 'none'}\n`]);
       return;
     }
@@ -199,4 +200,4 @@ export const replaceMember: Command = {
       );
     }
   },
-};
+});

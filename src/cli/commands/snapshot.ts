@@ -6,16 +6,16 @@ import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { parseUrls } from '../../config/urls.js';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
-import { type Command, toggle, value } from '../command.js';
+import { type Command, defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
 import { ExitCode, explain, Failure } from '../failure.js';
+import { integer, toggle, value } from '../flags.js';
 import { humanBytes, printRows } from '../print.js';
 import { note, writeOut } from '../stdio.js';
-import { integerOf } from '../values.js';
 
 const backups = () => import('../../server/restore-backup.js');
 
-const save: Command = {
+const save = defineCommand({
   usage: 'snapshot save <filename>',
   description:
     'Saves a snapshot of the member at the endpoint to a file. ' +
@@ -36,7 +36,7 @@ const save: Command = {
       args: [path = ''],
       globals,
     } = call;
-    const [dataDir, walDir] = [call.text('data-dir'), call.text('wal-dir')];
+    const [dataDir, walDir] = [call.flags['data-dir'], call.flags['wal-dir']];
     if (dataDir !== '') return saveStopped(dataDir, walDir || null, path);
     if (walDir !== '') throw new Failure(ExitCode.badArguments, '--wal-dir needs --data-dir');
     if (globals.endpoints.length > 1) {
@@ -68,7 +68,7 @@ const save: Command = {
       throw failure === null ? thrown : new Failure(ExitCode.interrupted, failure.line);
     }
   },
-};
+});
 
 function requireDirectoryOf(path: string): void {
   const directory = dirname(path);
@@ -90,7 +90,7 @@ const skipHashCheck = toggle(
   "accept a file with a wrong or missing hash, such as a copy of etcd's member/snap/db",
 );
 
-const status: Command = {
+const status = defineCommand({
   usage: 'snapshot status <filename>',
   description:
     'Verifies a snapshot file of raftkv or etcd. Prints its hash, its last revision, ' +
@@ -102,7 +102,7 @@ const status: Command = {
     const [path = ''] = call.args;
     const { inspectBackup } = await backups();
     const { hash, revision, totalKey } = await inspectBackup(path, {
-      skipHashCheck: call.isSet('skip-hash-check'),
+      skipHashCheck: call.flags['skip-hash-check'],
     });
     const { size } = await stat(path);
     if (call.globals.format === 'json') {
@@ -114,9 +114,9 @@ const status: Command = {
       );
     }
   },
-};
+});
 
-const restore: Command = {
+const restore = defineCommand({
   usage: 'snapshot restore <filename>',
   description:
     'Restores a snapshot of raftkv or etcd to a new or empty data directory. ' +
@@ -133,7 +133,7 @@ const restore: Command = {
     ),
     'initial-cluster-token': value('cluster token of the new cluster', 'etcd-cluster'),
     'initial-advertise-peer-urls': value('peer URLs of the member', 'http://localhost:2380'),
-    'bump-revision': value('how much to increase the latest revision', '0'),
+    'bump-revision': integer('how much to increase the latest revision', 0),
     'mark-compacted': toggle(
       'mark the latest revision as compacted; required with --bump-revision',
     ),
@@ -148,20 +148,20 @@ const restore: Command = {
   ],
   async run(call) {
     const [backup = ''] = call.args;
-    const name = call.text('name');
-    const dataDir = call.text('data-dir') || `${name}.raftkv`;
-    const walDir = call.text('wal-dir') || null;
-    const bumpRevision = integerOf(call, 'bump-revision');
-    if (bumpRevision < 0 || bumpRevision > 0 !== call.isSet('mark-compacted')) {
+    const name = call.flags.name;
+    const dataDir = call.flags['data-dir'] || `${name}.raftkv`;
+    const walDir = call.flags['wal-dir'] || null;
+    const bumpRevision = call.flags['bump-revision'];
+    if (bumpRevision < 0 || bumpRevision > 0 !== call.flags['mark-compacted']) {
       throw new Failure(
         ExitCode.badArguments,
         '--bump-revision needs a positive number and --mark-compacted',
       );
     }
-    const members = parseInitialCluster(call.text('initial-cluster'));
+    const members = parseInitialCluster(call.flags['initial-cluster']);
     const urls = parseUrls(
       '--initial-advertise-peer-urls',
-      call.text('initial-advertise-peer-urls'),
+      call.flags['initial-advertise-peer-urls'],
     ).map(({ url }) => url);
     const own = members.find((member) => member.name === name);
     if (own?.peerURLs.toSorted().join() !== urls.toSorted().join()) {
@@ -172,8 +172,8 @@ const restore: Command = {
     }
     const { restoreBackup } = await backups();
     const options = {
-      clusterToken: call.text('initial-cluster-token'),
-      skipHashCheck: call.isSet('skip-hash-check'),
+      clusterToken: call.flags['initial-cluster-token'],
+      skipHashCheck: call.flags['skip-hash-check'],
     };
     const revision = await restoreBackup({
       backup,
@@ -186,6 +186,6 @@ const restore: Command = {
     });
     note(`restored ${backup}, revision ${revision}, as member ${name} in ${dataDir}`);
   },
-};
+});
 
 export const snapshotCommands: readonly Command[] = [save, status, restore];

@@ -5,7 +5,7 @@ import {
   type Member,
   type StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
-import type { Command, Globals } from '../command.js';
+import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { ExitCode } from '../failure.js';
 import { humanBytes, shortHexId, toJson } from '../print.js';
@@ -132,7 +132,7 @@ function rowsOf(views: readonly MemberView[]): Row[] {
   });
 }
 
-export const status: Command = {
+export const status = defineCommand({
   usage: 'status',
   description:
     'Shows the members of the cluster and how many failures it tolerates. ' +
@@ -163,7 +163,7 @@ export const status: Command = {
     );
     return serves ? ExitCode.ok : ExitCode.unhealthy;
   },
-};
+});
 
 function alignedText(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>

@@ -9,10 +9,11 @@ import {
   type TxnRequest,
 } from '../../rpc/generated/etcdserverpb.js';
 import type { Input } from '../../rpc/message.js';
-import { type Flags, type Invocation, toggle } from '../command.js';
+import type { Globals } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
-import { invocation, parseFlags } from '../parse.js';
+import { type Flags, readFlags, toggle } from '../flags.js';
+import { parseCommandLine } from '../parse.js';
 import type { Output } from '../print.js';
 import { linesOfStdin, note } from '../stdio.js';
 import { leaseOf } from '../values.js';
@@ -51,12 +52,12 @@ export const txn = request({
   async request(call) {
     const sections: string[][] = [[]];
     const prompt = (): void => {
-      if (call.isSet('interactive')) note(SECTIONS[sections.length - 1] ?? '');
+      if (call.flags.interactive) note(SECTIONS[sections.length - 1] ?? '');
     };
     prompt();
     for await (const line of linesOfStdin()) {
       if (line.trim() !== '') sections.at(-1)?.push(line.trim());
-      else if (sections.push([]) > SECTIONS.length) return readTxn(sections, call);
+      else if (sections.push([]) > SECTIONS.length) return readTxn(sections);
       else prompt();
     }
     throw new Failure(
@@ -64,32 +65,30 @@ export const txn = request({
       'EOF: the three lists of a transaction each end with an empty line',
     );
   },
-  simple: (response, call) => [
+  simple: (response, { globals }) => [
     response.succeeded ? 'SUCCESS\n' : 'FAILURE\n',
-    ...response.responses.flatMap((one) => ['\n', ...printOperation(one, call)]),
+    ...response.responses.flatMap((one) => ['\n', ...printOperation(one, globals)]),
   ],
 });
 
-function printOperation({ response }: ResponseOp, call: Invocation): Output {
+function printOperation({ response }: ResponseOp, globals: Globals): Output {
   switch (response?.case) {
     case 'responseRange':
-      return keyLines(response.value.kvs, call);
+      return keyLines(response.value.kvs, globals);
     case 'responsePut':
-      return printPut(response.value.prevKv, call);
+      return printPut(response.value.prevKv, globals);
     case 'responseDeleteRange':
-      return printDel(response.value.deleted, response.value.prevKvs, call);
+      return printDel(response.value.deleted, response.value.prevKvs, globals);
     default:
       return [];
   }
 }
 
 /** @throws Failure */
-export async function readTxn(
-  [compares = [], success = [], failure = []]: string[][],
-  call: Invocation,
-): Promise<Input<TxnRequest>> {
-  const operations = (lines: string[]) =>
-    Promise.all(lines.map((line) => readOperation(line, call)));
+async function readTxn([compares = [], success = [], failure = []]: string[][]): Promise<
+  Input<TxnRequest>
+> {
+  const operations = (lines: string[]) => Promise.all(lines.map(readOperation));
   return {
     compare: compares.map(readCompare),
     success: await operations(success),
@@ -98,9 +97,12 @@ export async function readTxn(
 }
 
 /** Reads a line like the command with the same name. */
-async function readOperation(line: string, { globals }: Invocation): Promise<Input<RequestOp>> {
+async function readOperation(line: string): Promise<Input<RequestOp>> {
   const [name = '', ...words] = (line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|\S+/g) ?? []).map(unquote);
-  const read = (flags: Flags): Invocation => invocation(parseFlags(words, flags), flags, globals);
+  const read = <Declared extends Flags>(flags: Declared) => {
+    const { args, given } = parseCommandLine(words, { flags });
+    return { args, flags: readFlags(flags, given) };
+  };
   if (words.length > 0) {
     if (name === 'get') {
       return { request: { case: 'requestRange', value: getRequest(read(getFlags)) } };

@@ -2,17 +2,18 @@ import { ClientError } from '../../client/errors.js';
 import type { WatchResponse } from '../../client/types.js';
 import { ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { Event } from '../../rpc/generated/mvccpb.js';
-import { type Command, type Invocation, toggle, value } from '../command.js';
+import { defineCommand, type Globals } from '../command.js';
 import { withLasting } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
+import { integer, toggle } from '../flags.js';
 import { fieldLines, type Output, plainMessage, quote, toJson } from '../print.js';
 import { startProgram } from '../processes.js';
 import { writeOut } from '../stdio.js';
-import { integerOf, rangeFields } from '../values.js';
+import { rangeFields } from '../values.js';
 import { keyLines } from './keys.js';
 
-function print({ header, events }: WatchResponse, call: Invocation): Output {
-  const { format } = call.globals;
+function print({ header, events }: WatchResponse, globals: Globals): Output {
+  const { format, hex } = globals;
   const messages = events.map(({ type, kv, prevKv }) => ({
     type: type === 'put' ? 0 : 1,
     kv,
@@ -34,14 +35,14 @@ function print({ header, events }: WatchResponse, call: Invocation): Output {
   }
   if (format === 'fields') {
     return [
-      ...fieldLines(ResponseHeader, header, call.globals.hex),
-      ...messages.flatMap((event) => fieldLines(Event, event, call.globals.hex)),
+      ...fieldLines(ResponseHeader, header, hex),
+      ...messages.flatMap((event) => fieldLines(Event, event, hex)),
     ];
   }
   if (events.length === 0) return [`progress notify: ${header.revision}\n`];
   return messages.flatMap(({ type, kv, prevKv }) => [
     type === 0 ? 'PUT\n' : 'DELETE\n',
-    ...keyLines(prevKv === undefined ? [kv] : [prevKv, kv], call),
+    ...keyLines(prevKv === undefined ? [kv] : [prevKv, kv], globals),
   ]);
 }
 
@@ -71,7 +72,7 @@ function fromEnvironment(name: string): string | undefined {
   return process.env[`RAFTKV_WATCH_${name}`] ?? process.env[`ETCDCTL_WATCH_${name}`];
 }
 
-export const watch: Command = {
+export const watch = defineCommand({
   usage: 'watch [key] [range_end] [-- command arg...]',
   description:
     'Watches events on a key, a range [key, range_end) or a prefix. ' +
@@ -81,7 +82,7 @@ export const watch: Command = {
     'strings) and ETCD_WATCH_REVISION. The watch ends when the command fails.',
   flags: {
     prefix: toggle('watch all keys with the prefix <key>'),
-    rev: value('first revision to watch; 0: the next one', '0'),
+    rev: integer('first revision to watch; 0: the next one', 0),
     'prev-kv': toggle('include the previous key-value pair in each event'),
     'progress-notify': toggle('print progress notifications'),
   },
@@ -103,18 +104,18 @@ export const watch: Command = {
         'watch takes a key, an optional range_end, and an optional command after --',
       );
     }
-    const range = rangeFields(call, end === undefined ? [key] : [key, end]);
+    const range = rangeFields(call.flags, end === undefined ? [key] : [key, end]);
     const from = Buffer.from(range.key || '\0', 'latin1');
     const options = {
       rangeEnd: Buffer.from(range.rangeEnd, 'latin1'),
-      startRevision: integerOf(call, 'rev'),
-      prevKv: call.isSet('prev-kv'),
-      progressNotify: call.isSet('progress-notify'),
+      startRevision: call.flags.rev,
+      prevKv: call.flags['prev-kv'],
+      progressNotify: call.flags['progress-notify'],
     };
     try {
       await withLasting(call.globals, async (client) => {
         for await (const response of client.watch(from, options)) {
-          if (!(await writeOut(print(response, call)))) return;
+          if (!(await writeOut(print(response, call.globals)))) return;
           if (command.length > 0) await runForEach(response, command);
         }
       });
@@ -127,4 +128,4 @@ export const watch: Command = {
       throw new Failure(ExitCode.interrupted, `watch was canceled (${thrown.message})${first}`);
     }
   },
-};
+});
