@@ -76,7 +76,13 @@ export class Account {
   #isEnforcing = false;
   readonly #waiters = new Set<Waiter>();
   #isWaking = false;
+  /**
+   * The newest and the oldest waiter alternate: a newcomer passes a backlog, and nobody starves.
+   */
+  #isNewestNext = true;
   #checking: NodeJS.Timeout | null = null;
+  /** Monotonic time in ms. */
+  #checkedAt = 0;
   readonly #isAuthEnabled: () => boolean;
   readonly #log: LimitedLog;
 
@@ -113,7 +119,10 @@ export class Account {
   whenRoom(hasRoom: () => boolean, run: () => void): () => void {
     const waiter = { hasRoom, run };
     this.#waiters.add(waiter);
-    this.#checking ??= setInterval(() => this.#evictSlowReaders(), CHECK_INTERVAL_MS).unref();
+    if (this.#checking === null) {
+      this.#checkedAt = performance.now();
+      this.#checking = setInterval(() => this.#evictSlowReaders(), CHECK_INTERVAL_MS).unref();
+    }
     return () => this.#waiters.delete(waiter);
   }
 
@@ -137,11 +146,14 @@ export class Account {
     this.#isWaking = true;
     setImmediate(() => {
       this.#isWaking = false;
-      const waiters = alternatingEnds([...this.#waiters]);
+      const waiters = [...this.#waiters];
+      let [oldest, newest] = [0, waiters.length - 1];
       this.turns.run((deadline) => {
-        for (let next = waiters.next(); !next.done; next = waiters.next()) {
-          if (!next.value.hasRoom() || !this.#waiters.delete(next.value)) continue;
-          next.value.run();
+        while (oldest <= newest) {
+          const waiter = waiters[this.#isNewestNext ? newest-- : oldest++] as Waiter;
+          if (!waiter.hasRoom() || !this.#waiters.delete(waiter)) continue;
+          this.#isNewestNext = !this.#isNewestNext;
+          waiter.run();
           if (performance.now() >= deadline) return true;
         }
         return false;
@@ -190,9 +202,17 @@ export class Account {
       return;
     }
     this.wake();
-    if (this.hasReserve) return;
     const now = performance.now();
-    const slow = [...this.#shares].filter((share) => share.reservedBytes > 0 && share.readBy < now);
+    // While this process is stalled, no client can read.
+    const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
+    this.#checkedAt = now;
+    if (this.hasReserve) return;
+    const holders = [...this.#shares].filter((share) => share.reservedBytes > 0);
+    for (const share of holders) share.allowTime(stalledMs);
+    const slow = holders.filter((share) => share.readBy < now);
+    const slowBytes = slow.reduce((sum, share) => sum + share.reservedBytes, 0);
+    // Without them there would still be no room.
+    if (this.#reservedBytes - slowBytes > this.quarterBytes) return;
     for (const share of slow.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
       this.#record(share, 'it does not read its responses');
       share.evict();
@@ -210,16 +230,6 @@ export class Account {
       reason,
     };
     this.#log.warn(reason, fields, 'memory for clients is short, evicting a client');
-  }
-}
-
-/**
- * The newest, the oldest, and so on: a newcomer does not wait for a backlog, and nobody starves.
- */
-function* alternatingEnds<T>(items: readonly T[]): Generator<T, void> {
-  for (let first = 0, last = items.length - 1; first <= last; first++, last--) {
-    yield items[last] as T;
-    if (first < last) yield items[first] as T;
   }
 }
 
@@ -297,9 +307,12 @@ export class Share {
   /** Records that the client has read `bytes`. */
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
-    const now = performance.now();
-    const bytesPerMs = Math.max(MIN_READ_BYTES_PER_MS, this.reservedBytes / MAX_READ_MS);
-    this.readBy = Math.min(this.readBy + bytes / bytesPerMs, now + READ_GRACE_MS);
+    this.allowTime(bytes / Math.max(MIN_READ_BYTES_PER_MS, this.reservedBytes / MAX_READ_MS));
+  }
+
+  /** Gives the client more time to read, for example because the member has kept it waiting. */
+  allowTime(ms: number): void {
+    this.readBy = Math.min(this.readBy + ms, performance.now() + READ_GRACE_MS);
   }
 
   /** Releases everything, and closes the connection. */

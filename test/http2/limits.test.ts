@@ -62,7 +62,8 @@ const beginning = (stream: number, bytes: number): Buffer =>
     ),
   ]);
 
-test('rejects the newest incomplete request of the largest holder, and its other calls go on', async () => {
+test('rejects the newest incomplete request of the largest holder, and its other calls go on', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 112 * KIB });
   const { dial } = await serveTest({ account });
   const client = await dial();
@@ -75,7 +76,8 @@ test('rejects the newest incomplete request of the largest holder, and its other
   await until('everything is released', () => account.bytes === 0);
 });
 
-test('calls with large headers and no message do not keep a newcomer out', async () => {
+test('calls with large headers and no message do not keep a newcomer out', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: MIB });
   const { dial } = await serveTest({ account });
   // 6 KiB for each call
@@ -108,7 +110,8 @@ test('calls with large headers and no message do not keep a newcomer out', async
   }
 });
 
-test('a request is charged until its reply, and is never rejected once the handler has it', async () => {
+test('a request is charged until its reply, and is never rejected once the handler has it', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 800 * KIB });
   const { dial, seen } = await serveTest({ account });
   const client = await dial();
@@ -122,7 +125,8 @@ test('a request is charged until its reply, and is never rejected once the handl
   assert.equal(account.bytes, 0);
 });
 
-test('closes a connection whose incomplete header blocks and frames take too much memory', async () => {
+test('closes a connection whose incomplete header blocks and frames take too much memory', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 50 * KIB });
   const { dial } = await serveTest({ account });
   const client = await dial();
@@ -133,7 +137,8 @@ test('closes a connection whose incomplete header blocks and frames take too muc
   assert.equal(account.bytes, 0);
 });
 
-test('closes connections that do not read, even if they get no messages', async () => {
+test('closes connections that do not read, even if they get no messages', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 256 * KIB });
   const server = grpcServer({ account });
   let largest = 0;
@@ -152,7 +157,8 @@ test('closes connections that do not read, even if they get no messages', async 
   await server.drain(SERVER_STOPPED);
 });
 
-test('a client with too many unread replies pays, but not one with a single large reply', async () => {
+test('a client with too many unread replies pays, but not one with a single large reply', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: MIB });
   const large = Buffer.alloc(2 * MIB);
   const unary = new Map<string, UnaryHandler>([
@@ -184,7 +190,8 @@ const read: UnaryHandler = (request, { flowControl }, reply) => {
 };
 const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
 
-test('reads of a client wait until it has read earlier replies, and so does their memory', async () => {
+test('reads of a client wait until it has read earlier replies, and so does their memory', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 16 * MIB });
   const { dial } = await serveTest({ account, tables: reads });
   const client = await dial();
@@ -229,12 +236,15 @@ test('drops a client that reads nothing for three seconds while large reads of o
   honest.send(opening, readingAgain, callOf(1, '/t/Read', '100000'), callOf(3, '/t/Read', '1000'));
   assert.equal((await honest.outcome(3)).status, 0);
   assert.equal(honest.of(1).length, 0);
-  clock.jump(3_100);
-  await until('the connection is closed', () => stuck.isClosed);
+  await until('the connection is closed', () => {
+    clock.jump(50);
+    return stuck.isClosed;
+  });
   assert.equal((await honest.outcome(1)).status, 0);
 });
 
-test('streams send less when their client has not read much', async () => {
+test('streams send less when their client has not read much', async (t) => {
+  stopTime(t);
   const account = new Account({ limitBytes: 1600 * KIB });
   const { dial, seen } = await serveTest({ account });
   const client = await dial();

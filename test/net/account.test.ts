@@ -51,7 +51,7 @@ test('callers without credentials get a quarter, and pay among themselves', () =
   assert.deepEqual([evicted, account.bytes], [['stranger'], 160]);
 });
 
-test('a client that reads fast enough keeps a response beyond the limit, and a slower one pays', async (t) => {
+test('a slow reader pays only if that makes room, and not for a stall of the member', async (t) => {
   const clock = stopTime(t);
   const { account, evicted, open } = accountOf(4 * MIB);
   const [fast, trickling, waiting] = [open('fast'), open('trickling'), open('waiting')];
@@ -62,16 +62,42 @@ test('a client that reads fast enough keeps a response beyond the limit, and a s
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
+  clock.jump(10_000);
+  await until('the stall is noticed', () => fast.readBy > performance.now());
   for (let seconds = 0; seconds < 5; seconds++) {
     clock.jump(1000);
     fast.onRead(2 * MIB);
     trickling.onRead(1000);
   }
-  await until('a client is evicted', () => evicted.length > 0);
-  assert.deepEqual([evicted, hasRun], [['trickling'], false]);
+  trickling.readBy = 0;
+  await until('the readers are checked', () => trickling.readBy > 0);
+  assert.deepEqual([evicted, hasRun], [[], false]);
   fast.removeUnread(50 * MIB);
   await until('the waiting response is built', () => hasRun);
-  assert.equal(account.bytes, 0);
+  assert.deepEqual([evicted, account.bytes], [['trickling'], 0]);
+});
+
+test('newcomers do not starve the oldest waiting response', async () => {
+  const { account, open } = accountOf(4 * MIB);
+  const holder = open('holder');
+  const order: string[] = [];
+  const wait = (name: string) =>
+    account.whenRoom(
+      () => account.hasReserve,
+      () => {
+        order.push(name);
+        holder.addUnread(2 * MIB);
+      },
+    );
+  holder.addUnread(2 * MIB);
+  wait('oldest');
+  for (const round of [1, 2]) {
+    wait('newcomer');
+    holder.removeUnread(2 * MIB);
+    await until('a response is built', () => order.length === round);
+  }
+  assert.deepEqual(order, ['newcomer', 'oldest']);
+  holder.close();
 });
 
 test('the newest and the oldest waiting response take turns', async () => {

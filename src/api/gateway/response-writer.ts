@@ -56,6 +56,7 @@ export class ResponseWriter {
 
   #writeInTurn(): void {
     this.#isWriting = true;
+    const askedAt = performance.now();
     this.share.account.turns.run(() => {
       try {
         if (!this.response.destroyed) this.#writePiece();
@@ -63,6 +64,7 @@ export class ResponseWriter {
         this.response.destroy();
         this.onError(asError(thrown));
       }
+      this.share.allowTime(performance.now() - askedAt);
       return false;
     });
   }

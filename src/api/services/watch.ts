@@ -19,6 +19,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import type { MemberApi, Watch, WatchEvent, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
+import { SMALL_RESPONSE_BYTES } from '../../net/account.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
@@ -264,6 +265,8 @@ export class WatchStream implements StreamListener {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
+        // A small response would wait for its own client, and all others would wait behind it.
+        if (transfer.bytes <= SMALL_RESPONSE_BYTES) return;
         while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) {
           await this.#changed.wait();
         }

@@ -384,6 +384,19 @@ test('builds a whole response when the account has room for it', async () => {
   );
 });
 
+test('a client without room for a small whole response does not delay those of others', async () => {
+  const { member, open } = await withKeys(TURN_CHANGES + 1, 'v');
+  const streams = [0, Infinity].map((roomBytes) => {
+    const { stream, create } = open();
+    create(ALL_KEYS);
+    stream.roomBytes = roomBytes;
+    return stream;
+  });
+  member.remove('k', 'l');
+  member.catchUp();
+  await until('the other client is served', () => streams[1]?.sent.length === 1);
+});
+
 test('events wait until the account has room for them', async () => {
   const { member, create, stream } = await watchedMember();
   create({});
