@@ -32,8 +32,14 @@ const KV_TUNING = {
   writeBufferSize: 8 * MIB,
   maxFileSize: 2 * MIB,
   cacheSize: 32 * MIB,
-  maxOpenFiles: 1000,
+  maxOpenFiles: 850,
 };
+/**
+ * A new key space is only filled, and opened again for use. LevelDB maps 1,000 tables of a process
+ * into memory, and keeps a file descriptor for each further one, which clients may have taken. So
+ * `maxOpenFiles` of the log, the key space and a new key space must stay below that together.
+ */
+const NEW_KV_TUNING = { ...KV_TUNING, maxOpenFiles: 64 };
 
 /** The buckets of etcd, in seconds. */
 const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);
@@ -104,7 +110,7 @@ export class LevelDisk implements Disk {
     const location = this.locationOf(name);
     const isLog = name === RAFT_DATABASE;
     const open = async (): Promise<BufferLevel> => {
-      const tuning = isLog ? RAFT_TUNING : KV_TUNING;
+      const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
       const level = new Level<Buffer, Buffer>(location, {
         ...COMMON,
         ...tuning,
