@@ -72,7 +72,7 @@ export async function openMemberDisk(
     const log = new RaftLog(loaded.snapshot, loaded.entries);
     const isAlone =
       options.isAlone === true || log.configuration.voters.every((voter) => voter === memberId);
-    if (isAlone) await keySpace.rewriteIfDamaged(() => raftStore.install(log.marker, true));
+    await keySpace.rewriteIfDamaged(isAlone, () => raftStore.install(log.marker, true));
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
     return { loaded, raftStore, keySpace, close };
@@ -161,19 +161,41 @@ export class KeySpace {
   ) {}
 
   /**
-   * For a member that nobody sends a snapshot: if damage is on record, takes a snapshot of its own
-   * database. That verifies every record, and builds the filters and indexes of LevelDB again.
+   * If damage is on record, takes a snapshot of the member's own database. That verifies every
+   * record, and builds the filters and indexes of LevelDB again. It comes before a snapshot from
+   * the leader, because one read error of a shared disk can leave all members waiting for that.
    *
+   * @param isAlone nobody can send a snapshot. Otherwise a failure only leaves the damage on record
    * @param install switches the log to the next generation
    * @throws DamageError when a record is damaged or missing. The database stays
    */
-  async rewriteIfDamaged(install: () => Promise<void>): Promise<void> {
+  async rewriteIfDamaged(isAlone: boolean, install: () => Promise<void>): Promise<void> {
     const found = await this.#recordedDamage();
     if (found === null) return;
     this.logger.warn(
       { found },
       'the key space was found damaged, copying its records to a new database',
     );
+    try {
+      await this.#copyRecords();
+    } catch (err) {
+      if (isAlone) throw err;
+      this.logger.warn({ err }, 'failed to copy the records of the key space');
+      return;
+    }
+    await install();
+    this.generation++;
+  }
+
+  async #copyRecords(): Promise<void> {
+    await this.disk.remove(this.#otherDatabase);
+    const [sizeBytes, freeBytes] = [await this.sizeBytes(), await this.disk.freeBytes()];
+    if (freeBytes < sizeBytes) {
+      throw new Error(
+        `a copy of the damaged key space needs ${sizeBytes} bytes, but ${freeBytes} are free: ` +
+          'make room on the disk and start the member again',
+      );
+    }
     const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
       create: false,
     });
@@ -188,8 +210,6 @@ export class KeySpace {
     } finally {
       await store.close();
     }
-    await install();
-    this.generation++;
   }
 
   /**

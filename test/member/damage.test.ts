@@ -11,9 +11,10 @@ import {
   PutRequest,
   RangeRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { LevelDisk } from '../../src/storage/level-disk.js';
 import { changeInTable, zeroFirstFilter } from '../storage/fixtures.js';
 import { until } from '../until.js';
-import { agreeingPeers, put, startLeader, write } from './support.js';
+import { agreeingPeers, FaultyDisk, peers, put, startLeader, write } from './support.js';
 
 const FIRST_VALUE = Buffer.from('the first value');
 
@@ -93,16 +94,31 @@ const readers: Record<string, (member: Member) => Promise<unknown>> = {
 };
 
 for (const [name, read] of Object.entries(readers)) {
-  test(`after ${name} has found damage, the next start waits for a snapshot`, async (t) => {
+  test(`after ${name} has found damage, the next start repairs it`, async (t) => {
     const { member, home, database, stopsAtDamage } = await restarted(t, [1n, 2n, 3n]);
     // A backup uses no filters.
     if (read === readBackup) changeInTable(database, FIRST_VALUE);
     else zeroFirstFilter(database);
     await assert.rejects(read(member));
     await stopsAtDamage();
-    assert.equal((await home.start()).member.applier.isDamaged, true);
+    // Only a damaged record needs a snapshot.
+    const again = (await home.start()).member;
+    assert.equal(again.applier.isDamaged, read === readBackup);
+    if (read !== readBackup) assert.ok(Buffer.from((await get(again)).body).includes(FIRST_VALUE));
   });
 }
+
+test('a member without space for a copy of its key space waits for a snapshot', async (t) => {
+  const { member, home, database, stopsAtDamage } = await restarted(t, [1n, 2n, 3n]);
+  zeroFirstFilter(database);
+  await assert.rejects(get(member));
+  await stopsAtDamage();
+  const full = new FaultyDisk();
+  full.freeBytes = 1000;
+  const disk = full.wrap(new LevelDisk(home.path));
+  assert.equal((await home.start(peers(), {}, { disk })).member.applier.isDamaged, true);
+  assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [true, false]);
+});
 
 test('a single member rewrites a key space whose records are intact', async (t) => {
   const { member, home, database, stopsAtDamage } = await restarted(t, [1n]);
