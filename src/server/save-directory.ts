@@ -5,13 +5,9 @@ import { ConfigError } from '../config/errors.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
 import { verifyBackup } from '../member/backups/etcd-backup.js';
-import {
-  backUpStopped,
-  KV_DATABASES,
-  type SavedDirectory,
-} from '../member/backups/stopped-backup.js';
+import { backUpStopped, type SavedDirectory } from '../member/backups/stopped-backup.js';
 import { lockDirectory } from '../storage/directory-lock.js';
-import { type Disk, RAFT_DATABASE } from '../storage/disk.js';
+import { type Disk, KV_DATABASES, RAFT_DATABASE } from '../storage/disk.js';
 import { DamageError } from '../storage/errors.js';
 import { errorCode } from '../storage/files.js';
 import { LevelDisk } from '../storage/level-disk.js';

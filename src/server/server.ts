@@ -358,7 +358,7 @@ async function openDirectory(
   logger: Logger,
   signal: AbortSignal | undefined,
 ): ReturnType<typeof openDataDirectory> {
-  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir);
+  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
   for (const path of [dataDir, ...(walDir === null ? [] : [walDir])]) {
     await waitForDiskSpace(path, logger, signal, makeRoom);
   }

@@ -9,6 +9,8 @@ export function kvDatabase(generation: number): string {
   return `kv-${generation % 2}`;
 }
 
+export const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
+
 /** See Database.compact. */
 export const PART_BYTES = 16 * 1024 * 1024;
 

@@ -1,12 +1,11 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Logger } from '../lib/logger.js';
 import { StorageError } from '../raft/errors.js';
-import { kvDatabase, RAFT_DATABASE } from './disk.js';
+import { KV_DATABASES, kvDatabase, RAFT_DATABASE } from './disk.js';
 import { LevelDisk, openDataDirectory } from './level-disk.js';
 import { removeObsoleteFiles } from './obsolete-files.js';
 import { RaftStoreOnDisk } from './raft-store.js';
-
-const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
 
 /**
  * Removes what an earlier process has left in a data directory and no start needs: obsolete files
@@ -15,7 +14,11 @@ const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
  *
  * @throws DirectoryLockedError, DamageError
  */
-export async function removeGarbage(path: string, logDir: string | null): Promise<boolean> {
+export async function removeGarbage(
+  path: string,
+  logDir: string | null,
+  logger: Logger,
+): Promise<boolean> {
   const disk = new LevelDisk(path, logDir ?? path);
   const locations = [RAFT_DATABASE, ...KV_DATABASES].map((name) => disk.locationOf(name));
   const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
@@ -32,7 +35,7 @@ export async function removeGarbage(path: string, logDir: string | null): Promis
     for (const location of locations) await removeObsoleteFiles(location);
     for (const name of KV_DATABASES) if (!(await disk.exists(name))) return true;
     // Only the log knows which of the two is in use.
-    const store = await RaftStoreOnDisk.open(disk).catch(nullIfFull);
+    const store = await RaftStoreOnDisk.open(disk, logger).catch(nullIfFull);
     if (store === null) return false;
     await store.close();
     await disk.remove(kvDatabase(store.generation + 1));

@@ -1,7 +1,7 @@
 import type { KvStore } from '../kv/ports.js';
 import type { SnapshotMarker } from '../raft/messages.js';
 import { readJsonFile, writeJsonFile } from './checksums.js';
-import { type Disk, kvDatabase, RAFT_DATABASE } from './disk.js';
+import { type Disk, KV_DATABASES, kvDatabase, RAFT_DATABASE } from './disk.js';
 import { DamageError, IncompleteRestoreError, NewerFormatError } from './errors.js';
 import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
@@ -105,7 +105,7 @@ export async function assertNoData(disk: Disk): Promise<void> {
   if ((await readAnyMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) {
     return;
   }
-  for (const name of [kvDatabase(0), kvDatabase(1), RAFT_DATABASE]) {
+  for (const name of [...KV_DATABASES, RAFT_DATABASE]) {
     if (!(await disk.exists(name))) continue;
     throw new DamageError(
       `${disk.path}/${MEMBER_FILE}`,

@@ -1,22 +1,14 @@
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncFile } from '../lib/files.js';
-import { crc32c } from './crc32c.js';
 import { nullIfMissing } from './files.js';
+import { readBatches } from './write-ahead-log.js';
 
 /*
  * LevelDB removes obsolete files when it opens a database, but writes new ones first. On a full
  * disk it never gets that far. So this reads the MANIFEST, which lists the files that are in use.
- * For its format, see doc/log_format.md and db/version_edit.cc of LevelDB.
+ * For its format, see db/version_edit.cc of LevelDB.
  */
-const BLOCK_BYTES = 32 * 1024;
-/** Checksum (4 bytes), length (2), type (1). */
-const HEADER_BYTES = 7;
-const CHECKSUM_MASK = 0xa282ead8;
-/** The types of fragments that end a record. */
-const FULL = 1;
-const LAST = 4;
-
 const LOG_NUMBER = 2;
 const DELETED_TABLE = 6;
 const NEW_TABLE = 7;
@@ -65,11 +57,13 @@ export async function removeObsoleteFiles(location: string): Promise<void> {
 function usedFiles(
   manifest: Buffer,
 ): { readonly tables: ReadonlySet<number>; readonly logNumber: number } | null {
-  const records = recordsOf(manifest);
-  if (records === null) return null;
+  // As LevelDB does, this ignores a last record that is incomplete.
+  const { batches, isDamaged } = readBatches(manifest);
+  if (isDamaged) return null;
   const tables = new Set<number>();
   let logNumber = -1;
-  for (const record of records) {
+  for (const parts of batches) {
+    const record = Buffer.concat(parts);
     let at = 0;
     const readNumber = (): number => {
       let number = 0;
@@ -95,26 +89,4 @@ function usedFiles(
     }
   }
   return { tables, logNumber };
-}
-
-/** Null: a checksum is wrong. As LevelDB does, this ignores a last record that is incomplete. */
-function recordsOf(file: Buffer): Buffer[] | null {
-  const records: Buffer[] = [];
-  const fragments: Buffer[] = [];
-  for (let at = 0; at + HEADER_BYTES <= file.length;) {
-    const end = at + HEADER_BYTES + file.readUInt16LE(at + 4);
-    if (end > file.length) break;
-    const typeAt = at + HEADER_BYTES - 1;
-    const checksum = crc32c(file, typeAt, end);
-    if ((((checksum >>> 15) | (checksum << 17)) + CHECKSUM_MASK) >>> 0 !== file.readUInt32LE(at)) {
-      return null;
-    }
-    fragments.push(file.subarray(at + HEADER_BYTES, end));
-    if (file[typeAt] === FULL || file[typeAt] === LAST) {
-      records.push(Buffer.concat(fragments.splice(0)));
-    }
-    const leftInBlock = BLOCK_BYTES - (end % BLOCK_BYTES);
-    at = leftInBlock < HEADER_BYTES ? end + leftInBlock : end;
-  }
-  return records;
 }

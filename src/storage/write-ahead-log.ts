@@ -5,7 +5,7 @@ import type { UnreadableEnd } from './disk.js';
  * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or
  * several if it crosses the end of a block. A record begins with a checksum (4 bytes,
  * little-endian), its length (2) and its type (1). The rest of a block that is too short for this
- * header is unused.
+ * header is unused. A MANIFEST has the same format.
  */
 const BLOCK_BYTES = 32 * 1024;
 const LENGTH_AT = 4;
@@ -16,7 +16,7 @@ const END_OF_BATCH = 4;
 
 /** Null if the file consists of complete batches with right checksums. */
 export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
-  const offset = endOfIntactBatches(content);
+  const offset = readBatches(content).intactBytes;
   if (offset === content.length) return null;
   return {
     path,
@@ -27,20 +27,32 @@ export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | 
   };
 }
 
-function endOfIntactBatches(content: Buffer): number {
-  let intact = 0;
+/** The beginning of a file, up to its first incomplete or damaged batch. */
+interface IntactBatches {
+  /** The contents of the records of each batch, as views. */
+  readonly batches: readonly Buffer[][];
+  readonly intactBytes: number;
+  /** Whether a wrong checksum follows, and not the end of the file. */
+  readonly isDamaged: boolean;
+}
+
+export function readBatches(content: Buffer): IntactBatches {
+  const batches: Buffer[][] = [];
+  const records: Buffer[] = [];
+  let intactBytes = 0;
   for (let at = 0, end; at + HEADER_BYTES <= content.length; at = nextRecordAt(end)) {
     end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
-    if (
-      end > content.length ||
-      content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))
-    ) {
-      break;
+    if (end > content.length) break;
+    if (content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) {
+      return { batches, intactBytes, isDamaged: true };
     }
+    records.push(content.subarray(at + HEADER_BYTES, end));
     const type = content[at + TYPE_AT];
-    if (type === WHOLE_BATCH || type === END_OF_BATCH) intact = end;
+    if (type !== WHOLE_BATCH && type !== END_OF_BATCH) continue;
+    batches.push(records.splice(0));
+    intactBytes = end;
   }
-  return intact;
+  return { batches, intactBytes, isDamaged: false };
 }
 
 function nextRecordAt(end: number): number {

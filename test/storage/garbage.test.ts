@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
+import { silentLogger } from '../../src/lib/logger.js';
 import { removeGarbage } from '../../src/storage/garbage.js';
 import { LevelDisk, openDataDirectory } from '../../src/storage/level-disk.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
@@ -31,7 +32,7 @@ async function withObsoleteTables(t: TestContext) {
 
 test('removes the files that LevelDB does not use, without opening the database', async (t) => {
   const { disk, location, used, keys } = await withObsoleteTables(t);
-  assert.ok(await removeGarbage(disk.path, null));
+  assert.ok(await removeGarbage(disk.path, null, silentLogger));
   assert.deepEqual(readdirSync(location), used);
   const database = await disk.open('kv-0', { create: false });
   for (const key of keys) assert.equal(database.get(Buffer.from(key))?.toString(), 'value');
@@ -55,7 +56,7 @@ for (const [what, change] of [
       if (name.endsWith('.log') && !used.includes(name)) await disk.remove(join('kv-0', name));
     }
     const names = readdirSync(location);
-    await removeGarbage(disk.path, null);
+    await removeGarbage(disk.path, null, silentLogger);
     assert.deepEqual(readdirSync(location), names);
   });
 }
@@ -64,7 +65,10 @@ test('removes nothing while a member uses the directory', async (t) => {
   const { disk, location } = await withObsoleteTables(t);
   const names = readdirSync(location);
   const directory = await openDataDirectory(disk.path);
-  await assert.rejects(removeGarbage(disk.path, null), /another member in this process/);
+  await assert.rejects(
+    removeGarbage(disk.path, null, silentLogger),
+    /another member in this process/,
+  );
   await directory.close();
   assert.deepEqual(readdirSync(location), names);
 });
@@ -77,10 +81,23 @@ for (const kept of ['kv-0', 'kv-1']) {
     if (kept === 'kv-1') await store.install(marker(5, 0), false);
     await store.close();
     for (const name of ['kv-0', 'kv-1']) await (await disk.open(name, { create: true })).close();
-    assert.ok(await removeGarbage(disk.path, null));
+    assert.ok(await removeGarbage(disk.path, null, silentLogger));
     assert.deepEqual(
       readdirSync(disk.path).filter((name) => name.startsWith('kv')),
       [kept],
     );
   });
 }
+
+test('warns when it discards the unreadable end of the log', async (t) => {
+  const disk = new LevelDisk(await temporaryDirectory(t));
+  await RaftStoreOnDisk.create(disk, MARKER_0, []);
+  for (const name of ['kv-0', 'kv-1']) await (await disk.open(name, { create: true })).close();
+  const location = disk.locationOf('raft');
+  const file = readdirSync(location).find((name) => name.endsWith('.log'))!;
+  appendFileSync(join(location, file), 'half of a write');
+  const warnings: unknown[] = [];
+  const warn = (_fields: unknown, message?: string) => void warnings.push(message);
+  assert.ok(await removeGarbage(disk.path, null, { ...silentLogger, warn }));
+  assert.match(warnings.join(), /discarding the unreadable end of the log/);
+});

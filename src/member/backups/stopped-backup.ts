@@ -1,6 +1,6 @@
 import { KvStateMachine } from '../../kv/state-machine.js';
 import type { Entry } from '../../raft/messages.js';
-import { type Disk, kvDatabase } from '../../storage/disk.js';
+import { type Disk, KV_DATABASES, kvDatabase } from '../../storage/disk.js';
 import { DamageError } from '../../storage/errors.js';
 import { KvStoreOnDisk } from '../../storage/kv-store.js';
 import { LogRemains } from '../../storage/log-remains.js';
@@ -12,8 +12,6 @@ export interface SavedDirectory {
   /** Why the backup may lack writes that the member had stored. Null: it has all. */
   readonly loss: string | null;
 }
-
-export const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
 
 /**
  * Takes a backup of a member that does not run: its key space, and the entries after it that are
