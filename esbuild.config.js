@@ -33,6 +33,12 @@ await build({
   format: 'esm',
   outdir: FOLDER,
 });
+await build({
+  ...PROGRAM,
+  entryPoints: ['src/api/auth/bcrypt-thread.mjs'],
+  format: 'esm',
+  outfile: join(FOLDER, 'bcrypt-thread.mjs'),
+});
 
 const CONSOLE = 'dist/console';
 

@@ -67,7 +67,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ['test/**', 'proto/generate.js'],
+    files: ['test/**'],
     rules: {
       // Titles and expected texts stay in one piece, so that a search finds them.
       '@stylistic/max-len': [
@@ -104,7 +104,7 @@ export default tseslint.config(
       ],
     },
   },
-  { files: ['**/*.js'], extends: [tseslint.configs.disableTypeChecked] },
+  { files: ['**/*.js', '**/*.mjs'], extends: [tseslint.configs.disableTypeChecked] },
   {
     files: ['bin/*.js'],
     languageOptions: { sourceType: 'commonjs' },

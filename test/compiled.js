@@ -3,7 +3,6 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
-import { generate } from '../proto/generate.js';
 
 const PREFIX = '.tests-';
 const DAY_MS = 86_400_000;
@@ -14,7 +13,7 @@ const DAY_MS = 86_400_000;
  * the source file, so that code finds the files beside it.
  */
 export async function compiled(root) {
-  generate();
+  await import('../proto/generate.js');
   const modules = join(root, 'node_modules');
   removeOldFolders(modules);
   const folder = mkdtempSync(join(modules, PREFIX));

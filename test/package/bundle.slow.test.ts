@@ -1,21 +1,20 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-const APPLICATION = `
-import { startNode } from './dist/index.js';
+const PAGES = `
+import { startNode } from 'raftkv';
 startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'] }).then(async (node) => {
   await node.ready();
   const [url] = node.clientUrls;
-  const user = await fetch(url + '/v3/auth/user/add', { method: 'POST', body: '{"name":"a","password":"b"}' });
-  console.log(user.status, (await fetch(url + '/metrics')).status, (await fetch(url + '/console')).status);
+  console.log((await fetch(url + '/metrics')).status, (await fetch(url + '/console')).status);
   await node.close();
 });`;
 
@@ -23,27 +22,40 @@ startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'
 const REQUIRE =
   "import { createRequire } from 'node:module'; const require = createRequire(import.meta.filename);";
 
+const PASSWORDS = "import './test/package/consumer/passwords.mjs';";
+
+/** Bundles an application into a folder that has only LevelDB. */
+async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) {
+  const cwd = mkdtempSync(join(tmpdir(), 'raftkv-bundle-'));
+  t.after(() => rmSync(cwd, { recursive: true }));
+  mkdirSync(join(cwd, 'node_modules'));
+  symlinkSync(join(root, 'node_modules', 'level'), join(cwd, 'node_modules', 'level'));
+  const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
+  await build({
+    stdin: { contents, resolveDir: root },
+    alias: { raftkv: join(root, 'dist/index.js') },
+    outfile,
+    format,
+    banner: { js: format === 'esm' ? REQUIRE : '' },
+    bundle: true,
+    platform: 'node',
+    external: ['level'],
+    // Within node_modules, esbuild does not report this either.
+    logOverride: { 'empty-import-meta': 'silent' },
+  });
+  return { cwd, run: () => execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8' }) };
+}
+
 for (const format of ['cjs', 'esm'] as const) {
-  test(`an application with startNode that esbuild has bundled as ${format} needs only LevelDB`, async (t) => {
-    const cwd = mkdtempSync(join(tmpdir(), 'raftkv-bundle-'));
-    t.after(() => rmSync(cwd, { recursive: true }));
-    mkdirSync(join(cwd, 'node_modules'));
-    symlinkSync(join(root, 'node_modules', 'level'), join(cwd, 'node_modules', 'level'));
-    const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
-    const banner = { js: format === 'esm' ? REQUIRE : '' };
-    const stdin = { contents: APPLICATION, resolveDir: root };
-    await build({
-      stdin,
-      outfile,
-      format,
-      banner,
-      bundle: true,
-      platform: 'node',
-      external: ['level'],
-    });
-    assert.equal(
-      execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8' }),
-      '200 200 404\n',
-    );
+  test(`an application that esbuild has bundled as ${format} needs only LevelDB`, async (t) => {
+    const { run } = await bundled(t, format, PAGES);
+    assert.equal(run(), '200 404\n');
+  });
+
+  test(`a bundle as ${format} verifies passwords, in a thread if it has its file`, async (t) => {
+    const { cwd, run } = await bundled(t, format, PASSWORDS);
+    assert.equal(run(), 'right 200, wrong 400, warnings 1\n');
+    copyFileSync(join(root, 'dist/program/bcrypt-thread.mjs'), join(cwd, 'bcrypt-thread.mjs'));
+    assert.equal(run(), 'right 200, wrong 400, warnings 0\n');
   });
 }

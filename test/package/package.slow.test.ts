@@ -68,6 +68,10 @@ test('a JavaScript module imports raftkv, raftkv/client and raftkv/testing', asy
   );
 });
 
+test('an embedded member hashes and verifies passwords in a thread', async () => {
+  assert.equal(await printed('passwords.mjs'), 'right 200, wrong 400, warnings 0\n');
+});
+
 test('CommonJS can require or import() the package, depending on the version of Node', async () => {
   assert.equal(await printed('app.cjs'), 'required connect, imported startNode\n');
   const output = await printed('--no-experimental-require-module', 'app.cjs');
@@ -197,6 +201,7 @@ test(
     await dev.said(/ready|listening|members? /i);
     assert.equal(await ask('put', 'a', 'b'), 'OK\n');
     assert.equal(await ask('get', 'a'), 'a\nb\n');
+    assert.equal(await ask('user', 'add', 'alice:secret'), 'User alice created\n');
     dev.signal('SIGINT');
     assert.equal(await dev.ended, 0, dev.stdout + dev.stderr);
   },
@@ -206,7 +211,7 @@ test('the package contains no unused files', () => {
   const dist = join(project, 'node_modules', 'raftkv', 'dist');
   const files = readdirSync(dist, { recursive: true }).map(String);
   const isUsed = (file: string) =>
-    /(\.(c?js|d\.ts|js\.map)|LICENSES\.txt)$/.test(file) || file.startsWith('console/');
+    /(\.([cm]?js|d\.m?ts|m?js\.map)|LICENSES\.txt)$/.test(file) || file.startsWith('console/');
   const odd = files.filter((file) => /\.\w+$/.test(file) && !isUsed(file));
   assert.deepEqual(odd, []);
   const map = JSON.parse(readFileSync(join(dist, 'client/index.js.map'), 'utf8')) as {

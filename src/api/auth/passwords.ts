@@ -1,13 +1,11 @@
 import { createHmac, randomBytes } from 'node:crypto';
-import { once } from 'node:events';
-import { Worker } from 'node:worker_threads';
 import { LRUCache } from 'lru-cache';
 import { type CallStatus, Status } from '../../http2/handlers.js';
 import { authFailed, authNotEnabled, KvError } from '../../kv/errors.js';
-import { BCRYPT_SOURCE } from '../../lib/generated/constants.js';
 import { type Logger, shortText } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { StatusError } from '../errors.js';
+import { Bcrypt } from './bcrypt.js';
 import { FairQueue, type WaitingCall, type Work } from './fair-queue.js';
 import { SharedReads } from './shared-reads.js';
 import type { Authenticated } from './simple-tokens.js';
@@ -55,11 +53,7 @@ export class Passwords {
   readonly counts = { failed: 0 };
   readonly #queue = new FairQueue();
   readonly #reads: SharedReads;
-  /**
-   * Started with the first password. It takes about 0.1 s for each, which would block the event
-   * loop.
-   */
-  #thread: Worker | null = null;
+  readonly #bcrypt: Bcrypt;
   /**
    * Digests of right passwords with their hashes. Without them it would take minutes until
    * thousands of clients have logged in again after the restart of a member.
@@ -76,6 +70,7 @@ export class Passwords {
     private readonly cost = DEFAULT_PASSWORD_COST,
   ) {
     this.#reads = new SharedReads(member);
+    this.#bcrypt = new Bcrypt(logger);
     this.#unknownHash = `$2a$${String(cost).padStart(2, '0')}$${'.'.repeat(53)}`;
   }
 
@@ -83,7 +78,7 @@ export class Passwords {
     if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) throw new StatusError(TOO_LONG);
     return this.#inTurn(name, call, (endTurn) => {
       endTurn();
-      return this.#bcrypt<string>('hashSync', password, this.cost);
+      return this.#bcrypt.hash(password, this.cost);
     });
   }
 
@@ -133,38 +128,8 @@ export class Passwords {
     const digest = createHmac('sha256', this.#secret).update(`${hash} ${used}`).digest('base64');
     if (this.#verified.get(digest)) return true;
     endTurn();
-    const isRight = await this.#bcrypt<boolean>('compareSync', used, hash);
+    const isRight = await this.#bcrypt.compare(used, hash);
     if (isRight) this.#verified.set(digest, true);
     return isRight;
   }
-
-  async #bcrypt<T>(
-    method: 'hashSync' | 'compareSync',
-    ...values: readonly (string | number)[]
-  ): Promise<T> {
-    const thread = (this.#thread ??= this.#start());
-    // An idle thread does not keep the process alive.
-    thread.ref();
-    thread.postMessage([method, ...values]);
-    const [result] = (await once(thread, 'message')) as [T];
-    thread.unref();
-    return result;
-  }
-
-  #start(): Worker {
-    return new Worker(PROGRAM, { eval: true }).once('exit', () => (this.#thread = null));
-  }
 }
-
-/**
- * Text, because the thread must start from the sources, from the compiled files and from any
- * bundle.
- */
-const PROGRAM = `
-${BCRYPT_SOURCE}
-const { parentPort } = require('node:worker_threads');
-const bcrypt = module.exports;
-parentPort.on('message', ([method, ...values]) => {
-  parentPort.postMessage(bcrypt[method](...values));
-});
-`;
