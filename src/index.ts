@@ -12,5 +12,4 @@ export { RaftkvError } from './lib/errors.js';
 export type { Logger } from './lib/logger.js';
 export { ClientError, type ClientErrorCode } from './client/errors.js';
 export { MemberError, type MemberErrorCode } from './member/errors.js';
-export { CoordinationError, type CoordinationErrorCode } from './coordination/errors.js';
-export type * from './coordination/types.js';
+export * from './coordination/index.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { connect } from '../src/client/index.js';
+import { connect } from '../src/client.js';
 import { Cluster } from './cluster/harness.js';
 import { until } from './until.js';
 

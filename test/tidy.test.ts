@@ -57,9 +57,6 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   console: [],
 };
 
-/** Entry points of the package. They also export what is above their folder. */
-const PACKAGE_ENTRIES: readonly string[] = ['index.ts', join('client', 'index.ts')];
-
 /** Pairs of folders between which only the interfaces and messages may be imported. */
 const PORTS_ONLY: readonly (readonly [string, string, RegExp])[] = [
   ['storage', 'raft', /^raft\/(ports|messages|entry-codec|errors)\.js$/],
@@ -103,7 +100,7 @@ test('folders of src import only the folders below them', () => {
   for (const file of sources('src')) {
     const from = relative(join(root, 'src'), file);
     const allowed = MAY_IMPORT[folderOf(from)];
-    if (!allowed || PACKAGE_ENTRIES.includes(from)) continue;
+    if (!allowed) continue;
     for (const specifier of importsOf(file).filter((name) => name.startsWith('.'))) {
       const to = relative(join(root, 'src'), resolve(dirname(file), specifier));
       const folder = folderOf(to).replace(/\.js$/, '.ts');

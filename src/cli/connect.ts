@@ -1,6 +1,6 @@
 import type { RemoteClient } from '../client/remote-client.js';
 import type { Answer } from '../client/types.js';
-import type { Coordinator } from '../coordination/types.js';
+import type { Coordinator } from '../coordination/index.js';
 import { RaftkvError } from '../lib/errors.js';
 import type { Input, MessageType } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';

@@ -1,8 +1,4 @@
-/** The exports of `raftkv/client`. Loads no native module and no server code. */
-export { connect, type ConnectOptions } from '../coordination/connect.js';
-export { createCoordinator, type CoordinatorOptions } from '../coordination/coordinator.js';
-export { CoordinationError, type CoordinationErrorCode } from '../coordination/errors.js';
-export type * from '../coordination/types.js';
+/** The public part of the client for the etcd API. `raftkv/client` exports it. */
 export { ClientError, type ClientErrorCode } from './errors.js';
 export { compare, keyOf, opDelete, opGet, opPut, opTxn } from './messages.js';
 export { pagesOf, prefixEnd } from './ranges.js';

@@ -1,4 +1,3 @@
-import type { Client } from './client.js';
 import type { Bytes, CallOptions, GetOptions, GetResponse, KeyValue } from './types.js';
 
 export function toBuffer(bytes: Bytes): Buffer {
@@ -47,12 +46,17 @@ export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_
   return bytes < SMALL_PAGE_BYTES ? Math.min(keys * 2, most) : keys;
 }
 
+/** A client. */
+interface RangeReader {
+  get(key: Bytes, options: GetOptions, call?: CallOptions): Promise<GetResponse>;
+}
+
 /**
  * Reads a range of any size in pages, ordered by key, and all at the same revision.
  * @param maxPageKeys the largest number of keys per page
  */
 export async function* pagesOf(
-  client: Pick<Client, 'get'>,
+  client: RangeReader,
   key: Bytes,
   options: GetOptions,
   call?: CallOptions,

@@ -6,7 +6,7 @@ import { onAbort } from '../lib/on-abort.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import { type Context, run } from './context.js';
 import { closed } from './errors.js';
-import { get, list, put, remove, update } from './kv.js';
+import { get, list, put, type PutOptions, remove, update } from './kv.js';
 import { Lease } from './lease.js';
 import { NamespacedClient } from './namespaced-client.js';
 import { Barrier } from './recipes/barrier.js';
@@ -27,7 +27,6 @@ import type {
   ListOptions,
   LockOptions,
   MirrorOptions,
-  PutOptions,
   ReadOptions,
   RegisterOptions,
   WatchEvent,

@@ -6,7 +6,7 @@ import { hexId } from '../lib/ids.js';
 import { type Context, Operation, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import { grantOnce, type Lease, revoke } from './lease.js';
-import type { Call, Encoding, Entry, Key, ListOptions, PutOptions, ReadOptions } from './types.js';
+import type { Call, Encoding, Entry, Key, ListOptions, ReadOptions } from './types.js';
 import {
   decodeValue,
   encodeValue,
@@ -16,6 +16,17 @@ import {
   rangeOf,
   toEntry,
 } from './values.js';
+
+export interface PutOptions extends Call {
+  readonly encoding?: Encoding;
+  /** The key expires after this time. Rounded up to seconds, and to the server's minimum. */
+  readonly ttlMs?: number;
+  readonly lease?: Lease;
+  /** Writes only if the key has this revision. Otherwise rejects with COORDINATION_CONFLICT. */
+  readonly ifRevision?: number;
+  /** Writes only if the key does not exist. Otherwise rejects with COORDINATION_CONFLICT. */
+  readonly ifAbsent?: boolean;
+}
 
 const DEFAULT_PAGE_SIZE = 1_000;
 

@@ -3,8 +3,14 @@ import type { Txn } from '../client/types.js';
 import { type Context, run } from './context.js';
 import { badArgument } from './errors.js';
 import { leaseIdOf } from './kv.js';
-import type { Call, Comparison, Encoding, TxnOperation, TxnResult } from './types.js';
+import type { Lease } from './lease.js';
+import type { Call, Comparison, Encoding, Key, TxnResult } from './types.js';
 import { encodeValue, rangeOf, toEntry } from './values.js';
+
+export type TxnOperation =
+  | { readonly put: Key; readonly value: unknown; readonly lease?: Lease }
+  | { readonly delete: Key | { readonly prefix: Key } }
+  | { readonly get: Key | { readonly prefix: Key } };
 
 /**
  * A transaction. Repeated calls of `if`, `then` and `else` return a transaction with more parts.

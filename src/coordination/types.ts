@@ -1,15 +1,4 @@
 import type { CoordinationError } from './errors.js';
-import type { Lease } from './lease.js';
-
-export type { Coordinator } from './coordinator.js';
-export type { Lease } from './lease.js';
-export type { Barrier } from './recipes/barrier.js';
-export type { LeaderTerm } from './recipes/election.js';
-export type { Lock, ReadWriteLock, Semaphore } from './recipes/lock.js';
-export type { LiveMap } from './recipes/mirror.js';
-export type { Queue } from './recipes/queue.js';
-export type { Registration } from './recipes/registration.js';
-export type { TxnBuilder } from './txn.js';
 
 /** Strings are encoded as UTF-8. Returned keys are always strings. */
 export type Key = string | Uint8Array;
@@ -53,17 +42,6 @@ export interface ListOptions extends ReadOptions {
   readonly order?: 'ascending' | 'descending';
   /** Returns empty values, and entries without `lease`. */
   readonly keysOnly?: boolean;
-}
-
-export interface PutOptions extends Call {
-  readonly encoding?: Encoding;
-  /** The key expires after this time. Rounded up to seconds, and to the server's minimum. */
-  readonly ttlMs?: number;
-  readonly lease?: Lease;
-  /** Writes only if the key has this revision. Otherwise rejects with COORDINATION_CONFLICT. */
-  readonly ifRevision?: number;
-  /** Writes only if the key does not exist. Otherwise rejects with COORDINATION_CONFLICT. */
-  readonly ifAbsent?: boolean;
 }
 
 export interface WatchOptions extends Call {
@@ -145,11 +123,6 @@ export type Comparison =
   | { readonly key: Key; readonly createRevision: number; readonly is?: '=' | '!=' | '<' | '>' }
   | { readonly key: Key; readonly version: number; readonly is?: '=' | '!=' | '<' | '>' }
   | { readonly key: Key; readonly exists: boolean };
-
-export type TxnOperation =
-  | { readonly put: Key; readonly value: unknown; readonly lease?: Lease }
-  | { readonly delete: Key | { readonly prefix: Key } }
-  | { readonly get: Key | { readonly prefix: Key } };
 
 export interface TxnResult {
   /** Whether all comparisons were true. */

@@ -1,7 +1,7 @@
 import { LocalChannel } from '../api/local-channel.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { type CoordinatorOptions, createCoordinator } from '../coordination/coordinator.js';
-import type { Coordinator } from '../coordination/types.js';
+import type { Coordinator } from '../coordination/index.js';
 import type { Clock } from '../lib/clock.js';
 import { RaftkvError } from '../lib/errors.js';
 import { defaultMemberOptions } from '../member/options.js';

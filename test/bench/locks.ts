@@ -1,5 +1,5 @@
 import { Etcd3 } from 'etcd3';
-import { connect } from '../../src/client/index.js';
+import { connect } from '../../src/client.js';
 import { call, Cluster, type Program } from '../cluster/harness.js';
 import { methods, recipes } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';

@@ -30,7 +30,7 @@ function load(file: string): { readonly text: string; readonly status: number | 
 }
 
 test('raftkv/client loads no database and no native module', () => {
-  const { text, status } = load('src/client/index.ts');
+  const { text, status } = load('src/client.ts');
   assert.equal(status, 0, text);
   assert.match(text, /RemoteClient/);
   assert.doesNotMatch(text, /\.node\b/);

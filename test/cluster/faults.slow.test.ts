@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { Etcd3 } from 'etcd3';
-import { connect, type Coordinator, type LiveMap } from '../../src/client/index.js';
+import { connect, type Coordinator, type LiveMap } from '../../src/client.js';
 import { Running } from '../cli/processes.js';
 import { executable } from '../cli/raftkv.js';
 import { until } from '../until.js';

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { connect } from '../../src/client/index.js';
+import { connect } from '../../src/client.js';
 import { raftkv, run } from '../cli/raftkv.js';
 import { Authority } from '../tls/certificates.js';
 import { auth, methods } from '../wire/etcd-messages.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Etcd3 } from 'etcd3';
-import type { ClientError, Coordinator } from '../../src/client/index.js';
+import type { ClientError, Coordinator } from '../../src/client.js';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { GrpcConnection } from '../wire/grpc-connection.js';

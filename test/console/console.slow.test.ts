@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { connect, type Coordinator } from '../../src/client/index.js';
+import { connect, type Coordinator } from '../../src/client.js';
 import {
   Cluster,
   electionTimeoutMs,

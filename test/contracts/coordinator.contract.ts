@@ -1,7 +1,7 @@
 import { test } from 'node:test';
 import type { Client } from '../../src/client/client.js';
 import type { CoordinatorOptions } from '../../src/coordination/coordinator.js';
-import type { Coordinator } from '../../src/coordination/types.js';
+import type { Coordinator } from '../../src/coordination/index.js';
 import { closingContract } from './coordinator/closing.js';
 import { electionContract } from './coordinator/elections.js';
 import { keyContract } from './coordinator/keys.js';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { connect } from '../../src/client/index.js';
+import { connect } from '../../src/client.js';
 
 test('connect fails at its timeout if no endpoint can be connected, and names them', async (t) => {
   const sockets: Socket[] = [];

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { after, before, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { createCoordinator } from '../../src/coordination/coordinator.js';
-import type { Coordinator } from '../../src/coordination/types.js';
+import type { Coordinator } from '../../src/coordination/index.js';
 import { Cluster, isInstalled } from '../cluster/harness.js';
 import { until } from '../until.js';
 

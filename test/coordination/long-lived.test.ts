@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { WatchEvent } from '../../src/coordination/index.js';
 import type { LeaderTerm } from '../../src/coordination/recipes/election.js';
-import type { WatchEvent } from '../../src/coordination/types.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 

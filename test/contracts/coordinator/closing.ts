@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Coordinator } from '../../../src/coordination/types.js';
+import type { Coordinator } from '../../../src/coordination/index.js';
 import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { Collected, keysUnder } from './support.js';

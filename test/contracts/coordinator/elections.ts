@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LeaderTerm } from '../../../src/coordination/types.js';
+import type { LeaderTerm } from '../../../src/coordination/index.js';
 import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { Collected, later } from './support.js';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Entry } from '../../../src/coordination/types.js';
+import type { Entry } from '../../../src/coordination/index.js';
 import { LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';

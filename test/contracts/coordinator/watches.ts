@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { WatchEvent } from '../../../src/coordination/types.js';
+import type { WatchEvent } from '../../../src/coordination/index.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';

@@ -4,7 +4,7 @@ import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { CoordinationError } from '../../../src/coordination/errors.js';
-import type { Coordinator, Lock } from '../../../src/coordination/types.js';
+import type { Coordinator, Lock } from '../../../src/coordination/index.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import type { Member } from '../../../src/member/member.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
