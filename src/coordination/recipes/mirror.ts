@@ -7,8 +7,9 @@ import type { Call, Encoding, Entry, Key, MirrorOptions, WatchEvent } from '../t
 import { prefixRange, toEntry } from '../values.js';
 import { type ChangeEvent, changes, type Step, toEvent } from './watch.js';
 
-/** The interval of progress requests while a caller waits for a revision. */
-const PROGRESS_INTERVAL_MS = 100;
+/** The time between two progress requests of `waitFor`. It doubles up to the second value. */
+const FIRST_PROGRESS_INTERVAL_MS = 1;
+const MAX_PROGRESS_INTERVAL_MS = 100;
 
 /** Opens a mirror and waits for its first snapshot. */
 export async function mirror<T>(
@@ -130,19 +131,25 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /** Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT. */
   waitFor(revision: number, call: Call = {}): Promise<void> {
     const { timeoutMs = this.#context.defaultTimeoutMs } = call;
+    const { clock } = this.#context;
     const wait = async (operation: Operation): Promise<void> => {
+      let intervalMs = FIRST_PROGRESS_INTERVAL_MS;
+      let nextRequestAt = clock.now();
       while (this.#incoming !== null || this.#revision < revision) {
         if (operation.leftMs <= 0) {
           const message = `the mirror has not reached revision ${revision} within ${timeoutMs} ms`;
           throw new CoordinationError('COORDINATION_TIMEOUT', message, { retryable: true });
         }
-        // If no key changes, only a progress notification reports the new revision.
-        this.#watcher?.requestProgress();
+        // If no key changes, only a progress notification reports the new revision. It also wakes
+        // this loop, so a request in each round would keep client and member busy.
+        if (clock.now() >= nextRequestAt) {
+          this.#watcher?.requestProgress();
+          nextRequestAt = clock.now() + intervalMs;
+          intervalMs = Math.min(2 * intervalMs, MAX_PROGRESS_INTERVAL_MS);
+        }
         const woken = new AbortController();
-        const pause = this.#context.clock.sleep(
-          Math.min(PROGRESS_INTERVAL_MS, operation.leftMs),
-          woken.signal,
-        );
+        const pauseMs = Math.min(nextRequestAt - clock.now(), operation.leftMs);
+        const pause = clock.sleep(Math.max(pauseMs, 0), woken.signal);
         await Promise.race([this.#changed.wait(), pause]);
         woken.abort(null);
         operation.signal.throwIfAborted();
