@@ -1,7 +1,9 @@
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/client.js';
 import type { CoordinatorOptions } from '../../src/coordination/coordinator.js';
 import type { Coordinator } from '../../src/coordination/index.js';
+import { until } from '../until.js';
 import { closingContract } from './coordinator/closing.js';
 import { electionContract } from './coordinator/elections.js';
 import { keyContract } from './coordinator/keys.js';
@@ -11,22 +13,31 @@ import { recipeContract } from './coordinator/recipes.js';
 import { watchContract } from './coordinator/watches.js';
 
 /** Options of the coordinators in tests. */
-export type Wishes = Pick<
-  CoordinatorOptions,
-  'clock' | 'namespace' | 'encoding' | 'defaultTimeoutMs'
->;
+export type Wishes = Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'>;
+
+/** How tests wait. The time of a cluster can be simulated, so they use no timer of their own. */
+interface Time {
+  /** Lets time pass until `work` is settled. */
+  readonly run: (work: Promise<unknown>) => Promise<unknown>;
+  readonly sleep: (ms: number) => Promise<void>;
+  readonly until: typeof until;
+}
+
+const REAL_TIME: Time = { run: (work) => work, sleep, until };
 
 /** A cluster under test. It can contain other keys, so each test uses its own names. */
 export interface CoordinatorFixture {
   /** Creates a coordinator, like that of another process. It is closed after the test. */
-  coordinator(wishes?: Wishes): Promise<Coordinator>;
+  coordinator(wishes?: Wishes): Coordinator | Promise<Coordinator>;
   /** A direct client, to check the stored keys and to act as another client. */
   readonly rawClient: Client;
+  /** Default: real time. */
+  readonly time?: Time;
   dispose(): Promise<void>;
 }
 
 /** The objects of a test. */
-export interface Scene {
+export interface Scene extends Pick<Time, 'sleep' | 'until'> {
   /** See CoordinatorFixture.coordinator. */
   readonly join: (wishes?: Wishes) => Promise<Coordinator>;
   readonly raw: Client;
@@ -83,6 +94,7 @@ async function play(
   hasHastyMarks: boolean,
   body: (scene: Scene) => Promise<void>,
 ): Promise<void> {
+  const { run, sleep, until } = fixture.time ?? REAL_TIME;
   const joined: Coordinator[] = [];
   const join = async (wishes?: Wishes): Promise<Coordinator> => {
     const coordinator = await fixture.coordinator(wishes);
@@ -90,8 +102,8 @@ async function play(
     return coordinator;
   };
   try {
-    await body({ join, raw: fixture.rawClient, name, hasHastyMarks });
+    await run(body({ join, raw: fixture.rawClient, name, hasHastyMarks, sleep, until }));
   } finally {
-    await Promise.all(joined.map((coordinator) => coordinator.close()));
+    await run(Promise.all(joined.map((coordinator) => coordinator.close())));
   }
 }

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import type { Coordinator } from '../../../src/coordination/index.js';
-import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { Collected, keysUnder } from './support.js';
 
@@ -41,7 +40,7 @@ export function closingContract(behaves: Behaves): void {
 
   behaves(
     'close() releases locks and leases, and ends waiting calls',
-    async ({ join, raw, name }) => {
+    async ({ join, raw, name, until }) => {
       const holder = await join();
       await holder.barrier(`${name}-barrier`).hold();
       await using kept = await holder.lock(`${name}/kept`);

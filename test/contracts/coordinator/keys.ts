@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Entry } from '../../../src/coordination/index.js';
 import { LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
-import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { keysUnder } from './support.js';
 
@@ -65,14 +64,14 @@ export function keyContract(behaves: Behaves): void {
     assert.equal((await coordinator.get(name))?.value, 'second');
   });
 
-  behaves('a key with a TTL expires', async ({ join, name }) => {
+  behaves('a key with a TTL expires', async ({ join, name, until }) => {
     const coordinator = await join();
-    await coordinator.put(name, 'soon gone', { ttlMs: 1_000 });
-    assert.match((await coordinator.get(name))?.lease ?? '', /^[0-9a-f]{16}$/);
+    const { revision } = await coordinator.put(name, 'soon gone', { ttlMs: 1_000 });
+    assert.match((await coordinator.get(name, { revision }))?.lease ?? '', /^[0-9a-f]{16}$/);
     await until('the key is gone', async () => (await coordinator.get(name)) === undefined);
   });
 
-  behaves('a put that conflicts leaves no lease behind', async ({ join, raw, name }) => {
+  behaves('a put that conflicts leaves no lease behind', async ({ join, raw, name, until }) => {
     const coordinator = await join();
     await coordinator.put(name, 'there');
     const leases = async () =>
@@ -189,7 +188,7 @@ export function keyContract(behaves: Behaves): void {
     assert.equal(await inner.get('key'), undefined);
   });
 
-  behaves('returns the status of the cluster', async ({ join, name }) => {
+  behaves('returns the status of the cluster', async ({ join, name, until }) => {
     const coordinator = await join();
     const { revision } = await coordinator.put(name, '');
     const status = await coordinator.status();

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
-import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 
 /** Registrations. */
 export function leaseContract(behaves: Behaves): void {
-  behaves('a lost registration is repeated', async ({ join, raw, name }) => {
+  behaves('a lost registration is repeated', async ({ join, raw, name, until }) => {
     const coordinator = await join();
     await using registration = await coordinator.register(name, 'v1', { ttlMs: 3_000 });
     const first = await coordinator.get(name);
@@ -23,7 +22,7 @@ export function leaseContract(behaves: Behaves): void {
 
   behaves(
     'the latest registration of a key wins, and the signal of the older one fires',
-    async ({ join, name }) => {
+    async ({ join, name, until }) => {
       const old = await (await join()).register(name, 'old', { ttlMs: 5_000 });
       const coordinator = await join();
       const young = await coordinator.register(name, 'young', { ttlMs: 5_000 });

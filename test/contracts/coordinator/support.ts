@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Client } from '../../../src/client/client.js';
 import { prefixEnd } from '../../../src/client/ranges.js';
-import { until } from '../../until.js';
 
 /** The stored keys, without the prefix. */
 export async function keysUnder(raw: Client, prefix: string): Promise<string[]> {
@@ -14,6 +13,7 @@ export class Collected<T> {
   readonly items: T[] = [];
   readonly ended: Promise<unknown>;
   isOver = false;
+  #changed = later();
 
   constructor(iterable: AsyncIterable<T>) {
     this.ended = this.#collect(iterable);
@@ -21,10 +21,7 @@ export class Collected<T> {
 
   /** Waits for the item at this position. */
   async at(position: number): Promise<T> {
-    await until(
-      `item ${position} of ${JSON.stringify(this.items)}`,
-      () => this.items.length > position || this.isOver,
-    );
+    while (this.items.length <= position && !this.isOver) await this.#changed.promise;
     assert.ok(this.items.length > position, `it ended with ${this.items.length} items`);
     return this.items[position] as T;
   }
@@ -32,13 +29,22 @@ export class Collected<T> {
   /** Waits for the end. Returns the thrown error, or null. */
   async #collect(iterable: AsyncIterable<T>): Promise<unknown> {
     try {
-      for await (const item of iterable) this.items.push(item);
+      for await (const item of iterable) {
+        this.items.push(item);
+        this.#notify();
+      }
       return null;
     } catch (thrown) {
       return thrown;
     } finally {
       this.isOver = true;
+      this.#notify();
     }
+  }
+
+  #notify(): void {
+    this.#changed.resolve();
+    this.#changed = later();
   }
 }
 

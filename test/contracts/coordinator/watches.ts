@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import type { WatchEvent } from '../../../src/coordination/index.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
-import { until } from '../../until.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { Collected } from './support.js';
 
@@ -119,7 +118,7 @@ export function watchContract(behaves: Behaves): void {
 
   behaves(
     'a mirror contains the existing keys and follows all changes',
-    async ({ join, name, hasHastyMarks }) => {
+    async ({ join, name, hasHastyMarks, until }) => {
       const coordinator = (await join()).namespace(`${name}/`, { encoding: 'json' });
       await coordinator.put('a', 1);
       const { revision } = await coordinator.put('b', { n: 2 });
