@@ -14,18 +14,18 @@ import type {
   Answer,
   Bytes,
   CallOptions,
-  DeleteOptions,
+  DeleteRequestOptions,
   DeleteResponse,
-  GetOptions,
+  GetRequestOptions,
   GetResponse,
   MemberListResponse,
-  PutOptions,
+  PutRequestOptions,
   PutResponse,
   StatusResponse,
   Txn,
   TxnResponse,
   Watcher,
-  WatchOptions,
+  WatchRequestOptions,
 } from './types.js';
 
 /** A client for the etcd API. Every call ends, with a response or a ClientError. */
@@ -37,7 +37,7 @@ export abstract class Client {
     options?: CallOptions,
   ): Promise<Answer<Response>>;
 
-  abstract watch(key: Bytes, options?: WatchOptions): Watcher;
+  abstract watch(key: Bytes, options?: WatchRequestOptions): Watcher;
 
   /** Fires when the client is closed. */
   abstract readonly closed: AbortSignal;
@@ -45,16 +45,21 @@ export abstract class Client {
   /** Ends all watches, and rejects pending calls with CLIENT_ABORTED. */
   abstract close(): void;
 
-  get(key: Bytes, options: GetOptions = {}, call?: CallOptions): Promise<GetResponse> {
+  get(key: Bytes, options: GetRequestOptions = {}, call?: CallOptions): Promise<GetResponse> {
     const requireLeader = options.serializable !== true;
     return this.call(KVService.Range, rangeRequest(key, options), { requireLeader, ...call });
   }
 
-  put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<PutResponse> {
+  put(
+    key: Bytes,
+    value: Bytes,
+    options?: PutRequestOptions,
+    call?: CallOptions,
+  ): Promise<PutResponse> {
     return this.call(KVService.Put, putRequest(key, value, options), call);
   }
 
-  del(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<DeleteResponse> {
+  del(key: Bytes, options?: DeleteRequestOptions, call?: CallOptions): Promise<DeleteResponse> {
     return this.call(KVService.DeleteRange, deleteRequest(key, options), call);
   }
 

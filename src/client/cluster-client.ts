@@ -8,7 +8,15 @@ import { Client } from './client.js';
 import { Endpoints } from './endpoints.js';
 import { aborted } from './errors.js';
 import { Session } from './session.js';
-import type { Answer, Bytes, CallOptions, Login, Token, Watcher, WatchOptions } from './types.js';
+import type {
+  Answer,
+  Bytes,
+  CallOptions,
+  Login,
+  Token,
+  Watcher,
+  WatchRequestOptions,
+} from './types.js';
 import { ResumingWatcher } from './watcher.js';
 
 export interface ClusterClientOptions {
@@ -79,7 +87,7 @@ export class ClusterClient extends Client {
     return this.#calls.stream(method, options, sendOnly(method.request.encode(request)), onMessage);
   }
 
-  override watch(key: Bytes, options: WatchOptions = {}): Watcher {
+  override watch(key: Bytes, options: WatchRequestOptions = {}): Watcher {
     if (this.closed.aborted) throw aborted('', undefined);
     return new ResumingWatcher(this.#calls, this.#random, this.closed, key, options);
   }

@@ -15,10 +15,10 @@ import { toBuffer } from './ranges.js';
 import type {
   Bytes,
   CompareTarget,
-  DeleteOptions,
-  GetOptions,
+  DeleteRequestOptions,
+  GetRequestOptions,
   KeyValue,
-  PutOptions,
+  PutRequestOptions,
   Txn,
 } from './types.js';
 
@@ -27,7 +27,7 @@ export function keyOf(key: Bytes): string {
   return toBuffer(key).toString('latin1');
 }
 
-export function rangeRequest(key: Bytes, options: GetOptions = {}): Input<RangeRequest> {
+export function rangeRequest(key: Bytes, options: GetRequestOptions = {}): Input<RangeRequest> {
   const { rangeEnd = '', sortOrder = 'NONE', sortTarget = 'KEY', ...rest } = options;
   return {
     ...rest,
@@ -38,28 +38,32 @@ export function rangeRequest(key: Bytes, options: GetOptions = {}): Input<RangeR
   };
 }
 
-export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): Input<PutRequest> {
+export function putRequest(
+  key: Bytes,
+  value: Bytes,
+  options?: PutRequestOptions,
+): Input<PutRequest> {
   return { ...options, key: keyOf(key), value: toBuffer(value) };
 }
 
 export function deleteRequest(
   key: Bytes,
-  { rangeEnd = '', ...rest }: DeleteOptions = {},
+  { rangeEnd = '', ...rest }: DeleteRequestOptions = {},
 ): Input<DeleteRangeRequest> {
   return { ...rest, key: keyOf(key), rangeEnd: keyOf(rangeEnd) };
 }
 
 /* The parts of a transaction, as in Go's clientv3. */
 
-export function opGet(key: Bytes, options?: GetOptions): Input<RequestOp> {
+export function opGet(key: Bytes, options?: GetRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestRange', value: rangeRequest(key, options) } };
 }
 
-export function opPut(key: Bytes, value: Bytes, options?: PutOptions): Input<RequestOp> {
+export function opPut(key: Bytes, value: Bytes, options?: PutRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestPut', value: putRequest(key, value, options) } };
 }
 
-export function opDelete(key: Bytes, options?: DeleteOptions): Input<RequestOp> {
+export function opDelete(key: Bytes, options?: DeleteRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestDeleteRange', value: deleteRequest(key, options) } };
 }
 

@@ -1,4 +1,4 @@
-import type { Bytes, CallOptions, GetOptions, GetResponse, KeyValue } from './types.js';
+import type { Bytes, CallOptions, GetRequestOptions, GetResponse, KeyValue } from './types.js';
 
 export function toBuffer(bytes: Bytes): Buffer {
   if (typeof bytes === 'string') return Buffer.from(bytes, 'utf8');
@@ -48,7 +48,7 @@ export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_
 
 /** A client. */
 interface RangeReader {
-  get(key: Bytes, options: GetOptions, call?: CallOptions): Promise<GetResponse>;
+  get(key: Bytes, options: GetRequestOptions, call?: CallOptions): Promise<GetResponse>;
 }
 
 /**
@@ -58,7 +58,7 @@ interface RangeReader {
 export async function* pagesOf(
   client: RangeReader,
   key: Bytes,
-  options: GetOptions,
+  options: GetRequestOptions,
   call?: CallOptions,
   maxPageKeys = MAX_PAGE_KEYS,
 ): AsyncGenerator<GetResponse, void, undefined> {

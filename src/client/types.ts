@@ -60,13 +60,13 @@ interface RangeEnd {
   readonly rangeEnd?: Bytes | undefined;
 }
 
-export type GetOptions = RangeEnd &
+export type GetRequestOptions = RangeEnd &
   Omit<Input<RangeRequest>, 'key' | 'rangeEnd' | 'sortOrder' | 'sortTarget'> & {
     readonly sortOrder?: keyof typeof RangeRequest_SortOrder;
     readonly sortTarget?: keyof typeof RangeRequest_SortTarget;
   };
-export type PutOptions = Omit<Input<PutRequest>, 'key' | 'value'>;
-export type DeleteOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'key' | 'rangeEnd'>;
+export type PutRequestOptions = Omit<Input<PutRequest>, 'key' | 'value'>;
+export type DeleteRequestOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'key' | 'rangeEnd'>;
 
 /**
  * Executes `success` if all comparisons are true, otherwise `failure`. Create the parts with
@@ -76,7 +76,7 @@ export type Txn = Input<TxnRequest>;
 /** The field of a key that a comparison uses. */
 export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
 
-export interface WatchOptions extends RangeEnd {
+export interface WatchRequestOptions extends RangeEnd {
   /** The first revision to receive. 0: the next one. */
   readonly startRevision?: number;
   readonly prevKv?: boolean;
@@ -88,7 +88,7 @@ export interface WatchOptions extends RangeEnd {
   readonly signal?: AbortSignal;
 }
 
-export interface WatchEvent {
+export interface KeyValueEvent {
   readonly type: 'put' | 'delete';
   /** For deletions, only key and modRevision are set. */
   readonly kv: KeyValue;
@@ -105,7 +105,7 @@ export interface WatchEvent {
  */
 export interface WatchResponse {
   readonly header: ResponseHeader;
-  readonly events: readonly WatchEvent[];
+  readonly events: readonly KeyValueEvent[];
 }
 
 /**

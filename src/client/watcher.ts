@@ -17,10 +17,10 @@ import { aborted, ClientError } from './errors.js';
 import { keyOf } from './messages.js';
 import type {
   Bytes,
+  KeyValueEvent,
   ResponseHeader,
   Watcher,
-  WatchEvent,
-  WatchOptions,
+  WatchRequestOptions,
   WatchResponse,
 } from './types.js';
 
@@ -61,7 +61,7 @@ export class ResumingWatcher implements Watcher {
   /** The first revision that was not received. 0: the watch starts at the next revision. */
   #nextRevision: number;
   /** Events of an incomplete revision. */
-  #partial: WatchEvent[] = [];
+  #partial: KeyValueEvent[] = [];
   #unread: { readonly response: WatchResponse; readonly bytes: number }[] = [];
   #unreadBytes = 0;
   #error: Error | null = null;
@@ -73,7 +73,7 @@ export class ResumingWatcher implements Watcher {
     random: Random,
     closed: AbortSignal,
     key: Bytes,
-    options: WatchOptions,
+    options: WatchRequestOptions,
   ) {
     const {
       rangeEnd = '',

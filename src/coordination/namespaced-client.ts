@@ -8,7 +8,7 @@ import type {
   KeyValue,
   Txn,
   Watcher,
-  WatchOptions,
+  WatchRequestOptions,
 } from '../client/types.js';
 import { KVService, type RequestOp, type ResponseOp } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
@@ -68,7 +68,7 @@ export class NamespacedClient extends Client {
     );
   }
 
-  override watch(key: Bytes, { rangeEnd = '', ...options }: WatchOptions = {}): Watcher {
+  override watch(key: Bytes, { rangeEnd = '', ...options }: WatchRequestOptions = {}): Watcher {
     const range = this.#range({ key: keyOf(key), rangeEnd: keyOf(rangeEnd) });
     const [from, end] = [range.key, range.rangeEnd].map((one = '') =>
       Buffer.from(one, 'latin1'),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { pagesOf, prefixEnd, toBuffer, ZERO_BYTE } from '../../src/client/ranges.js';
-import type { Bytes, GetOptions, GetResponse } from '../../src/client/types.js';
+import type { Bytes, GetRequestOptions, GetResponse } from '../../src/client/types.js';
 
 test('the end of a prefix has the last byte incremented, with a carry over 0xff', () => {
   assert.deepEqual(prefixEnd('ab'), Buffer.from('ac'));
@@ -29,7 +29,7 @@ test('reads a large range in pages at one revision, with more keys per page whil
   const limits: unknown[] = [];
   const get = async (
     key: Bytes,
-    { limit = 0, revision }: GetOptions = {},
+    { limit = 0, revision }: GetRequestOptions = {},
   ): Promise<GetResponse> => {
     limits.push([limit, revision]);
     const rest = keys.filter((one) => one.compare(toBuffer(key)) >= 0);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError } from '../../src/client/errors.js';
-import type { Watcher, WatchOptions, WatchResponse } from '../../src/client/types.js';
+import type { Watcher, WatchRequestOptions, WatchResponse } from '../../src/client/types.js';
 import { ManualClock } from '../manual-clock.js';
 import { ScriptedChannel, type ScriptedStream } from './scripted-channel.js';
 
@@ -47,7 +47,7 @@ function textOf({ events, header }: WatchResponse): string {
 }
 
 async function watching(
-  options: WatchOptions = {},
+  options: WatchRequestOptions = {},
   key = 'k',
 ): Promise<{ reader: Reader; stream: ScriptedStream }> {
   const reader = new Reader(client.watch(key, options));

@@ -4,7 +4,7 @@ import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError, type ClientErrorCode } from '../../src/client/errors.js';
 import { compare, keyOf, kvsOf, opDelete, opGet, opPut, opTxn } from '../../src/client/messages.js';
 import { prefixEnd } from '../../src/client/ranges.js';
-import type { Watcher, WatchEvent, WatchResponse } from '../../src/client/types.js';
+import type { KeyValueEvent, Watcher, WatchResponse } from '../../src/client/types.js';
 import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
 import { ElectionService } from '../../src/rpc/generated/v3electionpb.js';
 import { LockService } from '../../src/rpc/generated/v3lockpb.js';
@@ -183,7 +183,7 @@ export function clientContract(
     await client.put(key, 'two');
     const removed = await client.del(key);
     const last = await client.put(key, 'three');
-    const told = (events: readonly WatchEvent[]): unknown[] =>
+    const told = (events: readonly KeyValueEvent[]): unknown[] =>
       events.map(({ type, kv, prevKv }) => [type, kv.value.toString(), prevKv?.value.toString()]);
     assert.deepEqual(told(await eventsThrough(plain, first.header.revision)), [
       ['put', 'one', undefined],
@@ -440,8 +440,8 @@ async function readAll(watch: Watcher): Promise<WatchResponse[]> {
 }
 
 /** Reads until the watch has returned the events of this revision. */
-async function eventsThrough(watch: Watcher, revision: number): Promise<WatchEvent[]> {
-  const events: WatchEvent[] = [];
+async function eventsThrough(watch: Watcher, revision: number): Promise<KeyValueEvent[]> {
+  const events: KeyValueEvent[] = [];
   const iterator = watch[Symbol.asyncIterator]();
   while ((events.at(-1)?.kv.modRevision ?? 0) < revision) {
     const result = await iterator.next();

@@ -2,7 +2,7 @@ import { call, stream } from './api.js';
 import { type Bytes, endOfPrefix } from './bytes.js';
 
 /** A key with its value. Without a value, if only the key was read. */
-export interface Entry {
+export interface KeyEntry {
   readonly key: Bytes;
   readonly value: Bytes;
   readonly createRevision: number;
@@ -28,7 +28,7 @@ interface RawRange {
   readonly count?: string;
 }
 
-function entryOf(raw: RawEntry): Entry {
+function entryOf(raw: RawEntry): KeyEntry {
   return {
     key: atob(raw.key),
     value: atob(raw.value ?? ''),
@@ -40,7 +40,7 @@ function entryOf(raw: RawEntry): Entry {
 }
 
 export interface Page {
-  readonly entries: readonly Entry[];
+  readonly entries: readonly KeyEntry[];
   readonly hasMore: boolean;
   readonly revision: number;
   /** Keys in the whole range. */
@@ -82,7 +82,7 @@ export async function readRange(from: Bytes, end: Bytes, options: PageOptions = 
 }
 
 /** Null if the key does not exist. */
-export async function readKey(key: Bytes, signal?: AbortSignal): Promise<Entry | null> {
+export async function readKey(key: Bytes, signal?: AbortSignal): Promise<KeyEntry | null> {
   const { kvs = [] } = await call<RawRange>('kv/range', { key: btoa(key) }, signal);
   return kvs[0] ? entryOf(kvs[0]) : null;
 }
@@ -105,7 +105,7 @@ interface Condition {
  */
 export type Saved =
   | { readonly isSaved: true; readonly revision: number }
-  | { readonly isSaved: false; readonly revision: number; readonly current: Entry | null };
+  | { readonly isSaved: false; readonly revision: number; readonly current: KeyEntry | null };
 
 async function changeIf(
   conditions: readonly Condition[],
@@ -147,7 +147,7 @@ export function deleteKey(key: Bytes, revision: number): Promise<Saved> {
 
 /** Fails with a conflict if `target` exists, or if the key has changed. */
 export function renameKey(
-  { key, value, modRevision, lease }: Entry,
+  { key, value, modRevision, lease }: KeyEntry,
   target: Bytes,
 ): Promise<Saved> {
   return changeIf(
@@ -171,7 +171,7 @@ export async function grantLease(ttlSeconds: number): Promise<string> {
 /** One change of a key. A deleted key has no value. */
 export interface KeyEvent {
   readonly isDelete: boolean;
-  readonly entry: Entry;
+  readonly entry: KeyEntry;
 }
 
 interface RawWatch {
@@ -227,7 +227,7 @@ function eventOf({ type, kv }: { readonly type?: string; readonly kv: RawEntry }
 /** What a key holds at a revision of the cluster. */
 export interface KeyState {
   /** Null: the key does not exist. */
-  readonly entry: Entry | null;
+  readonly entry: KeyEntry | null;
   readonly revision: number;
 }
 

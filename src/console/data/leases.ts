@@ -1,9 +1,9 @@
 import { call } from './api.js';
 import type { Bytes } from './bytes.js';
 import { hexId } from './cluster.js';
-import { type Entry, readKey } from './keys.js';
+import { type KeyEntry, readKey } from './keys.js';
 
-export interface Lease {
+export interface LeaseDetails {
   /** Decimal, as the JSON API has it. */
   readonly id: string;
   readonly remainingSeconds: number;
@@ -24,7 +24,7 @@ export async function readLeaseIds(signal: AbortSignal): Promise<readonly string
 }
 
 /** Null if it has expired. */
-export async function readLease(id: string, signal: AbortSignal): Promise<Lease | null> {
+export async function readLease(id: string, signal: AbortSignal): Promise<LeaseDetails | null> {
   const {
     TTL = '0',
     grantedTTL = '0',
@@ -61,12 +61,12 @@ async function inParallel<Item, Result>(
 
 /** A client that holds a lock or leads, or waits for it. */
 export interface Participant {
-  readonly entry: Entry;
-  readonly lease: Lease;
+  readonly entry: KeyEntry;
+  readonly lease: LeaseDetails;
 }
 
 /** The participants of a lock or an election, in order. The first one holds the lock, or leads. */
-export interface Queue {
+export interface LockQueue {
   readonly name: Bytes;
   readonly participants: readonly Participant[];
 }
@@ -74,11 +74,11 @@ export interface Queue {
 /** A key that exists while a client renews its lease, such as the address of a service. */
 export interface Registration {
   readonly key: Bytes;
-  readonly lease: Lease;
+  readonly lease: LeaseDetails;
 }
 
 export interface Coordination {
-  readonly queues: readonly Queue[];
+  readonly queues: readonly LockQueue[];
   readonly registrations: readonly Registration[];
   /** Leases whose keys are not known yet. */
   readonly unread: number;
@@ -96,7 +96,7 @@ const MAX_NEW = 500;
  */
 export class CoordinationReader {
   /** The one that was read last comes last. */
-  readonly #leases = new Map<string, Lease>();
+  readonly #leases = new Map<string, LeaseDetails>();
 
   async read(signal: AbortSignal): Promise<Coordination> {
     const ids = await readLeaseIds(signal);
@@ -141,11 +141,11 @@ function isQueued({ key, lease }: Registration): boolean {
   return key.endsWith(`/${hexId(lease.id)}`);
 }
 
-function hasLock(lease: Lease): boolean {
+function hasLock(lease: LeaseDetails): boolean {
   return lease.keys.some((key) => isQueued({ key, lease }));
 }
 
-function queuesOf(participants: readonly Participant[]): readonly Queue[] {
+function queuesOf(participants: readonly Participant[]): readonly LockQueue[] {
   const queues = new Map<Bytes, Participant[]>();
   for (const one of participants) {
     const name = one.entry.key.slice(0, one.entry.key.lastIndexOf('/'));

@@ -3,7 +3,7 @@ import { call } from '../data/api.js';
 import { showKey, showKeyStart } from '../data/bytes.js';
 import { count, hexId } from '../data/cluster.js';
 import { duration } from '../data/format.js';
-import { type Lease, readLease, readLeaseIds } from '../data/leases.js';
+import { type LeaseDetails, readLease, readLeaseIds } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
 import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
@@ -15,7 +15,7 @@ const ROW_HEIGHT = 40;
 
 export function LeasesPage() {
   const { value: ids, failure } = useLoaded(readLeaseIds, [], REFRESH_MS);
-  const [revoked, setRevoked] = useState<Lease | null>(null);
+  const [revoked, setRevoked] = useState<LeaseDetails | null>(null);
   const list = useRef<HTMLDivElement | null>(null);
   const selected = parameter('lease');
   const isLoaded = ids !== null;
@@ -71,7 +71,7 @@ export function LeasesPage() {
 interface LeaseRowProps {
   readonly id: string;
   readonly isSelected: boolean;
-  readonly onRevoke: (lease: Lease) => void;
+  readonly onRevoke: (lease: LeaseDetails) => void;
 }
 
 /** Reads its lease itself, so only the visible ones are read. */

@@ -3,7 +3,7 @@ import { showKey, showKeyStart } from '../data/bytes.js';
 import { count, hexId } from '../data/cluster.js';
 import { duration } from '../data/format.js';
 import { deleteKey } from '../data/keys.js';
-import { CoordinationReader, type Participant, type Queue } from '../data/leases.js';
+import { CoordinationReader, type LockQueue, type Participant } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
 import { summary } from '../data/values.js';
 import { FormDialog } from '../parts/dialog.js';
@@ -67,7 +67,7 @@ export function LocksPage() {
 }
 
 interface QueueCardProps {
-  readonly queue: Queue;
+  readonly queue: LockQueue;
   readonly onRelease: (participant: Participant) => void;
 }
 

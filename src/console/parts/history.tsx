@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks';
 import type { Bytes } from '../data/bytes.js';
 import { ownStatus } from '../data/cluster.js';
 import { number, size } from '../data/format.js';
-import { type Entry, type KeyEvent, readHistory, saveKey } from '../data/keys.js';
+import { type KeyEntry, type KeyEvent, readHistory, saveKey } from '../data/keys.js';
 import { isReadOnly } from '../data/settings.js';
 import { formatOf, present } from '../data/values.js';
 import { ActionForm } from './dialog.js';
@@ -13,7 +13,7 @@ const MAX_VERSIONS = 200;
 
 interface HistoryProps {
   readonly path: Bytes;
-  readonly current: Entry | null;
+  readonly current: KeyEntry | null;
   readonly onRestored: () => void;
 }
 

@@ -5,8 +5,8 @@ import { hexId } from '../data/cluster.js';
 import { duration, number, size } from '../data/format.js';
 import {
   deleteKey,
-  type Entry,
   followKey,
+  type KeyEntry,
   type KeyState,
   renameKey,
   saveKey,
@@ -22,7 +22,7 @@ import { useFollowed, useLoaded } from './hooks.js';
 
 interface FollowedKey {
   /** Undefined: not read yet. Null: the key does not exist. */
-  readonly current: Entry | null | undefined;
+  readonly current: KeyEntry | null | undefined;
   readonly failure: string | null;
   /** Takes over what a response of a write says about the key, unless something newer is known. */
   readonly onSeen: (state: KeyState) => void;
@@ -54,7 +54,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
   /** With the version of the key for which the dialog was opened. */
   const [dialog, setDialog] = useState<{
     readonly kind: 'rename' | 'delete';
-    readonly entry: Entry;
+    readonly entry: KeyEntry;
   } | null>(null);
   const close = (): void => setDialog(null);
   const leave = (): void => setParameters({ key: null });
@@ -115,7 +115,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
   );
 }
 
-function Facts({ entry }: { readonly entry: Entry }) {
+function Facts({ entry }: { readonly entry: KeyEntry }) {
   return (
     <dl class="facts">
       <Fact name="Size">{size(entry.value.length)}</Fact>
@@ -148,13 +148,13 @@ function Remaining({ lease }: { readonly lease: string }) {
 interface Edit {
   readonly text: string;
   /** What the text is based on. Null: the key did not exist. */
-  readonly base: Entry | null;
+  readonly base: KeyEntry | null;
 }
 
 interface EditorProps {
   readonly path: Bytes;
   /** Null: the key does not exist. */
-  readonly current: Entry | null;
+  readonly current: KeyEntry | null;
   readonly onSeen: (state: KeyState) => void;
 }
 
@@ -328,7 +328,7 @@ function Conflict({ mine, theirs, onKeepMine, onTakeTheirs }: ConflictProps) {
 }
 
 interface EntryDialogProps {
-  readonly entry: Entry;
+  readonly entry: KeyEntry;
   readonly onClose: () => void;
 }
 

@@ -1,6 +1,6 @@
 import { kvsOf, opGet, opPut } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
-import type { Bytes, GetOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
+import type { Bytes, GetRequestOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
 import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
@@ -134,7 +134,7 @@ export async function waitForOwnership(
 /** Not with `keysOnly`: the response would not contain the leases. */
 function readKeys(
   { blockedBy }: QueueRules,
-  options: Pick<GetOptions, 'sortOrder' | 'limit' | 'maxCreateRevision' | 'serializable'>,
+  options: Pick<GetRequestOptions, 'sortOrder' | 'limit' | 'maxCreateRevision' | 'serializable'>,
 ) {
   const { key, rangeEnd } = prefixRange(blockedBy);
   return opGet(key, { ...options, rangeEnd, sortTarget: 'CREATE' });

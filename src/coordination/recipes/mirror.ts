@@ -1,4 +1,4 @@
-import type { KeyValue, Watcher, WatchEvent as RawEvent } from '../../client/types.js';
+import type { KeyValue, KeyValueEvent, Watcher } from '../../client/types.js';
 import { Condition } from '../../lib/condition.js';
 import { emitProcessWarning } from '../../lib/logger.js';
 import { type Context, Operation, run } from '../context.js';
@@ -227,7 +227,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /** Applies complete revisions before it calls the listeners. */
-  #apply(raw: readonly RawEvent[], revision: number): void {
+  #apply(raw: readonly KeyValueEvent[], revision: number): void {
     const events: WatchEvent<T>[] = [];
     for (const one of raw) {
       const read = catchBadValue(() => toEvent<T>(one, this.#encoding));

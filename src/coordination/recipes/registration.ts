@@ -1,6 +1,6 @@
 import { ClientError } from '../../client/errors.js';
 import { compare, opPut } from '../../client/messages.js';
-import type { Bytes, WatchEvent } from '../../client/types.js';
+import type { Bytes, KeyValueEvent } from '../../client/types.js';
 import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import { Lease } from '../lease.js';
@@ -179,7 +179,7 @@ export class Registration implements AsyncDisposable {
   /** Resolves when the key has changed without our doing, or when its lease is lost. */
   async #untilChanged({ signal }: Operation, startRevision: number): Promise<void> {
     const lease = this.#lease;
-    const isChanged = ({ type, kv }: WatchEvent) =>
+    const isChanged = ({ type, kv }: KeyValueEvent) =>
       type === 'delete' || !this.#ownLeases.has(kv.lease);
     const event = (operation: Operation) =>
       untilEvent(this.#context, operation, { key: this.#rawKey }, { startRevision }, isChanged);

@@ -1,11 +1,6 @@
 import { ClientError } from '../../client/errors.js';
 import { pagesOf } from '../../client/ranges.js';
-import type {
-  KeyValue,
-  Watcher,
-  WatchEvent as RawEvent,
-  WatchOptions as RawWatchOptions,
-} from '../../client/types.js';
+import type { KeyValue, KeyValueEvent, Watcher, WatchRequestOptions } from '../../client/types.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
 import { CoordinationError } from '../errors.js';
@@ -47,7 +42,7 @@ export type ChangeEvent<T> = Extract<WatchEvent<T>, { readonly type: 'put' | 'de
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
 export function toEvent<T>(
-  { type, kv, prevKv }: RawEvent,
+  { type, kv, prevKv }: KeyValueEvent,
   encoding: Encoding,
   keysOnly = false,
 ): ChangeEvent<T> {
@@ -60,7 +55,11 @@ export function toEvent<T>(
 /** A page of the existing keys, or the changes up to a revision. */
 export type Step =
   | { readonly type: 'page'; readonly kvs: readonly KeyValue[] }
-  | { readonly type: 'changes'; readonly events: readonly RawEvent[]; readonly revision: number }
+  | {
+      readonly type: 'changes';
+      readonly events: readonly KeyValueEvent[];
+      readonly revision: number;
+    }
   | { readonly type: 'synced' | 'resync'; readonly revision: number };
 
 export interface ChangesOptions {
@@ -125,8 +124,8 @@ export async function untilEvent(
   { client }: Context,
   { signal }: Operation,
   { key, rangeEnd }: KeySelector,
-  options: RawWatchOptions,
-  isWanted: (event: RawEvent) => boolean = () => true,
+  options: WatchRequestOptions,
+  isWanted: (event: KeyValueEvent) => boolean = () => true,
 ): Promise<boolean> {
   try {
     for await (const { events } of client.watch(key, { ...options, rangeEnd, signal })) {
@@ -152,7 +151,11 @@ export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number
 export async function waitUntil<T>(
   context: Context,
   options: WaitOptions,
-  awaited: { readonly what: string; readonly range: KeySelector; readonly filter: RawWatchOptions },
+  awaited: {
+    readonly what: string;
+    readonly range: KeySelector;
+    readonly filter: WatchRequestOptions;
+  },
   read: (operation: Operation) => Promise<ReadResult<T>>,
 ): Promise<T> {
   const { waitMs = Infinity, timeoutMs = context.defaultTimeoutMs, signal } = options;
