@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { pino } from 'pino';
 import { statusOf } from '../src/api/errors.js';
-import { Status } from '../src/http2/handlers.js';
 import { KvError, type KvErrorCode } from '../src/kv/errors.js';
 import { MemberError, type MemberErrorCode } from '../src/member/errors.js';
+import { Status } from '../src/rpc/status.js';
 
 const root = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 

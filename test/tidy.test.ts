@@ -14,7 +14,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   raft: ['rpc', 'lib'],
   kv: ['rpc', 'lib'],
   storage: ['raft', 'kv', 'rpc', 'lib'],
-  tls: ['lib'],
+  tls: ['net', 'lib'],
   transport: ['http2', 'net', 'raft', 'tls', 'rpc', 'lib'],
   member: ['storage', 'raft', 'kv', 'rpc', 'lib'],
   http2: ['member', 'net', 'kv', 'rpc', 'lib'],
@@ -37,7 +37,18 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
     'rpc',
     'lib',
   ],
-  embed: ['coordination', 'client', 'api', 'http2', 'member', 'config', 'server', 'rpc', 'lib'],
+  embed: [
+    'net',
+    'coordination',
+    'client',
+    'api',
+    'http2',
+    'member',
+    'config',
+    'server',
+    'rpc',
+    'lib',
+  ],
   testing: [
     'embed',
     'coordination',
@@ -52,7 +63,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
     'rpc',
     'lib',
   ],
-  cli: ['server', 'client', 'coordination', 'config', 'tls', 'rpc', 'lib'],
+  cli: ['net', 'server', 'client', 'coordination', 'config', 'tls', 'rpc', 'lib'],
   // Runs in the browser.
   console: [],
 };

@@ -1,8 +1,8 @@
-import { type CallStatus, Status, TOO_MANY_REQUESTS } from '../http2/handlers.js';
 import { asKvError, KvError, type KvErrorCode } from '../kv/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
-import { EtcdError } from '../rpc/status.js';
+import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
+import { EtcdError, Status } from '../rpc/status.js';
 
 /*
  * The status of each error, with etcd's code and exactly etcd's text: clients compare the text.

@@ -7,26 +7,25 @@ import {
 } from '../client/channel.js';
 import { ClientError } from '../client/errors.js';
 import { toBuffer } from '../client/ranges.js';
+import type { Clock } from '../lib/clock.js';
+import { type Bounded, Deadlines } from '../lib/deadlines.js';
+import { asError } from '../lib/errors.js';
+import type { Logger } from '../lib/logger.js';
+import { type Credentials, TRUSTED } from '../member/api.js';
 import {
   type CallContext,
   type CallStatus,
   DEADLINE_PASSED,
   type ServerStream,
   type ServiceTable,
-  Status,
   type StreamHandler,
   type StreamListener,
   type UnaryContext,
   type UnaryHandler,
   type UnaryReply,
-} from '../http2/handlers.js';
-import { ReceiveLimit } from '../http2/limits.js';
-import type { Clock } from '../lib/clock.js';
-import { type Bounded, Deadlines } from '../lib/deadlines.js';
-import { asError } from '../lib/errors.js';
-import type { Logger } from '../lib/logger.js';
-import { type Credentials, TRUSTED } from '../member/api.js';
-import { EtcdError } from '../rpc/status.js';
+} from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { EtcdError, Status } from '../rpc/status.js';
 import { statusOf } from './errors.js';
 import { HAS_LEADER } from './interceptors/interceptors.js';
 import { Pipe } from './pipe.js';

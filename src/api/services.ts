@@ -1,10 +1,10 @@
-import type { ServiceTable } from '../http2/handlers.js';
-import { ReceiveLimit } from '../http2/limits.js';
 import { type Clock, SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { MemberApi } from '../member/api.js';
 import { defaultMemberOptions } from '../member/options.js';
+import type { ServiceTable } from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { type LoginCounts, Passwords } from './auth/passwords.js';
 import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
 import { Audit, type AuditOptions } from './interceptors/audit.js';

@@ -1,5 +1,5 @@
+import { type Resolver, srvName, systemResolver, targetAddress } from '../config/srv.js';
 import { asError } from '../lib/errors.js';
-import { type Resolver, srvName, systemResolver, targetAddress } from '../lib/srv.js';
 import { ExitCode, Failure } from './failure.js';
 import { note } from './stdio.js';
 

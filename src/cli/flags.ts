@@ -1,4 +1,4 @@
-import { parseGoInteger } from '../lib/go-flags.js';
+import { parseGoInteger } from '../config/go-flags.js';
 import { ExitCode, Failure } from './failure.js';
 import { durationOf } from './values.js';
 

@@ -1,4 +1,4 @@
-import { didYouMean } from '../lib/names.js';
+import { didYouMean } from '../config/names.js';
 import { type Command, type Globals, nameOf } from './command.js';
 import { commands } from './commands/index.js';
 import { ExitCode, explain, Failure } from './failure.js';

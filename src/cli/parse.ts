@@ -1,5 +1,5 @@
 import yargs, { type Options, type ParserConfigurationOptions } from 'yargs';
-import { didYouMean } from '../lib/names.js';
+import { didYouMean } from '../config/names.js';
 import { ExitCode, Failure } from './failure.js';
 import { booleanOf, type Flags } from './flags.js';
 

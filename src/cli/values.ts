@@ -1,6 +1,6 @@
 import { keyOf } from '../client/messages.js';
 import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
-import { parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
+import { parseGoDuration, parseGoInteger } from '../config/go-flags.js';
 import { ExitCode, Failure } from './failure.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */

@@ -1,9 +1,9 @@
 import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { asError } from '../lib/errors.js';
-import { formatGoDuration, parseGoDuration } from '../lib/go-flags.js';
-import { didYouMean } from '../lib/names.js';
 import { ConfigError } from './errors.js';
+import { formatGoDuration, parseGoDuration } from './go-flags.js';
+import { didYouMean } from './names.js';
 import type { Kind } from './option.js';
 
 /** Signature algorithms of JSON Web Tokens (RFC 7518, RFC 8037). */

@@ -1,9 +1,9 @@
 import { asError, RaftkvError } from '../lib/errors.js';
-import { type Resolver, srvName, systemResolver, targetAddress } from '../lib/srv.js';
 import { ConfigError } from './errors.js';
 import type { GatheredOptions } from './flags.js';
 import type { Given } from './option.js';
 import { options } from './options.js';
+import { type Resolver, srvName, systemResolver, targetAddress } from './srv.js';
 import { advertised, type HostPort } from './urls.js';
 
 /** DNS has no usable records for the members of the cluster. */

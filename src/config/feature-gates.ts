@@ -1,5 +1,5 @@
-import { didYouMean } from '../lib/names.js';
 import { ConfigError } from './errors.js';
+import { didYouMean } from './names.js';
 import { boolean, type Given } from './option.js';
 
 /**

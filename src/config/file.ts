@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { isMap, isScalar, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { asError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
-import { didYouMean } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import { isBooleanFlag } from './flags.js';
+import { didYouMean } from './names.js';
 import type { Given } from './option.js';
 import { currentName, findOption, optionKeys, options } from './options.js';
 

@@ -1,6 +1,6 @@
-import { type FlagWord, splitCommandLine } from '../lib/go-flags.js';
-import { didYouMean, nearest } from '../lib/names.js';
 import { ConfigError } from './errors.js';
+import { type FlagWord, splitCommandLine } from './go-flags.js';
+import { didYouMean, nearest } from './names.js';
 import { boolean, type Given } from './option.js';
 import { currentName, environmentName, findOption, optionKeys, options } from './options.js';
 import { isUnsupportedBoolean } from './unsupported.js';

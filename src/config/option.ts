@@ -1,8 +1,8 @@
-import { formatGoDuration, parseGoDuration, parseGoInteger } from '../lib/go-flags.js';
-import { didYouMean } from '../lib/names.js';
 import { CIPHER_SUITES } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
+import { formatGoDuration, parseGoDuration, parseGoInteger } from './go-flags.js';
 import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
+import { didYouMean } from './names.js';
 import { type HostPort, parseUrls } from './urls.js';
 
 /**

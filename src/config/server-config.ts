@@ -1,7 +1,7 @@
 import { isAbsolute, relative, resolve } from 'node:path';
-import { parseGoDuration } from '../lib/go-flags.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
+import { parseGoDuration } from './go-flags.js';
 import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
 import { type NameOf, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';

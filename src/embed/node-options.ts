@@ -1,10 +1,10 @@
 import { programConfig } from '../config/config.js';
 import { ConfigError } from '../config/errors.js';
+import { didYouMean } from '../config/names.js';
 import { type OptionKey, optionKeys, type OptionValues } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { HostPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
-import { didYouMean } from '../lib/names.js';
 
 /** Options of `raftkv server` that concern only the program. */
 type ProgramOption =

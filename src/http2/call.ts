@@ -1,12 +1,33 @@
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import type { CallMeter } from './call-meters.js';
+import type { Share } from '../net/account.js';
+import type { CallMeter } from '../rpc/call-meters.js';
+import { type CallContext, type CallStatus, DEADLINE_PASSED } from '../rpc/handlers.js';
+import type { ReceiveLimit } from '../rpc/receive-limit.js';
+import { Status } from '../rpc/status.js';
 import { ErrorCode, StreamError } from './frames.js';
-import { type CallContext, type CallStatus, DEADLINE_PASSED, Status } from './handlers.js';
 import { decompressed, MessageReader } from './incoming-messages.js';
 import type { RequestHead } from './request-headers.js';
-import type { Outgoing, SendingCall } from './sender.js';
-import type { ServerConnection } from './server-connection.js';
+import type { Outgoing, Sender, SendingCall } from './sender.js';
+import type { ServerContext } from './server-options.js';
+
+/** What a call needs of its connection. `ServerConnection` describes the members. */
+export interface Connection {
+  readonly server: Pick<ServerContext, 'logger' | 'statusOf'>;
+  readonly sender: Sender;
+  readonly share: Share;
+  readonly limit: ReceiveLimit;
+  readonly peerAddress: string;
+  readonly peerCommonName: string | null;
+  readonly peerCertificate: PeerCertificate | null;
+  readonly lastReceivedAt: number;
+  readonly isSlow: boolean;
+  hasRoom(bytes: number): boolean;
+  onAuthenticated(): void;
+  onSent(): void;
+  onFinished(call: Call): void;
+  reset(call: Call, code: ErrorCode): void;
+}
 
 /**
  * One call of one client. It ends when the handler replies, or before that by the client, its
@@ -33,7 +54,7 @@ export abstract class Call implements CallContext, SendingCall {
   readonly #begunAt: number;
 
   constructor(
-    protected readonly connection: ServerConnection,
+    protected readonly connection: Connection,
     readonly id: number,
     readonly head: RequestHead,
     protected readonly meter: CallMeter,

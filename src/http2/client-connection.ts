@@ -1,4 +1,6 @@
 import type { Duplex } from 'node:stream';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import type { CallConnection, ClientCall } from './client-call.js';
 import {
   ConnectionError,
@@ -9,7 +11,6 @@ import {
   StreamError,
   WINDOW_UPDATE_BYTES,
 } from './frames.js';
-import { type CallStatus, Status } from './handlers.js';
 import { MAX_HEADER_LIST_BYTES } from './header-blocks.js';
 import { type FrameListener, IncomingFrames } from './incoming-frames.js';
 import { ControlFrames, Output, type OutputPool } from './output.js';

@@ -3,9 +3,10 @@ import { TLSSocket } from 'node:tls';
 import { SystemClock } from '../lib/clock.js';
 import { type Bounded, Deadlines } from '../lib/deadlines.js';
 import { asError } from '../lib/errors.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { ClientCall, type ReplyListener } from './client-call.js';
 import { ClientConnection } from './client-connection.js';
-import { type CallStatus, Status } from './handlers.js';
 import { OutputPool } from './output.js';
 
 /**

@@ -1,6 +1,7 @@
 import { gunzipSync, inflateSync } from 'node:zlib';
 import { GrowingBuffer } from '../lib/growing-buffer.js';
-import { type CallStatus, Status } from './handlers.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 
 /** The prefix of a message: the compressed flag and the length. */
 export const MESSAGE_PREFIX_BYTES = 5;

@@ -1,4 +1,5 @@
-import { type CallStatus, Status } from './handlers.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import type { Head } from './header-blocks.js';
 import {
   DEFAULT_TABLE_BYTES,

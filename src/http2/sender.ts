@@ -1,5 +1,6 @@
 import { Queue } from '../lib/queue.js';
 import type { Share } from '../net/account.js';
+import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,
   DEFAULT_WINDOW,
@@ -10,7 +11,6 @@ import {
   MAX_WINDOW,
   StreamError,
 } from './frames.js';
-import type { CallStatus } from './handlers.js';
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { Output } from './output.js';
 

@@ -3,7 +3,11 @@ import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { RequestMap } from '../lib/request-map.js';
 import { CALL_BYTES, type Holder, type Share, STREAM_BYTES } from '../net/account.js';
-import type { Call } from './call.js';
+import { addressOf } from '../net/peer-address.js';
+import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { Status } from '../rpc/status.js';
+import type { Call, Connection } from './call.js';
 import { PingPolicy } from './flood-guard.js';
 import {
   ConnectionError,
@@ -15,16 +19,13 @@ import {
   StreamError,
   WINDOW_UPDATE_BYTES,
 } from './frames.js';
-import { type CallStatus, Status, TOO_MANY_REQUESTS } from './handlers.js';
 import { MAX_HEADER_LIST_BYTES } from './header-blocks.js';
 import { type FrameListener, IncomingFrames } from './incoming-frames.js';
-import { ReceiveLimit } from './limits.js';
 import { ControlFrames, Output } from './output.js';
-import { addressOf } from './peer-address.js';
 import { ReplyHeaders } from './reply-headers.js';
 import { RequestHead } from './request-headers.js';
 import { Sender } from './sender.js';
-import type { ServerContext } from './server.js';
+import type { ServerContext } from './server-options.js';
 import { StreamCall } from './stream-call.js';
 import { UnaryCall } from './unary-call.js';
 
@@ -50,7 +51,7 @@ const STRANGER_LIMIT = new ReceiveLimit(0);
  * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no
  * object per frame and uses no promises.
  */
-export class ServerConnection implements FrameListener<RequestHead>, Holder {
+export class ServerConnection implements Connection, FrameListener<RequestHead>, Holder {
   readonly sender: Sender;
   readonly peerAddress: string;
   share: Share;

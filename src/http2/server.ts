@@ -1,18 +1,13 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
-import type { Logger } from '../lib/logger.js';
 import { Account } from '../net/account.js';
-import { type CallMeter, CallMeters } from './call-meters.js';
-import {
-  type CallStatus,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-  type UnaryHandler,
-} from './handlers.js';
-import { ReceiveLimit } from './limits.js';
+import { CallMeters } from '../rpc/call-meters.js';
+import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { Status } from '../rpc/status.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
+import type { GrpcServerOptions, MeteredHandler, ServerContext } from './server-options.js';
 
 /** When a silent client is pinged, and how long it may take to answer. etcd's defaults. */
 const KEEPALIVE_INTERVAL_MS = 2 * 60 * 60 * 1000;
@@ -28,52 +23,6 @@ const MAX_CONCURRENT_STREAMS = 32_768;
  * themselves.
  */
 const CHECK_INTERVAL_MS = 100;
-
-export interface GrpcServerOptions {
-  /** What clients can call. */
-  readonly tables: readonly ServiceTable[];
-  /** How the client sees an error that a handler throws. */
-  readonly statusOf: (error: Error) => CallStatus;
-  /** The largest request that may enter the log (`--max-request-bytes`). */
-  readonly maxRequestBytes: number;
-  /** The flow control window for the DATA of one call. */
-  readonly windowBytes?: number;
-  readonly logger: Logger;
-  /** Count the calls. */
-  readonly meters?: CallMeters;
-  readonly keepaliveIntervalMs?: number;
-  readonly keepaliveTimeoutMs?: number;
-  /** A client that pings more often is disconnected; 0: none is. */
-  readonly keepaliveMinTimeMs?: number;
-  /** What clients take is charged to it. May be shared with other servers. */
-  readonly account?: Account;
-  /**
-   * For the peer port. Callers are charged to `account`, and may send only small messages, until a
-   * handler has authenticated them. From then on they are charged to this one.
-   */
-  readonly memberAccount?: Account | null;
-  /** Calls that one connection may have open at a time. */
-  readonly maxConcurrentStreams?: number;
-}
-
-/** A method, and what counts its calls. */
-interface MeteredHandler<Handler> {
-  readonly handler: Handler;
-  readonly meter: CallMeter;
-}
-
-/** What all connections of a server share. */
-export interface ServerContext extends Required<
-  Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>
-> {
-  /** By path. */
-  readonly unary: ReadonlyMap<string, MeteredHandler<UnaryHandler>>;
-  readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
-  /** How a call of a path without a handler is answered. */
-  readonly unknownMethod: (path: string) => CallStatus;
-  readonly limit: ReceiveLimit;
-  readonly outputs: OutputPool;
-}
 
 /** A gRPC server over connections that a listener has accepted. */
 export class GrpcServer {

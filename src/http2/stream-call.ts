@@ -1,13 +1,8 @@
 import { asError } from '../lib/errors.js';
 import { SMALL_RESPONSE_BYTES } from '../net/account.js';
+import type { CallStatus, ServerStream, StreamHandler, StreamListener } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { Call } from './call.js';
-import {
-  type CallStatus,
-  type ServerStream,
-  Status,
-  type StreamHandler,
-  type StreamListener,
-} from './handlers.js';
 
 /**
  * When more bytes wait to be sent, `send` returns false. `onDrain` follows when half of them are

@@ -1,19 +1,18 @@
 import { asError } from '../lib/errors.js';
-import type { FlowControl } from '../member/api.js';
 import { SMALL_RESPONSE_BYTES } from '../net/account.js';
-import { Call } from './call.js';
-import type { CallMeter } from './call-meters.js';
+import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallStatus,
-  Status,
+  type FlowControl,
   TOO_MANY_REQUESTS,
   type UnaryContext,
   type UnaryHandler,
   type UnaryReply,
-} from './handlers.js';
+} from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
+import { Call, type Connection } from './call.js';
 import { MESSAGE_PREFIX_BYTES, viewOrCopy } from './incoming-messages.js';
 import type { RequestHead } from './request-headers.js';
-import type { ServerConnection } from './server-connection.js';
 
 /** A call with one request and one reply. */
 export class UnaryCall extends Call implements UnaryContext, FlowControl {
@@ -28,7 +27,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   #stopWaiting: (() => void) | null = null;
 
   constructor(
-    connection: ServerConnection,
+    connection: Connection,
     id: number,
     head: RequestHead,
     meter: CallMeter,

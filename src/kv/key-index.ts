@@ -1,5 +1,6 @@
 import sortedBtree from 'sorted-btree';
 import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
+import { rootOf, type TreeNode } from '../lib/private-fields.js';
 import { compareKeys, type Key, keyAfter } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
 
@@ -109,25 +110,11 @@ function countRange<V>(tree: SortedBTree<Key, V>, from: Key, end: Key | null): n
   return Math.max(0, (end === null ? tree.size : positionOf(tree, end)) - positionOf(tree, from));
 }
 
-/**
- * What `positionOf` reads of the nodes of a BTree. They are not part of its types, so package.json
- * names an exact version.
- */
-interface Node {
-  /** For an inner node, the last key of each child. */
-  readonly keys: readonly Key[];
-  readonly children?: readonly Node[];
-  size(): number;
-}
-
-/**
- * The number of keys before `key`. The tree stores the size of each node, but offers no method for
- * this.
- */
+/** The number of keys before `key`. */
 function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
   let position = 0;
-  for (let node: Node | undefined = (tree as unknown as { readonly _root: Node })._root; node;) {
-    const { keys, children }: Node = node;
+  for (let node: TreeNode<Key> | undefined = rootOf(tree); node;) {
+    const { keys, children }: TreeNode<Key> = node;
     let low = 0;
     for (let high = keys.length; low < high;) {
       const middle = (low + high) >> 1;
@@ -135,7 +122,9 @@ function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
       else high = middle;
     }
     if (!children) return position + low;
-    for (let before = 0; before < low; before++) position += (children[before] as Node).size();
+    for (let before = 0; before < low; before++) {
+      position += (children[before] as TreeNode<Key>).size();
+    }
     node = children[low];
   }
   return position;

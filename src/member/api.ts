@@ -9,6 +9,7 @@ import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type { FlowControl } from '../rpc/handlers.js';
 import type { Maintenance } from './maintenance/maintenance.js';
 import type { Membership } from './membership/membership.js';
 import type { DiskSpaceStatus } from './space/disk-space.js';
@@ -156,19 +157,6 @@ export interface CallContext {
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */
   onStep?: (step: string) => void;
-}
-
-/** Limits the memory that responses take until clients have received them. */
-export interface FlowControl {
-  /** The caller has gone away. Its callback need not be called. */
-  readonly isCancelled: boolean;
-  /** Whether a response of this size may be returned now. */
-  hasRoom(bytes: number): boolean;
-  /**
-   * Calls `run` later, when there may be room again. Does not call it once the caller has gone
-   * away.
-   */
-  whenRoom(run: () => void): void;
 }
 
 /**

@@ -5,13 +5,15 @@ import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.j
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, withPort } from '../config/urls.js';
-import { CallMeters } from '../http2/call-meters.js';
-import type { ServiceTable } from '../http2/handlers.js';
-import { assertCanListen, ConnectionBudget, type ConnectionLimits } from '../lib/listener.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
 import type { Account } from '../net/account.js';
+import { ConnectionBudget } from '../net/connection-budget.js';
+import type { ConnectionLimits } from '../net/descriptors.js';
+import { assertCanListen } from '../net/listener.js';
+import { CallMeters } from '../rpc/call-meters.js';
+import type { ServiceTable } from '../rpc/handlers.js';
 import type { DiskMeters } from '../storage/level-disk.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { PeerMeters } from '../transport/peer-meters.js';

@@ -1,9 +1,10 @@
 import { LocalServices } from '../api/local-channel.js';
 import { clientServices } from '../api/services.js';
-import { type CallStatus, Status } from '../http2/handlers.js';
 import { silentLogger } from '../lib/logger.js';
 import { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { SimClock } from './simulation/clock.js';
 import { type DiskSpeed, SimDisk } from './simulation/disk.js';
 import type { Network } from './simulation/network.js';

@@ -1,15 +1,12 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import {
-  type ConnectionBudget,
-  isDisconnected,
-  listen,
-  type Listener,
-  ListenError,
-  peek,
-} from '../lib/listener.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
+import { setServerContext } from '../lib/private-fields.js';
+import type { ConnectionBudget } from '../net/connection-budget.js';
+import { ListenError } from '../net/listen-url.js';
+import { isDisconnected, listen, type Listener } from '../net/listener.js';
+import { peek } from '../net/peek.js';
 import type { TlsSource } from './certificate-files.js';
 import { untrustedReason } from './peer-certificate.js';
 import type { RevocationList } from './revocation-list.js';
@@ -139,9 +136,7 @@ export class TlsAcceptor {
       (material) => {
         socket.off('error', onError);
         if (socket.destroyed) return;
-        // The server creates its sockets with this context. Its method setSecureContext drops the
-        // option allowPartialTrustChain.
-        Object.assign(this.#server, { _sharedCreds: material.context });
+        setServerContext(this.#server, material.context);
         this.#server.emit('connection', socket);
       },
       (thrown: unknown) => this.#reject(socket, asError(thrown).message),

@@ -1,8 +1,9 @@
-import { type CallStatus, Status } from '../http2/handlers.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { StartCheck } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 
 /** Who this member is. Its peers learn it when a connection opens. */
 export interface IntroducedMember {

@@ -1,5 +1,4 @@
 import { GrpcClient } from '../http2/client.js';
-import { type CallStatus, Status } from '../http2/handlers.js';
 import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
@@ -8,6 +7,8 @@ import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
 import {

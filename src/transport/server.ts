@@ -1,22 +1,18 @@
 import type { Socket } from 'node:net';
 import { type PeerCertificate, TLSSocket } from 'node:tls';
-import {
-  type CallStatus,
-  Status,
-  type StreamHandler,
-  type UnaryHandler,
-} from '../http2/handlers.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
-import { ConnectionBudget } from '../lib/listener.js';
 import { LimitedLog } from '../lib/logger.js';
 import { Account } from '../net/account.js';
+import { ConnectionBudget } from '../net/connection-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import {
   type ClusterDescription,
   type Introduction,
   RaftService,
 } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';

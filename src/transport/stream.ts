@@ -1,7 +1,8 @@
-import { type CallStatus, Status } from '../http2/handlers.js';
 import { RequestMap } from '../lib/request-map.js';
 import { checkTerm } from '../raft/messages.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';

@@ -4,8 +4,9 @@ import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { LocalChannel, LocalServices } from '../../src/api/local-channel.js';
 import { PIPE_BYTES } from '../../src/api/pipe.js';
 import type { ChannelError } from '../../src/client/channel.js';
-import { type ServerStream, Status } from '../../src/http2/handlers.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import type { ServerStream } from '../../src/rpc/handlers.js';
+import { Status } from '../../src/rpc/status.js';
 import { ECHO, STREAM, testTable, WAIT } from '../http2/served.js';
 import { ManualClock, settle } from '../manual-clock.js';
 

@@ -9,8 +9,8 @@ import {
 } from '../../src/api/http/listen.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
-import type { Status } from '../../src/http2/handlers.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import type { Status } from '../../src/rpc/status.js';
 import { FakeMember } from './fake-member.js';
 
 export const MAX_REQUEST_BYTES = 1_572_864;

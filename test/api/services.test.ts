@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Status } from '../../src/http2/handlers.js';
 import { AlarmType, encodeAlarms } from '../../src/kv/alarms.js';
 import { VERSION } from '../../src/lib/version.js';
 import { MemberError } from '../../src/member/errors.js';
+import { Status } from '../../src/rpc/status.js';
 import { TestCall } from './auth/support.js';
 import { CLUSTER_ID, MEMBER_ID } from './fake-member.js';
 import { call, callRaw, dial, failsWith, protoMethods, serve } from './server.js';

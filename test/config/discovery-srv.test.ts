@@ -4,7 +4,7 @@ import { discoverEndpoints } from '../../src/cli/discovery.js';
 import { gatherOptions, resolveOptions } from '../../src/config/config.js';
 import { withDiscovered } from '../../src/config/discovery-srv.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
-import type { Resolver, SrvTarget } from '../../src/lib/srv.js';
+import type { Resolver, SrvTarget } from '../../src/config/srv.js';
 
 /** `h1:2380` for a target. */
 function resolverOf(

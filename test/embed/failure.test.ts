@@ -3,8 +3,8 @@ import { afterEach, test } from 'node:test';
 import { Client, credentials, type StatusObject } from '@grpc/grpc-js';
 import { EmbeddedNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
-import type { ServiceTable } from '../../src/http2/handlers.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import type { ServiceTable } from '../../src/rpc/handlers.js';
 import { startServer } from '../../src/server/server.js';
 import { atEnd, cleanUp, folder, freeUrl } from './support.js';
 

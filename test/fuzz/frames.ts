@@ -3,9 +3,10 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
-import { type ServiceTable, Status, type UnaryHandler } from '../../src/http2/handlers.js';
 import { GrpcServer } from '../../src/http2/server.js';
 import { Account } from '../../src/net/account.js';
+import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
+import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import {
   ACK,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { Status } from '../../src/http2/handlers.js';
 import type { Member } from '../../src/member/member.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
+import { Status } from '../../src/rpc/status.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type CallMeter, CallMeters } from '../../src/http2/call-meters.js';
-import { Status } from '../../src/http2/handlers.js';
 import { MemberError } from '../../src/member/errors.js';
+import { type CallMeter, CallMeters } from '../../src/rpc/call-meters.js';
+import { Status } from '../../src/rpc/status.js';
 import { callRaw, dial, serve } from '../api/server.js';
 import { until } from '../until.js';
 import { callOf, openCall, opening } from './raw-client.js';

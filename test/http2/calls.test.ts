@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { deflateSync, gzipSync } from 'node:zlib';
 import { ErrorCode } from '../../src/http2/frames.js';
-import { Status } from '../../src/http2/handlers.js';
+import { Status } from '../../src/rpc/status.js';
 import { MAX_REQUEST_BYTES } from '../api/server.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';

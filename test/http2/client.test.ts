@@ -5,8 +5,8 @@ import { afterEach, test } from 'node:test';
 import { type CallError, GrpcClient, type GrpcClientOptions } from '../../src/http2/client.js';
 import { ClientConnection } from '../../src/http2/client-connection.js';
 import { ErrorCode } from '../../src/http2/frames.js';
-import { Status } from '../../src/http2/handlers.js';
 import { OutputPool } from '../../src/http2/output.js';
+import { Status } from '../../src/rpc/status.js';
 import { stopTime } from '../manual-clock.js';
 import {
   DATA,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { UnaryHandler } from '../../src/http2/handlers.js';
+import type { UnaryHandler } from '../../src/rpc/handlers.js';
 import { until } from '../until.js';
 import {
   callOf,

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { Transform } from 'node:stream';
 import { test } from 'node:test';
-import type { ServiceTable } from '../../src/http2/handlers.js';
+import type { ServiceTable } from '../../src/rpc/handlers.js';
 import { atEnd, serve } from '../api/server.js';
 import { CONTINUATION, END_HEADERS, field, frame, HEADERS, PADDED, PREFACE } from './raw-client.js';
 

@@ -1,5 +1,8 @@
 import { statusOf } from '../../src/api/errors.js';
 import type { ClientListenerOptions } from '../../src/api/http/listen.js';
+import { GrpcServer } from '../../src/http2/server.js';
+import type { GrpcServerOptions } from '../../src/http2/server-options.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import type {
   CallContext,
   ServerStream,
@@ -7,9 +10,7 @@ import type {
   StreamHandler,
   UnaryHandler,
   UnaryReply,
-} from '../../src/http2/handlers.js';
-import { GrpcServer, type GrpcServerOptions } from '../../src/http2/server.js';
-import { silentLogger } from '../../src/lib/logger.js';
+} from '../../src/rpc/handlers.js';
 import { atEnd, MAX_REQUEST_BYTES, serve, type Served } from '../api/server.js';
 import { RawClient } from './raw-client.js';
 

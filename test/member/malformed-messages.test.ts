@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { Status } from '../../src/http2/handlers.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { FRESH_STATE, stateWrite } from '../../src/kv/load.js';
 import {
@@ -20,6 +19,7 @@ import {
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { type MemberChangeRequest, PeerMessage } from '../../src/rpc/generated/raftkv.raft.js';
 import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
+import { Status } from '../../src/rpc/status.js';
 import { seal } from '../../src/storage/checksums.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { LevelDisk } from '../../src/storage/level-disk.js';

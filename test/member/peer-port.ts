@@ -1,9 +1,9 @@
 import { GrpcClient } from '../../src/http2/client.js';
-import type { CallStatus } from '../../src/http2/handlers.js';
 import { isPublished } from '../../src/member/membership/publisher.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../../src/rpc/handlers.js';
 import { dial } from '../../src/transport/dial.js';
 import { introductionTo } from '../../src/transport/introduction.js';
 import {

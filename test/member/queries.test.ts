@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import type { FlowControl } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
 import {
   LongReads,
@@ -10,6 +9,7 @@ import {
   STEP_KEYS,
 } from '../../src/member/requests/reads.js';
 import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import type { FlowControl } from '../../src/rpc/handlers.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
 import { put, startLeader, write } from './support.js';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { Status } from '../../src/http2/handlers.js';
 import { Account } from '../../src/net/account.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftService } from '../../src/rpc/generated/raftkv.raft.js';
+import { Status } from '../../src/rpc/status.js';
 import { callOf, DATA, frame, message, openCall, opening } from '../http2/raw-client.js';
 import { connectRaw } from '../http2/served.js';
 import { until } from '../until.js';

@@ -1,8 +1,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
-import { Status, type UnaryContext } from '../../http2/handlers.js';
-import { withoutPort } from '../../http2/peer-address.js';
 import { asError } from '../../lib/errors.js';
+import { withoutPort } from '../../net/peer-address.js';
+import type { UnaryContext } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { StatusError } from '../errors.js';
 
 /** What a queue needs of a call. It sets the listener of `onCancel` while the call is in it. */

@@ -1,9 +1,10 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { type CallStatus, Status } from '../../http2/handlers.js';
 import { authFailed, authNotEnabled, KvError } from '../../kv/errors.js';
 import { type Logger, shortText } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
+import type { CallStatus } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { StatusError } from '../errors.js';
 import { Bcrypt } from './bcrypt.js';
 import { FairQueue, type WaitingCall, type Work } from './fair-queue.js';

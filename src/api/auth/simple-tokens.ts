@@ -1,10 +1,10 @@
 import { createHash, randomBytes } from 'node:crypto';
-import type { CallContext } from '../../http2/handlers.js';
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Authenticate } from '../../rpc/generated/raftkv.commands.js';
+import type { CallContext } from '../../rpc/handlers.js';
 import { FairQueue, type WaitingCall } from './fair-queue.js';
 import { SharedReads } from './shared-reads.js';
 

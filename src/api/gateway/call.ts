@@ -1,13 +1,13 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
-import type { CallMeter } from '../../http2/call-meters.js';
+import { type Share, SMALL_RESPONSE_BYTES } from '../../net/account.js';
+import type { CallMeter } from '../../rpc/call-meters.js';
 import {
   type CallStatus,
-  Status,
+  type FlowControl,
   TOO_MANY_REQUESTS,
   type UnaryContext,
-} from '../../http2/handlers.js';
-import type { FlowControl } from '../../member/api.js';
-import { type Share, SMALL_RESPONSE_BYTES } from '../../net/account.js';
+} from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED } from '../errors.js';
 import { connectionOf, type HttpConnection, sendJson } from '../http/http-server.js';
 import { ResponseWriter } from './response-writer.js';

@@ -1,20 +1,20 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { CallMeters } from '../../http2/call-meters.js';
-import {
-  type ServerStream,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-  type StreamListener,
-  type UnaryHandler,
-} from '../../http2/handlers.js';
-import { ReceiveLimit } from '../../http2/limits.js';
 import { asError } from '../../lib/errors.js';
 import { GrowingBuffer } from '../../lib/growing-buffer.js';
 import type { Logger } from '../../lib/logger.js';
+import type { CallMeters } from '../../rpc/call-meters.js';
 import { METHODS } from '../../rpc/generated/methods.js';
+import type {
+  ServerStream,
+  ServiceTable,
+  StreamHandler,
+  StreamListener,
+  UnaryHandler,
+} from '../../rpc/handlers.js';
 import { EMPTY } from '../../rpc/message.js';
+import { ReceiveLimit } from '../../rpc/receive-limit.js';
 import type { Method } from '../../rpc/service.js';
+import { Status } from '../../rpc/status.js';
 import { StatusError, statusOf } from '../errors.js';
 import { GatewayCall, sendFailure } from './call.js';
 import { encodeJson, jsonOf, parseJson, PIECE_BYTES } from './json.js';

@@ -3,9 +3,9 @@
  * by name, no zero values.
  */
 
-import { Status } from '../../http2/handlers.js';
 import { bytesOf } from '../../kv/key.js';
 import type { Field, MessageType } from '../../rpc/message.js';
+import { Status } from '../../rpc/status.js';
 import { DELIMITED, tagOf, WireReader, WireWriter } from '../../rpc/wire.js';
 import { StatusError } from '../errors.js';
 

@@ -6,8 +6,8 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Socket } from 'node:net';
-import { addressOf } from '../../http2/peer-address.js';
 import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
+import { addressOf } from '../../net/peer-address.js';
 
 /**
  * A connection whose request makes no progress for this time is closed. Idle connections have no

@@ -1,10 +1,12 @@
 import type { RequestListener } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { GrpcServer, type GrpcServerOptions } from '../../http2/server.js';
-import { type ConnectionBudget, peek } from '../../lib/listener.js';
+import { GrpcServer } from '../../http2/server.js';
+import type { GrpcServerOptions } from '../../http2/server-options.js';
 import type { Logger } from '../../lib/logger.js';
 import { Account } from '../../net/account.js';
+import type { ConnectionBudget } from '../../net/connection-budget.js';
+import { peek } from '../../net/peek.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
 import { peerCommonNameOf } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';

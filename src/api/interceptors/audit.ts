@@ -1,7 +1,7 @@
-import { type CallContext, type CallStatus, Status, STATUS_NAMES } from '../../http2/handlers.js';
 import type { Clock } from '../../lib/clock.js';
+import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { EtcdError } from '../../rpc/status.js';
+import { EtcdError, Status, STATUS_NAMES } from '../../rpc/status.js';
 import type { RequestSummary } from './request-summary.js';
 
 /**

@@ -1,8 +1,8 @@
-import type { CallContext, CallStatus } from '../../http2/handlers.js';
 import { KvError, userEmpty } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
+import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import type { WaitingCall } from '../auth/fair-queue.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';

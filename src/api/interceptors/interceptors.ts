@@ -1,21 +1,20 @@
-import {
-  type CallContext,
-  type CallStatus,
-  type ServiceTable,
-  Status,
-  STATUS_NAMES,
-  type StreamHandler,
-  type StreamListener,
-  type UnaryHandler,
-  type UnaryReply,
-} from '../../http2/handlers.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
+import type {
+  CallContext,
+  CallStatus,
+  ServiceTable,
+  StreamHandler,
+  StreamListener,
+  UnaryHandler,
+  UnaryReply,
+} from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
+import { Status, STATUS_NAMES } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { NO_LEADER, NOT_FOR_LEARNERS, statusOf } from '../errors.js';
 import type { Audit } from './audit.js';

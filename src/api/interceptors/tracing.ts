@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { type CallContext, type CallStatus, Status, STATUS_NAMES } from '../../http2/handlers.js';
 import type { Span } from '../../rpc/generated/raftkv.otlp.js';
+import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
+import { Status, STATUS_NAMES } from '../../rpc/status.js';
 
 /** The kind of span for a call of a server, and the status code for an error, in OpenTelemetry. */
 const SERVER = 2;

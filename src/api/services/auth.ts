@@ -1,4 +1,3 @@
-import type { CallContext, ServiceTable, UnaryContext } from '../../http2/handlers.js';
 import { ROOT } from '../../kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
 import { KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
@@ -14,6 +13,7 @@ import {
   AuthUserAddRequest,
   AuthUserChangePasswordRequest,
 } from '../../rpc/generated/etcdserverpb.js';
+import type { CallContext, ServiceTable, UnaryContext } from '../../rpc/handlers.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { noPassword, type Passwords } from '../auth/passwords.js';

@@ -1,7 +1,7 @@
-import type { ServiceTable } from '../../http2/handlers.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { ClusterStatusService, MembersResponse } from '../../rpc/generated/raftkv.status.js';
+import type { ServiceTable } from '../../rpc/handlers.js';
 import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */

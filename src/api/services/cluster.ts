@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import type { CallContext, ServiceTable } from '../../http2/handlers.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi, MemberChange, MemberRecord } from '../../member/api.js';
 import {
@@ -7,6 +6,7 @@ import {
   MemberAddResponse,
   MemberListResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import type { CallContext, ServiceTable } from '../../rpc/handlers.js';
 import { BAD_MEMBER_URLS, StatusError } from '../errors.js';
 import { type ResponseEncoder, unary } from './handler.js';
 

@@ -1,17 +1,17 @@
-import {
-  type CallContext,
-  type CallStatus,
-  DEADLINE_PASSED,
-  Status,
-  type StreamHandler,
-  type UnaryContext,
-  type UnaryHandler,
-} from '../../http2/handlers.js';
 import { responseWith } from '../../kv/wire/responses.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
+import {
+  type CallContext,
+  type CallStatus,
+  DEADLINE_PASSED,
+  type StreamHandler,
+  type UnaryContext,
+  type UnaryHandler,
+} from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
+import { Status } from '../../rpc/status.js';
 import { bigVarintSize, varintSize, writeBigVarint, writeVarint } from '../../rpc/wire.js';
 import { StatusError, statusOf } from '../errors.js';
 

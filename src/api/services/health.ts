@@ -1,10 +1,3 @@
-import {
-  type CallStatus,
-  type ServerStream,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-} from '../../http2/handlers.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import {
@@ -13,6 +6,8 @@ import {
   HealthCheckResponse_ServingStatus,
   HealthService,
 } from '../../rpc/generated/grpc.health.v1.js';
+import type { CallStatus, ServerStream, ServiceTable, StreamHandler } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { StatusError, statusOf } from '../errors.js';
 import { unary } from './handler.js';
 

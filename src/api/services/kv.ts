@@ -1,11 +1,4 @@
 import {
-  type CallContext,
-  DEADLINE_PASSED,
-  type ServiceTable,
-  type UnaryHandler,
-  type UnaryReply,
-} from '../../http2/handlers.js';
-import {
   checkDeleteRange,
   checkEncodedTxn,
   checkPut,
@@ -17,6 +10,13 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Done, KvResult, MemberApi } from '../../member/api.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
+import {
+  type CallContext,
+  DEADLINE_PASSED,
+  type ServiceTable,
+  type UnaryHandler,
+  type UnaryReply,
+} from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { statusOf } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';

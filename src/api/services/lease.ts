@@ -1,11 +1,3 @@
-import {
-  type CallContext,
-  type CallStatus,
-  type ServerStream,
-  type ServiceTable,
-  type StreamListener,
-  TOO_MANY_REQUESTS,
-} from '../../http2/handlers.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
@@ -16,6 +8,14 @@ import {
   LeaseService,
   LeaseTimeToLiveResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import {
+  type CallContext,
+  type CallStatus,
+  type ServerStream,
+  type ServiceTable,
+  type StreamListener,
+  TOO_MANY_REQUESTS,
+} from '../../rpc/handlers.js';
 import { statusOf } from '../errors.js';
 import { type ResponseEncoder, unary } from './handler.js';
 

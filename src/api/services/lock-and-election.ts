@@ -1,6 +1,5 @@
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
 import { prefixRange } from '../../coordination/values.js';
-import type { ServiceTable } from '../../http2/handlers.js';
 import { bytesOf, type Key, keyOf } from '../../kv/key.js';
 import {
   KVService,
@@ -17,6 +16,7 @@ import {
   ResignResponse,
 } from '../../rpc/generated/v3electionpb.js';
 import { LockResponse, LockService, UnlockResponse } from '../../rpc/generated/v3lockpb.js';
+import type { ServiceTable } from '../../rpc/handlers.js';
 import { type ResponseEncoder, responseStream, type SendResponse } from './handler.js';
 import {
   deleteOp,

@@ -1,10 +1,3 @@
-import {
-  type CallContext,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-  TOO_MANY_REQUESTS,
-} from '../../http2/handlers.js';
 import { type Alarm, AlarmAction, AlarmType, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
 import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
@@ -22,6 +15,13 @@ import {
   SnapshotResponse,
   StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import {
+  type CallContext,
+  type ServiceTable,
+  type StreamHandler,
+  TOO_MANY_REQUESTS,
+} from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { etcd, LEADER_TRANSFER_TIMEOUT, NO_LEADER, StatusError } from '../errors.js';
 import { type ResponseEncoder, responseStream, type SendResponse, unary } from './handler.js';
 

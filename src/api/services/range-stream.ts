@@ -1,4 +1,3 @@
-import { type CallContext, Status, type StreamHandler } from '../../http2/handlers.js';
 import { checkRange } from '../../kv/checks.js';
 import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
@@ -11,6 +10,8 @@ import {
   RangeRequest_SortTarget as SortTarget,
   RangeResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import type { CallContext, StreamHandler } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
 import { WireWriter } from '../../rpc/wire.js';
 import { StatusError } from '../errors.js';
 import { type ResponseEncoder, responseStream } from './handler.js';

@@ -9,12 +9,6 @@ import {
   waitForOwnership,
 } from '../../coordination/recipes/lock-queue.js';
 import type { KeySelector } from '../../coordination/values.js';
-import {
-  type CallContext,
-  type CallStatus,
-  Status,
-  type UnaryHandler,
-} from '../../http2/handlers.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
 import { bytesOf, type Key, keyOf } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
@@ -28,8 +22,10 @@ import {
   type RequestOp,
   type TxnResponse as WireTxnResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import type { CallContext, CallStatus, UnaryHandler } from '../../rpc/handlers.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
+import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED, StatusError, statusOf } from '../errors.js';
 import { CANCELLED, LocalChannel, type LocalServices } from '../local-channel.js';
 import { unary } from './handler.js';

@@ -1,12 +1,3 @@
-import {
-  type CallContext,
-  type CallStatus,
-  type ServerStream,
-  type ServiceTable,
-  Status,
-  type StreamHandler,
-  type StreamListener,
-} from '../../http2/handlers.js';
 import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import type { KeyRange } from '../../kv/key.js';
@@ -26,7 +17,15 @@ import {
   WatchRequest,
   WatchService,
 } from '../../rpc/generated/etcdserverpb.js';
-import { EtcdError } from '../../rpc/status.js';
+import type {
+  CallContext,
+  CallStatus,
+  ServerStream,
+  ServiceTable,
+  StreamHandler,
+  StreamListener,
+} from '../../rpc/handlers.js';
+import { EtcdError, Status } from '../../rpc/status.js';
 import { CODE_NAMES, etcd, statusOf } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { EventResponses, type EventStyle } from './watch-responses.js';

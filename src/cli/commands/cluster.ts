@@ -1,7 +1,7 @@
 import { ClientError } from '../../client/errors.js';
 import type { RemoteClient } from '../../client/remote-client.js';
+import { formatGoDuration } from '../../config/go-flags.js';
 import { asError } from '../../lib/errors.js';
-import { formatGoDuration } from '../../lib/go-flags.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,

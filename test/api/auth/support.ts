@@ -1,6 +1,6 @@
-import type { CallContext, CallStatus, UnaryContext } from '../../../src/http2/handlers.js';
 import { type AuthStore, PermissionType, ROOT } from '../../../src/kv/auth/auth-store.js';
 import type { Credentials } from '../../../src/kv/auth/permissions.js';
+import type { CallContext, CallStatus, UnaryContext } from '../../../src/rpc/handlers.js';
 
 interface Given {
   readonly metadata?: Readonly<Record<string, string>>;

@@ -5,17 +5,17 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 import { Gateway, type GatewayOptions } from '../../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../../src/api/http/routes.js';
-import { CallMeters } from '../../../src/http2/call-meters.js';
-import {
-  type ServerStream,
-  Status,
-  type StreamHandler,
-  type UnaryHandler,
-  type UnaryReply,
-} from '../../../src/http2/handlers.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
 import { Account } from '../../../src/net/account.js';
+import { CallMeters } from '../../../src/rpc/call-meters.js';
 import { KVService, WatchResponse } from '../../../src/rpc/generated/etcdserverpb.js';
+import type {
+  ServerStream,
+  StreamHandler,
+  UnaryHandler,
+  UnaryReply,
+} from '../../../src/rpc/handlers.js';
+import { Status } from '../../../src/rpc/status.js';
 import { until } from '../../until.js';
 import { FakeMember } from '../fake-member.js';
 import { atEnd, MAX_REQUEST_BYTES, serve } from '../server.js';

@@ -4,8 +4,8 @@ import { Gateway } from '../../../src/api/gateway/gateway.js';
 import { DEFAULT_ACCESS, type HttpAccess } from '../../../src/api/http/access.js';
 import { httpRoutes } from '../../../src/api/http/routes.js';
 import { clientServices } from '../../../src/api/services.js';
-import { CallMeters } from '../../../src/http2/call-meters.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
+import { CallMeters } from '../../../src/rpc/call-meters.js';
 import { FakeMember } from '../fake-member.js';
 import { ask, MAX_REQUEST_BYTES, serve } from '../server.js';
 

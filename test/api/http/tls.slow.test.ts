@@ -11,7 +11,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import type { OpenListener } from '../../../src/api/http/listen.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import type { TlsOptions } from '../../../src/client/tls-options.js';
-import type { ServiceTable } from '../../../src/http2/handlers.js';
+import type { ServiceTable } from '../../../src/rpc/handlers.js';
 import { DEFAULT_RULES, type TlsRules } from '../../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../../src/tls/port-tls.js';
 import { callOf, opening } from '../../http2/raw-client.js';

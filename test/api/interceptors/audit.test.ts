@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_ANONYMOUS } from '../../../src/api/interceptors/audit.js';
-import { type CallContext, type CallStatus, Status } from '../../../src/http2/handlers.js';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
+import type { CallContext, CallStatus } from '../../../src/rpc/handlers.js';
+import { Status } from '../../../src/rpc/status.js';
 import { TestCall, withToken } from '../auth/support.js';
 import { enableUsers } from '../auth/support.js';
 import { encodeRequest, watchedMember } from '../services/watch-support.js';

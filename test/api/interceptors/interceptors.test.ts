@@ -1,13 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  type CallContext,
-  Status,
-  type StreamHandler,
-  type UnaryHandler,
-} from '../../../src/http2/handlers.js';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
+import type { CallContext, StreamHandler, UnaryHandler } from '../../../src/rpc/handlers.js';
+import { Status } from '../../../src/rpc/status.js';
 import { until } from '../../until.js';
 import { TestCall, userOf, withToken, wordOf } from '../auth/support.js';
 import { MEMBER_ID } from '../fake-member.js';

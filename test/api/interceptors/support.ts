@@ -11,7 +11,7 @@ import type {
   StreamHandler,
   StreamListener,
   UnaryHandler,
-} from '../../../src/http2/handlers.js';
+} from '../../../src/rpc/handlers.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { ManualClock } from '../../manual-clock.js';
 import type { TestCall } from '../auth/support.js';

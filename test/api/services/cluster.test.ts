@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { addedMemberId, peerURLsOf } from '../../../src/api/services/cluster.js';
-import { Status } from '../../../src/http2/handlers.js';
+import { Status } from '../../../src/rpc/status.js';
 import { call, dial, failsWith, serve } from '../server.js';
 
 const { member, hostAndPort } = await serve();

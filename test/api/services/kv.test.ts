@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
-import { DEADLINE_PASSED, Status } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { MemberError } from '../../../src/member/errors.js';
+import { DEADLINE_PASSED } from '../../../src/rpc/handlers.js';
+import { Status } from '../../../src/rpc/status.js';
 import { WireWriter } from '../../../src/rpc/wire.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { TestCall } from '../auth/support.js';

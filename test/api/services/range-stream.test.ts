@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
-import type { CallStatus, StreamListener } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { promised } from '../../../src/member/api.js';
@@ -16,6 +15,7 @@ import {
   RangeResponse,
   RangeStreamResponse,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import type { CallStatus, StreamListener } from '../../../src/rpc/handlers.js';
 import { rangeOf } from '../../kv/support.js';
 import { put, startLeader, write } from '../../member/support.js';
 import { TestCall } from '../auth/support.js';

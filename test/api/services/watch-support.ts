@@ -3,7 +3,6 @@ import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { WatchStream } from '../../../src/api/services/watch.js';
 import { EventResponses } from '../../../src/api/services/watch-responses.js';
 import { WholeResponses } from '../../../src/api/services/whole-responses.js';
-import type { CallContext, CallStatus, ServerStream } from '../../../src/http2/handlers.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { WatchHub } from '../../../src/member/watches/hub.js';
@@ -12,6 +11,7 @@ import {
   DeleteRangeRequest,
   PutRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import type { CallContext, CallStatus, ServerStream } from '../../../src/rpc/handlers.js';
 import { Driver } from '../../kv/support.js';
 import { ManualClock } from '../../manual-clock.js';
 import { TestCall } from '../auth/support.js';

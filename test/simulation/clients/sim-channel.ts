@@ -7,8 +7,8 @@ import {
   type ChannelStreamListener,
 } from '../../../src/client/channel.js';
 import { ClientError } from '../../../src/client/errors.js';
-import { Status } from '../../../src/http2/handlers.js';
 import { asError } from '../../../src/lib/errors.js';
+import { Status } from '../../../src/rpc/status.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Machine, Scheduler } from '../../../src/testing/simulation/scheduler.js';
 

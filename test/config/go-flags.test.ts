@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatGoDuration, parseGoDuration, parseGoInteger } from '../../src/lib/go-flags.js';
+import { formatGoDuration, parseGoDuration, parseGoInteger } from '../../src/config/go-flags.js';
 
 test('parses and formats durations like Go', () => {
   assert.equal(parseGoDuration('1h30m'), 5_400_000);

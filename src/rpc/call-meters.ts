@@ -1,6 +1,6 @@
 import { Histogram } from '../lib/histogram.js';
-import { METHODS } from '../rpc/generated/methods.js';
-import { Status } from './handlers.js';
+import { METHODS } from './generated/methods.js';
+import { Status } from './status.js';
 
 /** The values of the label `grpc_type`. */
 export type CallKind = 'unary' | 'server_stream' | 'bidi_stream';

@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { assertCanListen, listen } from '../../src/lib/listener.js';
+import { assertCanListen, listen } from '../../src/net/listener.js';
 
 const canConnect = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {

@@ -1,4 +1,5 @@
-import { type CallStatus, Status } from './handlers.js';
+import type { CallStatus } from './handlers.js';
+import { Status } from './status.js';
 
 /**
  * What a message may be larger than `--max-request-bytes`. That limit applies later, to what enters

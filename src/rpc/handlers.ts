@@ -1,10 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
-import type { Credentials } from '../kv/auth/permissions.js';
-import type { KeyRange } from '../kv/key.js';
-import type { CallContext as MemberCallContext } from '../member/api.js';
-import { EtcdError, Status, STATUS_NAMES } from '../rpc/status.js';
-
-export { Status, STATUS_NAMES };
+import { EtcdError, Status } from './status.js';
 
 /** How a call failed, as the client sees it: etcd's code and etcd's text. */
 export interface CallStatus {
@@ -22,11 +17,34 @@ export const TOO_MANY_REQUESTS: CallStatus = {
   message: EtcdError.tooManyRequests,
 };
 
+/** The authenticated user of a command or a read. */
+export interface Credentials {
+  readonly user: string;
+  /**
+   * The revision of users and roles when the user was authenticated. After a change of users and
+   * roles the command is rejected. Null: the current revision when the request is proposed.
+   */
+  readonly revision: number | null;
+}
+
+/** Limits the memory that responses take until clients have received them. */
+export interface FlowControl {
+  /** The caller has gone away. Its callback need not be called. */
+  readonly isCancelled: boolean;
+  /** Whether a response of this size may be returned now. */
+  hasRoom(bytes: number): boolean;
+  /**
+   * Calls `run` later, when there may be room again. Does not call it once the caller has gone
+   * away.
+   */
+  whenRoom(run: () => void): void;
+}
+
 /**
  * The properties of a call. The gRPC server, the JSON gateway and the channel inside the process
  * implement it.
  */
-export interface CallContext extends MemberCallContext {
+export interface CallContext {
   /** First value of a metadata key, lower case, or undefined. */
   metadata(key: string): string | undefined;
   /** Common name of the client's verified certificate; null without one. */
@@ -57,10 +75,17 @@ export interface CallContext extends MemberCallContext {
    * Reports that the caller has valid credentials. Until then its connection gets little memory.
    */
   onAuthenticated?(): void;
+  /** Slows down large reads. Without it they return as fast as possible. */
+  readonly flowControl?: FlowControl | undefined;
+  /** Set while the call is traced. Called with the name of each step. */
+  onStep?: (step: string) => void;
   /** For watch streams: why no watch may be created. */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
-  onDenied?: (status: CallStatus, range: KeyRange) => void;
+  onDenied?: (
+    status: CallStatus,
+    range: { readonly key: string; readonly rangeEnd: string },
+  ) => void;
 }
 
 /** The context of a call with one request and one response. */

@@ -1,0 +1,36 @@
+/*
+ * All uses of fields that other packages do not document. Check them when Node.js or sorted-btree
+ * is upgraded: package.json names an exact version of the latter, and the tests run with each
+ * supported version of the former.
+ */
+
+import type { Socket } from 'node:net';
+import type { SecureContext, Server } from 'node:tls';
+
+/** The TCP or Unix socket below a TLS socket; null for other sockets. There is no public way. */
+export function wrappedSocketOf(socket: Socket): Socket | null {
+  return (socket as Socket & { readonly _parent: Socket | null })._parent;
+}
+
+/**
+ * Sets the context with which a TLS server creates its next sockets. Its method setSecureContext
+ * drops the option allowPartialTrustChain.
+ */
+export function setServerContext(server: Server, context: SecureContext): void {
+  Object.assign(server, { _sharedCreds: context });
+}
+
+/** A node of a tree of sorted-btree. */
+export interface TreeNode<K> {
+  /** For an inner node, the last key of each child. */
+  readonly keys: readonly K[];
+  readonly children?: readonly TreeNode<K>[];
+  size(): number;
+}
+
+/**
+ * The root of a BTree. Its nodes know their size, but it has no method for the position of a key.
+ */
+export function rootOf<K>(tree: { minKey(): K | undefined }): TreeNode<K> {
+  return (tree as unknown as { readonly _root: TreeNode<K> })._root;
+}

@@ -1,0 +1,140 @@
+import { lookup } from 'node:dns/promises';
+import {
+  type AddressInfo,
+  createServer,
+  type ListenOptions,
+  type Server,
+  type Socket,
+} from 'node:net';
+import type { ConnectionBudget } from './connection-budget.js';
+import { ListenError, parseListenUrl } from './listen-url.js';
+import { removeLeftOver } from './unix-socket.js';
+
+/** A listener on a port or Unix socket, with its open connections. */
+export interface Listener {
+  /** The URL with the bound port. Port 0 requests a free one. */
+  readonly url: string;
+  /** Accepts no more connections. Open connections continue. */
+  stop(): void;
+  /** Closes the remaining connections. Resolves when all are closed. Call `stop` first. */
+  destroy(): Promise<void>;
+}
+
+/** Idle time after which TCP keepalive checks the connection. */
+const KEEPALIVE_MS = 300_000;
+
+/**
+ * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
+ * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket, and replace one that no
+ * process uses.
+ * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
+ *   machine.
+ */
+export async function listen(
+  url: string,
+  onConnection: (socket: Socket) => void,
+  limit: ConnectionBudget | null = null,
+): Promise<Listener> {
+  const place = parseListenUrl(url);
+  const sockets = new Set<Socket>();
+  const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
+  const server = createServer(options, (socket) => {
+    if (isDisconnected(socket) || limit?.take(socket) === false) {
+      socket.destroy();
+      return;
+    }
+    sockets.add(socket);
+    socket.once('close', () => {
+      sockets.delete(socket);
+      limit?.release(socket);
+    });
+    onConnection(socket);
+  });
+  if ('path' in place) await removeLeftOver(place.path, url);
+  const at = 'path' in place ? place : { host: await addressOf(place.host, url), port: place.port };
+  await bound(server, at, url);
+  const closed = new Promise<void>((resolve) => server.once('close', resolve));
+  return {
+    url:
+      'path' in place
+        ? url
+        : `${place.scheme}://${place.shown}:${(server.address() as AddressInfo).port}`,
+    stop: () => server.close(),
+    destroy() {
+      for (const socket of sockets) socket.destroy();
+      return closed;
+    },
+  };
+}
+
+/**
+ * Whether the client has disconnected before its address was known. Its requests must not be
+ * executed, because they could not be attributed to it. Call this before reading: the socket then
+ * remembers the address.
+ */
+export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean {
+  // Unix sockets have neither address.
+  return remoteAddress === undefined && localAddress !== undefined;
+}
+
+/** Listens for a moment. Resolves to the URL with the bound port. @throws ListenError */
+export async function assertCanListen(url: string): Promise<string> {
+  const listener = await listen(url, (socket) => socket.destroy());
+  listener.stop();
+  await listener.destroy();
+  return listener.url;
+}
+
+const refused = (url: string, error: NodeJS.ErrnoException) =>
+  new ListenError(`cannot listen on ${url}: ${reasonOf(error)}`, { cause: error });
+
+/**
+ * If a name has addresses of both kinds, as localhost often has, IPv4 is used, because clients try
+ * 127.0.0.1.
+ */
+async function addressOf(host: string, url: string): Promise<string> {
+  const { address } = await lookup(host, { verbatim: false }).catch(
+    (error: NodeJS.ErrnoException) => {
+      throw refused(url, error);
+    },
+  );
+  return address;
+}
+
+function bound(server: Server, at: ListenOptions, url: string): Promise<void> {
+  return new Promise((resolve, reject) => {
+    server.once('error', (error: NodeJS.ErrnoException) => reject(refused(url, error)));
+    server.listen(at, () => {
+      server.removeAllListeners('error');
+      // Accepting can fail later, for example without free file descriptors. That connection is
+      // lost, but the listener continues.
+      server.on('error', () => undefined);
+      resolve();
+    });
+  });
+}
+
+function reasonOf(error: NodeJS.ErrnoException): string {
+  switch (error.code) {
+    case 'EADDRINUSE':
+      return (
+        'the port is in use (EADDRINUSE); ' +
+        'stop the process that holds it or choose another port'
+      );
+    case 'EACCES':
+      return 'not permitted (EACCES); choose a port above 1023';
+    case 'EADDRNOTAVAIL':
+      return (
+        'this machine has no such address (EADDRNOTAVAIL); choose one of its own, ' +
+        'or 0.0.0.0 for all'
+      );
+    case 'ENOTFOUND':
+    case 'EAI_AGAIN':
+      return (
+        `the host name cannot be resolved (${error.code}); ` +
+        'choose an IP address of this machine'
+      );
+    default:
+      return error.message;
+  }
+}
