@@ -91,7 +91,7 @@ test(
 );
 
 test(
-  'a member that a damaged filter has stopped while it applied a put gets a snapshot',
+  'a member that a damaged filter has stopped while it applied a put repairs it',
   raftkvOnly,
   async (t) => {
     const cluster = await clusterWithKey(t, 3);
@@ -101,7 +101,7 @@ test(
     assert.equal(await member.ended(), FAILED);
     member.start();
     await cluster.memberReady(member);
-    await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
+    await member.logs(/copying its records to a new database/);
     assert.equal(await read(member, 'key'), 'new');
     assert.ok(!readdirSync(member.dataDir).includes('kv-0'));
   },
