@@ -34,6 +34,8 @@ export interface SteppedRange {
    * @throws KvError
    */
   step(maxKeys: number): KvResult | null;
+  /** Bytes that were read so far. The partial result is not larger. */
+  readonly readBytes?: number;
   /** Cancels the range. Does nothing if it has ended. */
   close(): void;
 }
@@ -54,6 +56,10 @@ export class PinnedRead implements SteppedRange {
     this.#revision = mvcc.revision;
     this.#pinned = mvcc.compactRevision;
     mvcc.pin(this.#pinned);
+  }
+
+  get readBytes(): number {
+    return this.budget.spentBytes;
   }
 
   step(maxKeys: number): KvResult | null {
@@ -114,7 +120,6 @@ export function readRange(
   limit: ReplyLimit,
   budget: StepBudget,
 ): Steps<Buffer> {
-  mvcc.counts.ranges++;
   return new RangeRead(
     mvcc,
     request,
@@ -176,6 +181,7 @@ class RangeRead {
 
   *run(): Steps<Buffer> {
     const { mvcc, request, at, budget } = this;
+    mvcc.counts.ranges++;
     if (request.rangeEnd === '') {
       const body = readOne(mvcc, request, at);
       this.limit.spend(body.length);

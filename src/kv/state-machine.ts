@@ -1,6 +1,6 @@
 import { crc32 } from '../lib/crc32.js';
 import { asError } from '../lib/errors.js';
-import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { AlarmTable, decodeAlarmRecord, encodeAlarmKey, encodeAlarmRecord } from './alarms.js';
 import {
@@ -27,7 +27,7 @@ import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
 import { StepBudget, type Steps } from './steps.js';
 import { openReadOnlyTxn } from './txn.js';
-import { copiedBytesOf, TxnCost } from './txn-cost.js';
+import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
 
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
@@ -303,10 +303,8 @@ export class KvStateMachine {
   }
 
   /** What a write would cost now, for the check before its proposal. */
-  costOf(write: PutRequest | TxnRequest): Pick<TxnCost, 'copiedBytes' | 'refusal'> {
-    const { index } = this.#mvcc;
-    if ('compare' in write) return new TxnCost(index, write, true);
-    return { copiedBytes: write.ignoreValue ? copiedBytesOf(index, write.key) : 0, refusal: null };
+  costOf(write: Write): WriteCost {
+    return costOfWrite(this.#mvcc.index, write, this.bytes);
   }
 
   /**

@@ -1,4 +1,7 @@
 import {
+  Compare_CompareTarget as CompareTarget,
+  type DeleteRangeRequest,
+  type PutRequest,
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
@@ -7,7 +10,7 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
 import { endOf, type Key, type KeyRange } from './key.js';
-import type { KeyIndex } from './key-index.js';
+import type { KeyHistory, KeyIndex } from './key-index.js';
 import { hasFilters } from './range.js';
 import type { StepBudget, Steps } from './steps.js';
 
@@ -27,8 +30,42 @@ export const MAX_VISITED_KEYS = 5_000_000;
 /** All that a transaction reads and writes. This is known only while it is applied. */
 export const MAX_TXN_BYTES = 512 * 1024 * 1024;
 
+export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
+
+/** Keys whose sizes are added up for one transaction, and at least for each of its ranges. */
+const MEASURED_KEYS = 10_000;
+const MEASURED_KEYS_OF_RANGE = 16;
+
+/** What a write costs beyond the size of its request. */
+export interface WriteCost {
+  readonly copiedBytes: number;
+  readonly visitedKeys: number;
+  readonly readBytes: number;
+  /** Null: the write is within the limits. */
+  readonly refusal: KvError | null;
+}
+
+/** What a write would cost now. @param storeBytes the size of all records */
+export function costOfWrite(index: KeyIndex, write: Write, storeBytes: number): WriteCost {
+  if ('ignoreValue' in write) {
+    const copiedBytes = write.ignoreValue ? copiedBytesOf(index, write.key) : 0;
+    return { copiedBytes, visitedKeys: 0, readBytes: 0, refusal: null };
+  }
+  const txn: TxnRequest =
+    'compare' in write
+      ? write
+      : {
+          compare: [],
+          success: [{ request: { case: 'requestDeleteRange', value: write } }],
+          failure: [],
+        };
+  const { copiedBytes, visitedKeys, refusal } = new TxnCost(index, txn, true);
+  const readBytes = Math.min(new ValueReads(index, storeBytes).of(txn), MAX_TXN_BYTES);
+  return { copiedBytes, visitedKeys, readBytes, refusal };
+}
+
 /** The size of the value that a put with `ignore_value` copies, with its key. */
-export function copiedBytesOf(index: KeyIndex, key: Key): number {
+function copiedBytesOf(index: KeyIndex, key: Key): number {
   const history = index.find(key);
   return history?.isLive === true ? history.bytes(history.newest) : 0;
 }
@@ -36,24 +73,27 @@ export function copiedBytesOf(index: KeyIndex, key: Key): number {
 /** An upper bound for the cost of a transaction, from the index alone: the dearer branch counts. */
 export class TxnCost {
   readonly copiedBytes: number;
-  readonly #visitedKeys: number;
+  readonly visitedKeys: number;
   readonly #maxVisitedKeys: number;
 
   /**
    * @param countsDeleted whether deleted keys count that are not compacted yet. Members differ in
    *   them, so this must be false when a command is applied
+   * @param isCounted whether the index can count the keys of the revision that is read. Otherwise
+   *   each range visits all its keys
    */
   constructor(
     private readonly index: KeyIndex,
     txn: TxnRequest,
     private readonly countsDeleted: boolean,
+    private readonly isCounted = true,
   ) {
     this.#maxVisitedKeys = Math.max(
       MAX_VISITED_KEYS,
       2 * (countsDeleted ? index.size : index.liveKeys),
     );
     this.copiedBytes = this.#copiedBy(txn);
-    this.#visitedKeys = this.#visitedBy(txn);
+    this.visitedKeys = this.#visitedBy(txn);
   }
 
   /** Null: the transaction is within the limits. */
@@ -61,8 +101,8 @@ export class TxnCost {
     if (this.copiedBytes > MAX_COPIED_BYTES) {
       return tooCostly(`copy ${this.copiedBytes} bytes with ignore_value`, MAX_COPIED_BYTES);
     }
-    const isTooMany = this.#visitedKeys > this.#maxVisitedKeys;
-    return isTooMany ? tooCostly(`visit ${this.#visitedKeys} keys`, this.#maxVisitedKeys) : null;
+    const isTooMany = this.visitedKeys > this.#maxVisitedKeys;
+    return isTooMany ? tooCostly(`visit ${this.visitedKeys} keys`, this.#maxVisitedKeys) : null;
   }
 
   #copiedBy(txn: TxnRequest): number {
@@ -80,7 +120,7 @@ export class TxnCost {
       if (request?.case === 'requestTxn') return this.#visitedBy(request.value);
       if (request?.case === 'requestDeleteRange') return this.#keysIn(request.value);
       return request?.case === 'requestRange'
-        ? this.#keysIn(request.value, lastVisitOf(request.value))
+        ? this.#keysIn(request.value, this.isCounted ? lastVisitOf(request.value) : Infinity)
         : 0;
     });
     return keys + operations;
@@ -93,6 +133,74 @@ export class TxnCost {
     const live = this.index.count(key, end);
     const deleted = this.countsDeleted ? this.index.countIndexed(key, end) - live : 0;
     return Math.min(live, maxLiveKeys) + deleted;
+  }
+}
+
+/** Estimates the bytes of the values that one transaction reads, from the index alone. */
+class ValueReads {
+  #keysLeft = MEASURED_KEYS;
+
+  constructor(
+    private readonly index: KeyIndex,
+    private readonly storeBytes: number,
+  ) {}
+
+  of(txn: TxnRequest): number {
+    let bytes = 0;
+    for (const compare of txn.compare) {
+      const { target } = compare;
+      if (target === CompareTarget.VALUE || target === CompareTarget.LEASE) {
+        bytes += this.#bytesIn(compare);
+      }
+    }
+    return bytes + dearerBranch(txn, (request) => this.#ofOperation(request));
+  }
+
+  #ofOperation(request: RequestOp['request']): number {
+    switch (request?.case) {
+      case 'requestTxn':
+        return this.of(request.value);
+      case 'requestPut': {
+        const { key, prevKv, ignoreLease } = request.value;
+        return prevKv || ignoreLease ? copiedBytesOf(this.index, key) : 0;
+      }
+      case 'requestDeleteRange':
+        return request.value.prevKv ? this.#bytesIn(request.value) : 0;
+      case 'requestRange':
+        return this.#ofRange(request.value);
+      case undefined:
+        return 0;
+    }
+  }
+
+  #ofRange(range: RangeRequest): number {
+    const { countOnly, keysOnly, sortTarget, limit, revision } = range;
+    const readsAll = sortTarget === SortTarget.VALUE;
+    if (countOnly || (keysOnly && !readsAll)) return 0;
+    return this.#bytesIn(range, revision, limit > 0 && !readsAll ? limit : Infinity);
+  }
+
+  /**
+   * A range with too many keys to measure may hold all values of the store. With a limit, its
+   * values count as the largest one that was measured.
+   */
+  #bytesIn({ key, rangeEnd }: KeyRange, revision = 0, maxValues = Infinity): number {
+    const sizeOf = (history: KeyHistory | undefined): number => {
+      const position = history?.livePositionAt(revision > 0 ? revision : Infinity) ?? -1;
+      return history === undefined || position < 0 ? 0 : history.bytes(position);
+    };
+    if (rangeEnd === '') return sizeOf(this.index.find(key));
+    this.#keysLeft = Math.max(this.#keysLeft, MEASURED_KEYS_OF_RANGE);
+    let sum = 0;
+    let largest = 0;
+    this.index.visit(key, endOf(key, rangeEnd), (_key, history) => {
+      const bytes = sizeOf(history);
+      sum += bytes;
+      largest = Math.max(largest, bytes);
+      return --this.#keysLeft < 0;
+    });
+    const all = this.#keysLeft < 0 ? this.storeBytes : sum;
+    return maxValues === Infinity ? all : Math.min(all, maxValues * largest);
   }
 }
 

@@ -14,6 +14,7 @@ import type { Mvcc } from './mvcc.js';
 import { PinnedRead, readRange, type SteppedRange } from './range.js';
 import { FIELD_BYTES, MAX_TXN_REPLY_BYTES, ReplyLimit } from './results.js';
 import { StepBudget, type Steps } from './steps.js';
+import { TxnCost, withinByteLimit } from './txn-cost.js';
 import { decodeKeyValue } from './wire/key-value.js';
 import { DeleteRangeBody, encodePutBody, TxnBody } from './wire/responses.js';
 
@@ -184,19 +185,23 @@ function* executeOperation(
 /**
  * Starts a read-only transaction that is read in steps, like a large range. All conditions and
  * ranges read the same revision. The steps throw KvError KV_COMPACTED, KV_FUTURE_REVISION,
- * KV_REPLY_TOO_LARGE.
+ * KV_REPLY_TOO_LARGE, KV_TXN_TOO_COSTLY.
+ *
+ * @throws KvError KV_TXN_TOO_COSTLY
  */
 export function openReadOnlyTxn(mvcc: Mvcc, request: TxnRequest): SteppedRange {
   if (!isReadOnlyTxn(request)) {
     throw new Error('a transaction that can write must be proposed as a command');
   }
-  mvcc.counts.txns++;
   const { revision, compactRevision } = mvcc;
+  const { refusal } = new TxnCost(mvcc.index, request, true, revision === mvcc.visibleRevision);
+  if (refusal !== null) throw refusal;
+  mvcc.counts.txns++;
   const budget = new StepBudget(0);
   return new PinnedRead(
     mvcc,
     budget,
-    readOnlyTxn(mvcc, request, { revision, compactRevision }, budget),
+    withinByteLimit(readOnlyTxn(mvcc, request, { revision, compactRevision }, budget), budget),
   );
 }
 
@@ -206,16 +211,19 @@ function* readOnlyTxn(
   start: Revisions,
   budget: StepBudget,
 ): Steps<Buffer> {
+  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES);
+  const begin = (operations: readonly RequestOp[]): Steps<Buffer>[] =>
+    operations.flatMap(({ request: one }) =>
+      one?.case === 'requestRange'
+        ? [readRange(mvcc, one.value, start.revision, limit, budget)]
+        : [],
+    );
+  // All ranges begin now, because the index can count their keys only until the next write.
+  const [success, failure] = [begin(request.success), begin(request.failure)];
   const branch = yield* selectBranch(mvcc, request, start.revision, budget);
   checkOperations(mvcc, branch, start);
-  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES);
-  // All ranges begin now, because the index can count their keys only until the next write.
-  const ranges = branch.operations.filter((operation) => operation.kind === 'range');
-  const reads = ranges.map((range) =>
-    readRange(mvcc, range.request, start.revision, limit, budget),
-  );
   const body = new TxnBody(branch.succeeded);
-  for (const read of reads) {
+  for (const read of branch.succeeded ? success : failure) {
     if (budget.isOver) yield;
     body.addResponse('range', start.revision, yield* read);
   }

@@ -7,7 +7,12 @@ import type { Key } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type {
+  DeleteRangeRequest,
+  PutRequest,
+  RangeRequest,
+  TxnRequest,
+} from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { FlowControl } from '../rpc/handlers.js';
 import type { Maintenance } from './maintenance/maintenance.js';
@@ -56,14 +61,14 @@ export interface MemberApi {
    * Appends a write to the log and calls back when this member has applied it.
    *
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
-   * @param copying the decoded request, if it is a put with `ignore_value`
+   * @param decoded the request, if it is a deletion or a put with `ignore_value`, for its cost
    */
   propose(
     kind: CommandKind,
     request: Uint8Array,
     call: CallContext,
     done: Done<KvResult>,
-    copying?: PutRequest,
+    decoded?: PutRequest | DeleteRangeRequest,
   ): void;
   /** Executes a range. Linearizable unless the request is serializable. */
   range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void;

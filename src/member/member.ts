@@ -4,12 +4,13 @@ import { type MemberRecord, membersText } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
+import type { Write } from '../kv/txn-cost.js';
 import type { Condition } from '../lib/condition.js';
 import { type RaftkvError } from '../lib/errors.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
 import { RaftNode } from '../raft/node.js';
 import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
-import type { PutRequest, RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
+import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
@@ -51,7 +52,7 @@ import {
 import { OWN_COMMANDS, PendingProposals, writeRefusal } from './requests/proposals.js';
 import { Queries, ReadBarrier, runHash } from './requests/reads.js';
 import { metricNameOf, RequestDurations } from './requests/request-durations.js';
-import { WriteCosts } from './requests/write-costs.js';
+import { NO_COST, WriteCosts } from './requests/write-costs.js';
 import { SpaceReclaimer } from './space/space-reclaimer.js';
 import { memberStatus, StatusReporter } from './status/cluster-status.js';
 import { type MemberMeters, metersOf } from './status/meters.js';
@@ -75,7 +76,7 @@ export class Member implements MemberApi {
   readonly #queries: Queries;
   readonly #durations: RequestDurations;
   readonly #leases: Leases;
-  readonly #costs = new WriteCosts();
+  readonly #costs = new WriteCosts(() => this.node.raft);
   /** For the member's background tasks and the simulator. */
   readonly watches: WatchHub;
   readonly auth: AuthApi;
@@ -333,15 +334,15 @@ export class Member implements MemberApi {
     request: Uint8Array,
     call: CallContext,
     done: Done<KvResult>,
-    decoded?: PutRequest | TxnRequest,
+    decoded?: Write,
   ): void {
-    const cost = decoded ? this.#costs.check(this.applier.kv, decoded, call.caller ?? null) : 0;
-    const copiedBytes = typeof cost === 'number' ? cost : 0;
+    const checked = decoded && this.#costs.check(this.applier.kv, decoded, call.caller ?? null);
+    const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
     const refusal =
       writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
-      (typeof cost === 'number' ? null : cost) ??
-      this.maintenance.noSpaceAlarm.reserveSpace(kind, request, copiedBytes) ??
+      (checked instanceof Error ? checked : null) ??
+      this.maintenance.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
       capabilityRefusal(kind, this.applier.kv.commandVersion);
     if (refusal) {
       this.#refusedWrites++;
@@ -357,7 +358,7 @@ export class Member implements MemberApi {
     call.onStep?.('Send raft proposal');
     const timed = this.#durations.timed(
       metricNameOf(kind, request),
-      this.#costs.charge(copiedBytes, done),
+      this.#costs.charge(cost, done),
     );
     const sequence = this.#pending.add(timed, deadline, this.term);
     // Other members accept the administration of users and roles only with a user

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
+import { Mvcc } from '../../src/kv/mvcc.js';
 import type { Member } from '../../src/member/member.js';
 import {
   LongReads,
@@ -102,16 +103,16 @@ test('LongReads starts reads in the order of their requests', () => {
   const begun: number[] = [];
   const leaves: (() => void)[] = [];
   for (let i = 0; i < MAX_LONG_READS + 2; i++) {
-    reads.enter({}, (leave) => {
+    reads.enter({ peerAddress: `10.0.0.7:${i}` }, (place) => {
       begun.push(i);
-      leaves.push(leave);
+      leaves.push(() => place.leave());
     });
   }
   assert.equal(begun.length, MAX_LONG_READS);
-  assert.equal(reads.hasPlace, false);
+  assert.equal(reads.hasPlace({}), false);
   for (let i = 0; i < leaves.length; i++) leaves[i]?.();
   assert.deepEqual(begun, [0, 1, 2, 3, 4, 5]);
-  assert.equal(reads.hasPlace, true);
+  assert.equal(reads.hasPlace({}), true);
 });
 
 test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
@@ -144,4 +145,46 @@ test('spreads many lists over turns, and neither a read of one key nor another c
   member.range(ALL, { peerAddress: '10.0.0.7:51234' }, () => answers.push('other'));
   await until('all are answered', () => answers.length === 102);
   assert.equal(answers.indexOf('other'), MAX_READ_TURN_MS + 2);
+});
+
+test('the long reads of one connection leave a place for another', async (t) => {
+  const { member } = await startLeader(t);
+  const success = Array.from({ length: 10 * STEP_KEYS }, (_, i) => putOperation(`k${i}`));
+  await write(member, CommandKind.txn, TxnRequest.encode({ success }));
+  const answers: string[] = [];
+  const compare = Array.from({ length: 50 }, () => ({ key: 'k', rangeEnd: 'l', result: 1 }));
+  const encoded = TxnRequest.encode({ compare });
+  for (let i = 0; i < 2 * MAX_LONG_READS; i++) {
+    const call = { peerAddress: '10.0.0.7:1' };
+    member.txn(TxnRequest.decode(encoded), encoded, call, () => answers.push('slow'));
+  }
+  member.range(ALL, { peerAddress: '10.0.0.8:1' }, () => answers.push('other'));
+  await until('all are answered', () => answers.length > 2 * MAX_LONG_READS);
+  assert.equal(answers[0], 'other');
+});
+
+test('only one read at a time builds a large result', async (t) => {
+  const { member } = await startLeader(t);
+  const keys = 64;
+  const value = Buffer.alloc(1024 * 1024);
+  await Promise.all(Array.from({ length: keys }, (_, i) => put(member, `k${i}`, value)));
+  let values = 0;
+  const { prototype } = Mvcc;
+  const read = Reflect.get(prototype, 'read');
+  prototype.read = function (...args) {
+    values++;
+    return read.apply(this, args);
+  };
+  t.after(() => void (prototype.read = read));
+  const valuesAtAnswer: number[] = [];
+  const callers = Array.from({ length: MAX_LONG_READS }, () => new Caller());
+  for (const [place, flowControl] of callers.entries()) {
+    member.range(ALL, { flowControl, peerAddress: `10.0.0.7:${place}` }, () => {
+      valuesAtAnswer.push(values);
+      // One that waits is cancelled.
+      callers[1]!.isCancelled = true;
+    });
+  }
+  await until('the others are answered', () => valuesAtAnswer.length === MAX_LONG_READS - 1);
+  assert.ok(valuesAtAnswer[0]! <= 2 * keys, `${valuesAtAnswer[0]} values were in memory`);
 });

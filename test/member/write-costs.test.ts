@@ -4,16 +4,19 @@ import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
 import {
+  type Compare,
   Compare_CompareTarget as Target,
+  DeleteRangeRequest,
   type RequestOp,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { del, get, nested, put as putOp } from '../kv/support.js';
 import { until } from '../until.js';
-import { put, startLeader } from './support.js';
+import { LONG_MS, put, startLeader } from './support.js';
 
 const MIB = 1024 * 1024;
 const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
+const TOO_MANY = { code: 'MEMBER_TOO_MANY_REQUESTS' };
 const ALL = { key: 'k', rangeEnd: 'l' };
 const times = <T>(count: number, make: (place: number) => T): T[] =>
   Array.from({ length: count }, (_, i) => make(i));
@@ -95,4 +98,97 @@ test('applies the log of an older cluster as before', async (t) => {
   );
   await appendUnchecked(member, [putOp('x'), unused]);
   assert.equal(member.applier.kv.liveKeys, 2001);
+});
+
+/**
+ * Sends writes at once. Resolves to the number of those that were refused because of the others.
+ */
+async function refusedOf(writes: Promise<unknown>[]): Promise<number> {
+  const refused = (await Promise.allSettled(writes)).filter((one) => one.status === 'rejected');
+  for (const { reason } of refused) assert.equal(Reflect.get(reason, 'code'), TOO_MANY.code);
+  return refused.length;
+}
+
+/** Would visit 4 million of 2,000 keys. Its first condition fails, which keeps the tests cheap. */
+const VISITING = {
+  compare: times(2000, () => ({ ...ALL, target: Target.VERSION })),
+  success: [putOp('x')],
+};
+
+test('limits the keys that pending writes visit, and lets cheap writes pass', async (t) => {
+  const { member } = await startLeader(t);
+  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
+  const expensive = refusedOf(times(5, () => txn(member, VISITING)));
+  const request = { ...ALL, prevKv: false };
+  const encoded = DeleteRangeRequest.encode(request);
+  const remove = () =>
+    promised((done) => member.propose(CommandKind.deleteRange, encoded, {}, done, request));
+  const deletions = refusedOf(times(1005, remove));
+  await txn(member, { compare: [{ key: 'k1', target: Target.VALUE }], failure: [putOp('y')] });
+  assert.deepEqual([await expensive, await deletions], [3, 5]);
+  await txn(member, VISITING);
+});
+
+test('limits the values that pending writes read', async (t) => {
+  const { member } = await startLeader(t);
+  await put(member, 'k', Buffer.alloc(MIB));
+  const comparing = (compare: Partial<Compare>): RequestOp => ({
+    request: {
+      case: 'requestTxn',
+      value: TxnRequest.decode(TxnRequest.encode({ compare: [compare] })),
+    },
+  });
+  const readers = [
+    comparing({ key: 'k', target: Target.VALUE }),
+    comparing({ ...ALL, target: Target.LEASE }),
+    get('k', { ...ALL, sortTarget: 4, keysOnly: true }),
+    get('k'),
+  ];
+  for (const reader of readers) {
+    const reading = {
+      compare: [{ key: 'k' }],
+      success: times(400, () => reader),
+      failure: [putOp('x')],
+    };
+    assert.equal(await refusedOf(times(5, () => txn(member, reading))), 3);
+  }
+});
+
+test('a write that has timed out counts until it is applied', async (t) => {
+  const { member, disk, clock } = await startLeader(t);
+  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
+  disk.writes = 'wait';
+  const late = times(2, () => assert.rejects(txn(member, VISITING), { code: 'MEMBER_TIMEOUT' }));
+  await until('the writes wait', () => disk.waitingWrites > 0);
+  clock.jump(LONG_MS);
+  await Promise.all(late);
+  const third = assert.rejects(txn(member, VISITING), TOO_MANY);
+  disk.writes = 'succeed';
+  await third;
+  await put(member, 'y');
+  await txn(member, VISITING);
+});
+
+test('limits the cost of a read-only transaction', async (t) => {
+  const { member } = await startLeader(t);
+  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
+  await assert.rejects(txn(member, { compare: times(3000, () => ALL) }), TOO_COSTLY);
+  await put(member, 'large', Buffer.alloc(MIB));
+  const compare = times(600, () => ({ key: 'large', target: Target.LEASE }));
+  await assert.rejects(txn(member, { compare }), TOO_COSTLY);
+});
+
+test('a write during the conditions of a read-only transaction adds no steps to it', async (t) => {
+  const { member } = await startLeader(t);
+  await txn(member, { success: times(3000, (i) => putOp(`k${i}`)) });
+  const counting = TxnRequest.encode({
+    compare: [{ ...ALL, target: Target.LEASE }],
+    success: times(100, () => get('k', { ...ALL, countOnly: true })),
+  });
+  const read = member.applier.kv.openTxn(TxnRequest.decode(counting));
+  assert.equal(read.step(1000), null);
+  await put(member, 'x');
+  let steps = 0;
+  while (read.step(1000) === null) steps++;
+  assert.ok(steps < 5, `${steps} steps`);
 });

@@ -91,11 +91,6 @@ export function kvService(
       }
     };
 
-  const propose =
-    (kind: CommandKind) =>
-    (_: unknown, encoded: Buffer, context: CallContext, done: Done<KvResult>) =>
-      member.propose(kind, encoded, context, done);
-
   return {
     unary: new Map([
       method(KVService.Range, checkRange, (request, _, context, done) =>
@@ -110,7 +105,9 @@ export function kvService(
           request.ignoreValue ? request : undefined,
         ),
       ),
-      method(KVService.DeleteRange, checkDeleteRange, propose(CommandKind.deleteRange)),
+      method(KVService.DeleteRange, checkDeleteRange, (request, encoded, context, done) =>
+        member.propose(CommandKind.deleteRange, encoded, context, done, request),
+      ),
       method(
         KVService.Txn,
         (request) => checkTxn(request, maxTxnOps),

@@ -85,6 +85,7 @@ export const STEP_KEYS = 1000;
 /** A read that is done in steps. */
 interface SteppedRead<T> {
   step(maxKeys: number): T | null;
+  readonly readBytes?: number;
   close(): void;
 }
 
@@ -205,8 +206,8 @@ export class Queries {
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
       if (result && flow.hasRoom(result.body.length)) return done(null, result);
-      if (!result && this.#long.hasPlace && flow.hasRoom(Infinity)) {
-        return this.#long.enter(call, (leave) => stepThrough(read, this.clock, flow, done, leave));
+      if (!result && this.#long.hasPlace(call) && flow.hasRoom(Infinity)) {
+        return this.#long.enter(call, (place) => stepThrough(read, flow, done, place));
       }
       read.close();
       if (result) flow.whenRoom(() => this.#begin(call, turns, done, open));
@@ -221,16 +222,16 @@ export class Queries {
   #beginLong(call: CallContext, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
     if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(call, done, open));
-    this.#long.enter(call, (leave) => {
-      if (flow.isCancelled) return leave();
+    this.#long.enter(call, (place) => {
+      if (flow.isCancelled) return place.leave();
       if (!flow.hasRoom(Infinity)) {
-        leave();
+        place.leave();
         return this.#beginLong(call, done, open);
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) stepThrough(read, this.clock, flow, done, leave);
-        else leave();
+        if (read) stepThrough(read, flow, done, place);
+        else place.leave();
       });
     });
   }
@@ -246,31 +247,30 @@ export function runHash(
   done: Done<KeySpaceHash>,
 ): void {
   const read = opened(() => kv.openHash(revision), kv, done);
-  if (read) stepThrough(read, clock, UNLIMITED, done, () => undefined);
+  if (read) stepThrough(read, UNLIMITED, done, { resume: (step) => clock.defer(step), leave() {} });
 }
 
 /**
  * Runs one step in each turn of the event loop, until the read ends or its caller has gone away.
- * Then calls `leave`.
+ * Then leaves its place.
  */
 function stepThrough<T>(
   read: SteppedRead<T>,
-  clock: Clock,
   flow: FlowControl,
   done: Done<T>,
-  leave: () => void,
+  place: ReadPlace,
 ): void {
   if (flow.isCancelled) {
     read.close();
-    leave();
+    place.leave();
     return;
   }
   const result = stepped(read, done);
   if (result === null) {
-    clock.defer(() => stepThrough(read, clock, flow, done, leave));
+    place.resume(() => stepThrough(read, flow, done, place), read.readBytes ?? 0);
     return;
   }
-  leave();
+  place.leave();
   if (result !== undefined) done(null, result);
 }
 
@@ -306,37 +306,76 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefin
  * result in memory.
  */
 export const MAX_LONG_READS = 4;
+/** One connection leaves a place for the others. */
+const MAX_LONG_READS_OF_CONNECTION = MAX_LONG_READS - 1;
+/** Only one read at a time goes on beyond this many bytes, since no account has partial results. */
+const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
-/** Limits the number of long reads that run at the same time. The others wait in a queue. */
+/** The permission to run a read with several steps. */
+export interface ReadPlace {
+  /** Calls `step` in a later turn of the event loop. */
+  resume(step: () => void, readBytes: number): void;
+  /** Frees the place. Must be called once. */
+  leave(): void;
+}
+
+/** Limits the long reads that run at the same time. The others wait in a queue. */
 export class LongReads {
-  #open = 0;
+  /** The connection of each read that has a place. */
+  readonly #open: (string | undefined)[] = [];
+  /** The first one runs. The others wait with their next step. */
+  readonly #large: { readonly place: ReadPlace; readonly step: () => void }[] = [];
   readonly #waiting = new WaitingReads<{
     readonly call: CallContext;
-    readonly begin: (leave: () => void) => void;
+    readonly begin: (place: ReadPlace) => void;
   }>();
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
-  get hasPlace(): boolean {
-    return this.#open < MAX_LONG_READS;
+  hasPlace({ peerAddress }: CallContext): boolean {
+    return this.#hasPlaceFor(peerAddress);
   }
 
-  /**
-   * Calls `begin` when a slot is free, unless the call was cancelled while it waited. `leave` frees
-   * the slot again and must be called once.
-   */
-  enter(call: CallContext, begin: (leave: () => void) => void): void {
-    if (!this.hasPlace) return this.#waiting.push(call, { call, begin });
-    this.#open++;
-    begin(() => this.#leave());
+  /** Calls `begin` when a place is free, unless the call was cancelled while it waited. */
+  enter(call: CallContext, begin: (place: ReadPlace) => void): void {
+    if (this.hasPlace(call)) begin(this.#take(call));
+    else this.#waiting.push(call, { call, begin });
+  }
+
+  readonly #hasPlaceFor = (connection: string | undefined): boolean =>
+    this.#open.length < MAX_LONG_READS &&
+    this.#open.filter((other) => other === connection).length < MAX_LONG_READS_OF_CONNECTION;
+
+  #take({ peerAddress }: CallContext): ReadPlace {
+    this.#open.push(peerAddress);
+    const place: ReadPlace = {
+      resume: (step, readBytes) => {
+        const isNewlyLarge = readBytes > LARGE_READ_BYTES && this.#large[0]?.place !== place;
+        if (isNewlyLarge && this.#large.push({ place, step }) > 1) return;
+        this.clock.defer(step);
+      },
+      leave: () => {
+        if (this.#large[0]?.place === place) {
+          this.#large.shift();
+          const [next] = this.#large;
+          if (next) this.clock.defer(next.step);
+        }
+        this.#open.splice(this.#open.indexOf(peerAddress), 1);
+        this.#beginNext();
+      },
+    };
+    return place;
   }
 
   /** The next read begins in a later turn: it may end at once, and so may all others that wait. */
-  #leave(): void {
-    let next = this.#waiting.shift();
-    while (next?.call.flowControl?.isCancelled === true) next = this.#waiting.shift();
-    if (next === undefined) this.#open--;
-    else this.clock.defer(() => next.begin(() => this.#leave()));
+  #beginNext(): void {
+    while (this.#open.length < MAX_LONG_READS) {
+      const next = this.#waiting.shift(this.#hasPlaceFor);
+      if (next === undefined) return;
+      if (next.call.flowControl?.isCancelled === true) continue;
+      const place = this.#take(next.call);
+      this.clock.defer(() => next.begin(place));
+    }
   }
 }
 
@@ -355,13 +394,15 @@ class WaitingReads<T> {
     this.#connections.set(peerAddress, reads);
   }
 
-  shift(): T | undefined {
-    const first = this.#connections.entries().next().value;
-    if (first === undefined) return undefined;
-    const [peerAddress, reads] = first;
-    this.#connections.delete(peerAddress);
-    if (reads.length > 1) this.#connections.set(peerAddress, reads);
-    return reads.shift();
+  /** @param mayRun connections for which it is false keep their place in the queue */
+  shift(mayRun?: (connection: string | undefined) => boolean): T | undefined {
+    for (const [peerAddress, reads] of this.#connections) {
+      if (mayRun?.(peerAddress) === false) continue;
+      this.#connections.delete(peerAddress);
+      if (reads.length > 1) this.#connections.set(peerAddress, reads);
+      return reads.shift();
+    }
+    return undefined;
   }
 }
 

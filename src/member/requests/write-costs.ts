@@ -1,58 +1,103 @@
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { PutRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { Done } from '../api.js';
 import { MemberError } from '../errors.js';
 
-/** The most bytes that the pending writes of a member copy with `ignore_value`. */
-export const MAX_PENDING_COPIED_BYTES = 128 * 1024 * 1024;
-/** Writes that copy less are not refused because of others. Their number is limited. */
-const SMALL_COPY_BYTES = 16 * 1024;
+/**
+ * What the pending writes of a member may cost together. A write that costs at most `small` is
+ * neither counted nor refused because of others: the number of writes is limited.
+ */
+const LIMITS = [
+  { of: 'copiedBytes', small: 16 * 1024, most: 128 * 1024 * 1024, text: 'bytes to copy' },
+  { of: 'readBytes', small: 64 * 1024, most: 1024 * 1024 * 1024, text: 'bytes to read' },
+  { of: 'visitedKeys', small: 1000, most: 10_000_000, text: 'keys to visit' },
+] as const;
+
+export const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
+
+/** How far the log of this member reaches, and how far it is applied. */
+interface Progress {
+  readonly log: { readonly lastIndex: number };
+  readonly lastApplied: number;
+}
 
 /** Limits what writes cost beyond the size of their requests, before they enter the log. */
 export class WriteCosts {
-  #pendingBytes = 0;
+  readonly #pending = { copiedBytes: 0, readBytes: 0, visitedKeys: 0 };
+  /** Writes that have ended without an outcome, with the last index of the log at that time. */
+  readonly #unsettled: { readonly cost: WriteCost; readonly index: number }[] = [];
 
-  /** @returns the bytes of existing values that the write copies, or why it is refused */
+  constructor(private readonly progress: () => Progress) {}
+
+  /** @returns what the write costs, or why it is refused */
   check(
     kv: KvStateMachine,
-    write: PutRequest | TxnRequest,
+    write: Write,
     caller: Credentials | null,
-  ): number | KvError | MemberError {
-    const { copiedBytes, refusal } = kv.costOf(write);
-    if (copiedBytes <= SMALL_COPY_BYTES && refusal === null) return copiedBytes;
+  ): WriteCost | KvError | MemberError {
+    const cost = kv.costOf(write);
+    if (cost.refusal === null && isSmall(cost)) return cost;
     // The cost would reveal the size of keys. Only applying the write can deny it: this member may
     // lag.
-    if (!isPermitted(kv, write, caller)) return 0;
-    if (refusal !== null) return refusal;
-    if (this.#pendingBytes + copiedBytes <= MAX_PENDING_COPIED_BYTES) return copiedBytes;
-    return new MemberError(
-      'MEMBER_TOO_MANY_REQUESTS',
-      `pending writes copy ${this.#pendingBytes} bytes already`,
-    );
+    if (!isPermitted(kv, write, caller)) return NO_COST;
+    if (cost.refusal !== null) return cost.refusal;
+    this.#settle();
+    for (const { of, small, most, text } of LIMITS) {
+      const pending = this.#pending[of];
+      // A single write may exceed the limit, for example the deletion of all keys.
+      if (cost[of] <= small || pending === 0 || pending + cost[of] <= most) continue;
+      return new MemberError(
+        'MEMBER_TOO_MANY_REQUESTS',
+        `pending writes have ${pending} ${text} already`,
+      );
+    }
+    return cost;
   }
 
-  /** Counts `bytes` until the returned callback is called instead of `done`. */
-  charge<T>(bytes: number, done: Done<T>): Done<T> {
-    if (bytes === 0) return done;
-    this.#pendingBytes += bytes;
+  /**
+   * Counts `cost` until the write is applied. The returned callback must be called instead of
+   * `done`. A write that has timed out is still in the log, so it counts until the log is applied.
+   */
+  charge<T>(cost: WriteCost, done: Done<T>): Done<T> {
+    if (cost === NO_COST || isSmall(cost)) return done;
+    this.#count(cost, 1);
     return (error, result) => {
-      this.#pendingBytes -= bytes;
+      if (error instanceof MemberError) {
+        this.#unsettled.push({ cost, index: this.progress().log.lastIndex });
+      } else {
+        this.#count(cost, -1);
+      }
       done(error, result);
     };
   }
+
+  #settle(): void {
+    const { log, lastApplied } = this.progress();
+    // A new leader may have shortened the log.
+    const isApplied = (index: number) => Math.min(index, log.lastIndex) <= lastApplied;
+    const first = this.#unsettled.findIndex(({ index }) => !isApplied(index));
+    for (const { cost } of this.#unsettled.splice(0, first < 0 ? Infinity : first)) {
+      this.#count(cost, -1);
+    }
+  }
+
+  #count(cost: WriteCost, sign: 1 | -1): void {
+    for (const { of, small } of LIMITS) if (cost[of] > small) this.#pending[of] += sign * cost[of];
+  }
 }
 
-function isPermitted(
-  kv: KvStateMachine,
-  write: PutRequest | TxnRequest,
-  caller: Credentials | null,
-): boolean {
+function isSmall(cost: WriteCost): boolean {
+  return LIMITS.every(({ of, small }) => cost[of] <= small);
+}
+
+function isPermitted(kv: KvStateMachine, write: Write, caller: Credentials | null): boolean {
   try {
     const permissions = kv.permissionsOf(caller);
     if ('compare' in write) permissions?.checkTxn(write);
-    else permissions?.checkPut(write);
+    else if ('ignoreValue' in write) permissions?.checkPut(write);
+    else permissions?.checkDeleteRange(write);
     return true;
   } catch (thrown) {
     if (thrown instanceof KvError) return false;
