@@ -1,4 +1,4 @@
-import { Queue } from '../lib/queue.js';
+import { Fifo } from '../lib/fifo.js';
 import type { Share } from '../net/account.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
@@ -285,7 +285,7 @@ export class Outgoing {
    */
   status: CallStatus | null | undefined = undefined;
   /** Null until a message is queued: for most calls, none is. */
-  #parts: Queue<Part> | null = null;
+  #parts: Fifo<Part> | null = null;
   /** The last part, if it has joined messages. */
   #joined: Part | null = null;
   /** Bytes of the first part that were taken. */
@@ -297,7 +297,7 @@ export class Outgoing {
 
   /** Queues a message with its prefix. */
   push(message: Uint8Array): void {
-    const parts = (this.#parts ??= new Queue());
+    const parts = (this.#parts ??= new Fifo());
     const prefix = prefixOf(message);
     if (message.length < MIN_PART_BYTES) {
       const joined = this.#joinedWith(prefix.length + message.length, parts);
@@ -313,7 +313,7 @@ export class Outgoing {
   }
 
   /** The last part, with room for `size` more bytes. */
-  #joinedWith(size: number, parts: Queue<Part>): Part {
+  #joinedWith(size: number, parts: Fifo<Part>): Part {
     if (this.#joined && this.#joined.end + size <= this.#joined.bytes.length) return this.#joined;
     // As large as what is queued already, so that a single small message takes little.
     const bytes = Buffer.allocUnsafeSlow(Math.max(size, Math.min(this.bytes, MAX_JOINED_BYTES)));
@@ -327,7 +327,7 @@ export class Outgoing {
    * many.
    */
   take(size: number, into: Buffer, at: number): void {
-    const parts = this.#parts as Queue<Part>;
+    const parts = this.#parts as Fifo<Part>;
     this.bytes -= size;
     for (let left = size; left > 0;) {
       const part = parts.first as Part;

@@ -1,13 +1,13 @@
 import { tagOf, VARINT, WireReader } from '../rpc/wire.js';
 import { compacted } from './errors.js';
-import type { Key } from './key.js';
+import type { KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import { FIRST_REVISION, type Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /** One put or deletion of one key. */
 export interface Change {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly isDelete: boolean;
   /** Whether the change created the key. */
   readonly isCreation: boolean;
@@ -65,14 +65,19 @@ export class ChangeLog {
    * than the revision has changes, the index finds the shortest one. So a watch of a few keys does
    * not read the deletion of a million others.
    */
-  *spanOf(from: Key, end: Key | null, revision: number, budget: StepBudget): Steps<Span> {
+  *spanOf(
+    from: KeyString,
+    end: KeyString | null,
+    revision: number,
+    budget: StepBudget,
+  ): Steps<Span> {
     const { index, records } = this.#mvcc;
     if (records.find(revision, index.countIndexed(from, end)) === null) {
       return { first: 0, last: Infinity };
     }
     let first = Infinity;
     let last = -1;
-    const visit = (_key: Key, history: KeyHistory): boolean => {
+    const visit = (_key: KeyString, history: KeyHistory): boolean => {
       budget.spend(0);
       for (let at = history.positionAt(revision); at >= 0 && history.main(at) === revision; at--) {
         first = Math.min(first, history.sub(at));
@@ -92,7 +97,7 @@ export class ChangeLog {
    * @throws KvError KV_COMPACTED
    */
   of(
-    key: Key,
+    key: KeyString,
     from: number,
     limit: number,
     maxBytes: number,
@@ -126,7 +131,7 @@ export class ChangeLog {
    * The encoded KeyValue of `key` before `revision`. Null: the key did not exist, or the history is
    * compacted.
    */
-  before(key: Key, revision: number): Buffer | null {
+  before(key: KeyString, revision: number): Buffer | null {
     if (!this.reachesBefore(revision)) return null;
     const history = this.#mvcc.index.find(key);
     const position = history?.positionAt(revision - 1) ?? -1;
@@ -135,7 +140,7 @@ export class ChangeLog {
   }
 
   /** About the size of what before() returns, without a read. */
-  bytesBefore(key: Key, revision: number): number {
+  bytesBefore(key: KeyString, revision: number): number {
     const history = this.#mvcc.index.find(key);
     const position = history?.livePositionAt(revision - 1) ?? -1;
     return history === undefined || position < 0 ? 0 : history.bytes(position);

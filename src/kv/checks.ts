@@ -10,7 +10,7 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { DELIMITED, tagOf, WireReader } from '../rpc/wire.js';
 import { KvError } from './errors.js';
-import { compareKeys, FROM_KEY, type Key } from './key.js';
+import { compareKeys, FROM_KEY, type KeyString } from './key.js';
 import { KeySet } from './key-set.js';
 
 const { default: BTree } = sortedBtree;
@@ -123,7 +123,7 @@ function mayRepeatKeys(operations: readonly RequestOp[]): boolean {
   return operations.length > 1 || operations[0]?.request?.case === 'requestTxn';
 }
 
-function checkKey(key: Key): void {
+function checkKey(key: KeyString): void {
   if (key.length === 0) throw new KvError('KV_EMPTY_KEY', 'the key is empty');
 }
 
@@ -183,7 +183,7 @@ const STOP = { break: 1 };
  * into the larger one.
  */
 class BranchChanges {
-  #puts = new BTree<Key, true>(undefined, compareKeys);
+  #puts = new BTree<KeyString, true>(undefined, compareKeys);
   readonly #deletes = new KeySet();
 
   /** Ignores deletions without an end, as etcd does. */
@@ -192,7 +192,7 @@ class BranchChanges {
   }
 
   /** @throws KvError KV_DUPLICATE_KEY */
-  put(key: Key): void {
+  put(key: KeyString): void {
     const isNew = this.#puts.set(key, true);
     if (!isNew || this.#deletes.covers({ key, rangeEnd: '' })) throw duplicateKey();
   }

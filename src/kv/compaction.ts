@@ -1,4 +1,4 @@
-import { type Key, keyAfter } from './key.js';
+import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
 import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
 
@@ -16,7 +16,7 @@ export class Compaction {
   /** The compact revision of the current scan. */
   #target = NEVER_COMPACTED;
   /** Where the scan continues; null: no scan is running. */
-  #next: Key | null = null;
+  #next: KeyString | null = null;
   #flushed: number;
 
   constructor(mvcc: Mvcc, finished: number) {
@@ -74,11 +74,14 @@ export class Compaction {
    * not change during visit().
    */
   #scan(
-    from: Key,
+    from: KeyString,
     maxKeys: number,
-  ): { readonly found: readonly (readonly [Key, KeyHistory])[]; readonly next: Key | null } {
-    const found: (readonly [Key, KeyHistory])[] = [];
-    let next: Key | null = null;
+  ): {
+    readonly found: readonly (readonly [KeyString, KeyHistory])[];
+    readonly next: KeyString | null;
+  } {
+    const found: (readonly [KeyString, KeyHistory])[] = [];
+    let next: KeyString | null = null;
     let left = maxKeys;
     this.#mvcc.index.visit(from, null, (key, history) => {
       if (history.firstKept(this.#target) > 0) found.push([key, history]);

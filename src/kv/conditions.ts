@@ -4,7 +4,7 @@ import {
   Compare_CompareTarget as CompareTarget,
 } from '../rpc/generated/etcdserverpb.js';
 import { EMPTY } from '../rpc/message.js';
-import { endOf, type Key } from './key.js';
+import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -22,7 +22,7 @@ export function* isConditionTrue(
 ): Steps<boolean> {
   let isAnyLive = false;
   let isTrueForAll = true;
-  const visit = (_key: Key, history: KeyHistory): boolean => {
+  const visit = (_key: KeyString, history: KeyHistory): boolean => {
     budget.spend(0);
     const position = history.livePositionAt(at);
     if (position < 0) return false;

@@ -16,7 +16,7 @@ import { executeAuth } from './auth/execute-auth.js';
 import { AuthOperation, capabilityRefusal, type Command, CommandKind } from './commands.js';
 import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
 import { compareKeys } from './key.js';
-import type { Lease } from './lease-table.js';
+import type { StoredLease } from './lease-table.js';
 import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
 import { sortInSteps, type StepBudget, type Steps } from './steps.js';
@@ -161,7 +161,7 @@ function executeExpire(
 }
 
 /** Deletes the keys of the lease in key order at one revision, and then the lease. */
-function* removeLease(mvcc: Mvcc, lease: Lease, budget: StepBudget): Steps<Buffer> {
+function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps<Buffer> {
   for (const key of yield* sortInSteps([...lease.keys], compareKeys, budget)) {
     const history = mvcc.findLive(key);
     if (history === undefined) throw new Error('a key is attached to a lease but does not exist');

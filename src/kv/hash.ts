@@ -1,6 +1,6 @@
 import { crc32 } from '../lib/crc32.js';
 import { compacted, futureRevision } from './errors.js';
-import { type Key, keyAfter } from './key.js';
+import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
 import type { LeaseTable } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
@@ -32,7 +32,7 @@ export class HashRead {
   readonly #revision: number;
   readonly #compactRevision: number;
   #hash = EMPTY_HASH;
-  #next: Key | null = '';
+  #next: KeyString | null = '';
   /** The number of changes of the key #next that are already in the hash. */
   #hashedChanges = 0;
   #isOpen = true;

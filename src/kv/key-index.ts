@@ -1,7 +1,7 @@
 import sortedBtree from 'sorted-btree';
 import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
 import { rootOf, type TreeNode } from '../lib/private-fields.js';
-import { compareKeys, type Key, keyAfter } from './key.js';
+import { compareKeys, keyAfter, type KeyString } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
 
 const { default: BTree } = sortedBtree;
@@ -21,18 +21,18 @@ const DELETED_KEY_BYTES = 80;
 const STOP = { break: 0 };
 
 /** Called for each key. Returns true to stop. Must not add or remove keys of the index. */
-export type KeyVisitor = (key: Key, history: KeyHistory) => boolean;
+export type KeyVisitor = (key: KeyString, history: KeyHistory) => boolean;
 
 /**
  * The index in memory: the history of each key, in byte order of the keys. Like etcd's treeIndex.
  */
 export class KeyIndex {
-  #tree = new BTree<Key, KeyHistory>(undefined, compareKeys, FAN_OUT);
+  #tree = new BTree<KeyString, KeyHistory>(undefined, compareKeys, FAN_OUT);
   /**
    * The keys whose newest change is a deletion. Used to count the existing keys of a range without
    * visiting them.
    */
-  readonly #deleted = new BTree<Key, undefined>(undefined, compareKeys, FAN_OUT);
+  readonly #deleted = new BTree<KeyString, undefined>(undefined, compareKeys, FAN_OUT);
   #keyBytes = 0;
 
   /** Includes deleted keys that are not compacted yet. */
@@ -50,12 +50,12 @@ export class KeyIndex {
     return this.#keyBytes + KEY_BYTES * this.liveKeys + DELETED_KEY_BYTES * this.#deleted.size;
   }
 
-  find(key: Key): KeyHistory | undefined {
+  find(key: KeyString): KeyHistory | undefined {
     return this.#tree.get(key);
   }
 
   /** The key must be a new one. */
-  insert(key: Key, history: KeyHistory): void {
+  insert(key: KeyString, history: KeyHistory): void {
     this.#tree.set(key, history);
     this.#keyBytes += key.length;
   }
@@ -64,7 +64,7 @@ export class KeyIndex {
    * The keys must be new ones. An empty tree is built from its leaves up, which is much faster than
    * single insertions.
    */
-  insertAll(histories: ReadonlyMap<Key, KeyHistory>): void {
+  insertAll(histories: ReadonlyMap<KeyString, KeyHistory>): void {
     const keys = [...histories.keys()].sort();
     const values = keys.map((key) => histories.get(key)!);
     if (this.size === 0) this.#tree = bulkLoad(keys, values, FAN_OUT, compareKeys);
@@ -72,19 +72,19 @@ export class KeyIndex {
     for (const key of keys) this.#keyBytes += key.length;
   }
 
-  remove(key: Key): void {
+  remove(key: KeyString): void {
     if (this.#tree.delete(key)) this.#keyBytes -= key.length;
     this.#deleted.delete(key);
   }
 
   /** Must be called whenever `isLive` of a history in the index changes. */
-  setLive(key: Key, isLive: boolean): void {
+  setLive(key: KeyString, isLive: boolean): void {
     if (isLive) this.#deleted.delete(key);
     else this.#deleted.set(key, undefined);
   }
 
   /** Visits the keys from `from` to `end`, which is exclusive. Null: to the last key. */
-  visit(from: Key, end: Key | null, visitor: KeyVisitor): void {
+  visit(from: KeyString, end: KeyString | null, visitor: KeyVisitor): void {
     const last = end ?? this.#tree.maxKey();
     if (last === undefined) return;
     this.#tree.forRange(from, last, end === null, (key, history) =>
@@ -96,34 +96,38 @@ export class KeyIndex {
    * The number of existing keys from `from` to `end`. Takes about the same time for any number of
    * keys.
    */
-  count(from: Key, end: Key | null): number {
+  count(from: KeyString, end: KeyString | null): number {
     return countRange(this.#tree, from, end) - countRange(this.#deleted, from, end);
   }
 
   /** Like count(), but with the deleted keys that are not compacted yet. */
-  countIndexed(from: Key, end: Key | null): number {
+  countIndexed(from: KeyString, end: KeyString | null): number {
     return countRange(this.#tree, from, end);
   }
 }
 
-function countRange<V>(tree: SortedBTree<Key, V>, from: Key, end: Key | null): number {
+function countRange<V>(
+  tree: SortedBTree<KeyString, V>,
+  from: KeyString,
+  end: KeyString | null,
+): number {
   return Math.max(0, (end === null ? tree.size : positionOf(tree, end)) - positionOf(tree, from));
 }
 
 /** The number of keys before `key`. */
-function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
+function positionOf<V>(tree: SortedBTree<KeyString, V>, key: KeyString): number {
   let position = 0;
-  for (let node: TreeNode<Key> | undefined = rootOf(tree); node;) {
-    const { keys, children }: TreeNode<Key> = node;
+  for (let node: TreeNode<KeyString> | undefined = rootOf(tree); node;) {
+    const { keys, children }: TreeNode<KeyString> = node;
     let low = 0;
     for (let high = keys.length; low < high;) {
       const middle = (low + high) >> 1;
-      if (compareKeys(keys[middle] as Key, key) < 0) low = middle + 1;
+      if (compareKeys(keys[middle] as KeyString, key) < 0) low = middle + 1;
       else high = middle;
     }
     if (!children) return position + low;
     for (let before = 0; before < low; before++) {
-      position += (children[before] as TreeNode<Key>).size();
+      position += (children[before] as TreeNode<KeyString>).size();
     }
     node = children[low];
   }
@@ -136,13 +140,13 @@ function positionOf<V>(tree: SortedBTree<Key, V>, key: Key): number {
  */
 export function* visitInSteps(
   index: KeyIndex,
-  from: Key,
-  end: Key | null,
+  from: KeyString,
+  end: KeyString | null,
   visitor: KeyVisitor,
   budget: StepBudget,
 ): Steps<void> {
-  for (let next: Key | null = from; next !== null;) {
-    const start: Key = next;
+  for (let next: KeyString | null = from; next !== null;) {
+    const start: KeyString = next;
     next = null;
     index.visit(start, end, (key, history) => {
       if (visitor(key, history)) return true;

@@ -1,5 +1,5 @@
 import sortedBtree from 'sorted-btree';
-import { compareKeys, endOf, type Key, type KeyRange } from './key.js';
+import { compareKeys, endOf, type KeyRange, type KeyString } from './key.js';
 
 const { default: BTree } = sortedBtree;
 
@@ -9,7 +9,7 @@ const NO_END = '\u0100';
 /** A set of keys, made of ranges. Overlapping and adjacent ranges are merged. */
 export class KeySet {
   /** The exclusive end of each range, by its start. */
-  #ends = new BTree<Key, Key>(undefined, compareKeys);
+  #ends = new BTree<KeyString, KeyString>(undefined, compareKeys);
 
   constructor(ranges: readonly KeyRange[] = []) {
     for (const range of ranges) this.add(range);
@@ -31,7 +31,7 @@ export class KeySet {
   }
 
   /** Whether any of the merged ranges satisfies the predicate. */
-  some(predicate: (from: Key, end: Key) => boolean): boolean {
+  some(predicate: (from: KeyString, end: KeyString) => boolean): boolean {
     return this.#ends.toArray().some(([from, end]) => predicate(from, end));
   }
 

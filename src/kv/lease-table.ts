@@ -1,6 +1,6 @@
 import type { CheckedKeys } from './auth/checked-keys.js';
 import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
-import type { Key } from './key.js';
+import type { KeyString } from './key.js';
 import type { KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
 
@@ -59,8 +59,8 @@ export function damagedLease(key: Buffer, problem: string): DamagedStoreError {
 export const NO_LEASE = 0n;
 
 /** A lease with its keys. */
-export interface Lease extends LeaseRecord {
-  readonly keys: ReadonlySet<Key>;
+export interface StoredLease extends LeaseRecord {
+  readonly keys: ReadonlySet<KeyString>;
   /**
    * When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's
    * Lessor sets and reads it.
@@ -70,13 +70,13 @@ export interface Lease extends LeaseRecord {
   checked?: CheckedKeys | undefined;
 }
 
-interface MutableLease extends Lease {
-  readonly keys: Set<Key>;
+interface MutableLease extends StoredLease {
+  readonly keys: Set<KeyString>;
 }
 
 /** Attaches a key to another lease, or to none. */
 interface Reattachment {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly lease: MutableLease | undefined;
 }
 
@@ -99,7 +99,7 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  */
 export class LeaseTable {
   readonly #leases = new Map<bigint, MutableLease>();
-  readonly #leaseOf = new Map<Key, MutableLease>();
+  readonly #leaseOf = new Map<KeyString, MutableLease>();
   /** In their order, for commit(). */
   #reattachments: Reattachment[] = [];
   /** Ids of leases that have changed since takeWrites(). */
@@ -110,14 +110,14 @@ export class LeaseTable {
   granted = 0;
   removed = 0;
   /** Called after each grant. Must not throw, and must not change the table. */
-  onGranted: (lease: Lease) => void = () => undefined;
+  onGranted: (lease: StoredLease) => void = () => undefined;
 
   /**
    * @param loaded the leases in the store
    * @param attachments the lease of each existing key that has one
    * @throws DamagedStoreError when a key is attached to a lease that does not exist
    */
-  constructor(loaded: readonly LeaseRecord[], attachments: ReadonlyMap<Key, bigint>) {
+  constructor(loaded: readonly LeaseRecord[], attachments: ReadonlyMap<KeyString, bigint>) {
     for (const terms of loaded) this.#leases.set(terms.id, newLease(terms));
     for (const [key, id] of attachments) {
       const lease = this.#leases.get(id);
@@ -142,12 +142,12 @@ export class LeaseTable {
     return this.#changed.size * WRITE_BYTES;
   }
 
-  find(id: bigint): Lease | undefined {
+  find(id: bigint): StoredLease | undefined {
     return this.#leases.get(id);
   }
 
   /** In no particular order. */
-  all(): IterableIterator<Lease> {
+  all(): IterableIterator<StoredLease> {
     return this.#leases.values();
   }
 
@@ -177,7 +177,7 @@ export class LeaseTable {
   }
 
   /** Called for each put. @param id an existing lease, or NO_LEASE */
-  reattach(key: Key, id: bigint): void {
+  reattach(key: KeyString, id: bigint): void {
     if (id === NO_LEASE) {
       this.detach(key);
       return;
@@ -190,11 +190,11 @@ export class LeaseTable {
   }
 
   /** Called when a key is deleted, or put without a lease. */
-  detach(key: Key): void {
+  detach(key: KeyString): void {
     if (this.#leaseOf.size > 0 || this.#reattachments.length > 0) this.#reattach(key, undefined);
   }
 
-  #reattach(key: Key, lease: MutableLease | undefined): void {
+  #reattach(key: KeyString, lease: MutableLease | undefined): void {
     if (this.#reattachments.length === 0 && this.#leaseOf.get(key) === lease) return;
     this.#reattachments.push({ key, lease });
   }
@@ -245,7 +245,7 @@ export class LeaseTable {
     return writes;
   }
 
-  #attach(key: Key, lease: MutableLease): void {
+  #attach(key: KeyString, lease: MutableLease): void {
     this.#leaseOf.set(key, lease);
     lease.keys.add(key);
     lease.checked?.onAttached(key);

@@ -1,5 +1,5 @@
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
-import type { Key } from './key.js';
+import type { KeyString } from './key.js';
 import { KeyHistory, KeyIndex } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
@@ -53,7 +53,7 @@ interface LoadedIndex {
   /** The size of all records. */
   readonly bytes: number;
   /** The lease of each existing key that has one. */
-  readonly attachments: ReadonlyMap<Key, bigint>;
+  readonly attachments: ReadonlyMap<KeyString, bigint>;
 }
 
 /**
@@ -64,8 +64,8 @@ interface LoadedIndex {
 export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<LoadedIndex> {
   const index = new KeyIndex();
   const chunks = new RevisionChunks(store);
-  const batch = new Map<Key, KeyHistory>();
-  const attachments = new Map<Key, bigint>();
+  const batch = new Map<KeyString, KeyHistory>();
+  const attachments = new Map<KeyString, bigint>();
   let bytes = 0;
   for await (const page of store.scan('revision')) {
     for (const [chunkKey, chunk] of page) {

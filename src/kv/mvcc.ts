@@ -1,5 +1,5 @@
 import { asKvError } from './errors.js';
-import type { Key } from './key.js';
+import type { KeyString } from './key.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';
 import type { LeaseTable } from './lease-table.js';
 import type { ApplyOutcome } from './results.js';
@@ -74,13 +74,13 @@ export class Mvcc {
   }
 
   /** The history of the key; undefined if the key does not exist now. */
-  findLive(key: Key): KeyHistory | undefined {
+  findLive(key: KeyString): KeyHistory | undefined {
     const history = this.index.find(key);
     return history?.isLive === true ? history : undefined;
   }
 
   /** @param lease an existing lease, or 0 */
-  put(key: Key, value: Uint8Array, lease: bigint): void {
+  put(key: KeyString, value: Uint8Array, lease: bigint): void {
     const main = this.#revision + 1;
     const sub = this.#changes;
     const history = this.index.find(key);
@@ -103,7 +103,7 @@ export class Mvcc {
   }
 
   /** @param history the history of the key, which must exist */
-  delete(key: Key, history: KeyHistory): void {
+  delete(key: KeyString, history: KeyHistory): void {
     const main = this.#revision + 1;
     const sub = this.#changes;
     const bytes = storedBytes(encodeDeletion(key, main));
@@ -162,7 +162,7 @@ export class Mvcc {
    * Removes the changes before position `kept` from memory and from the store, but at most `limit`
    * of them.
    */
-  removeCompacted(key: Key, history: KeyHistory, kept: number, limit: number): void {
+  removeCompacted(key: KeyString, history: KeyHistory, kept: number, limit: number): void {
     const count = Math.min(kept, limit);
     this.counts.compacted += count;
     // The oldest first, so that the store contains a valid history after a crash.
@@ -194,7 +194,7 @@ export class Mvcc {
     return false;
   }
 
-  #undo(key: Key): void {
+  #undo(key: KeyString): void {
     const history = this.index.find(key);
     if (history === undefined) throw new Error('an uncommitted change has no history');
     if (history.newest === 0) {

@@ -5,7 +5,7 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { EMPTY } from '../rpc/message.js';
 import { compacted, futureRevision } from './errors.js';
-import { endOf, type Key } from './key.js';
+import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
@@ -142,7 +142,7 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
  * history.
  */
 interface SelectedKey {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly history: KeyHistory;
   readonly sortBy: number | Buffer;
 }
@@ -210,7 +210,7 @@ class RangeRead {
     const { mvcc, request, at, budget } = this;
     const isSorted = needsSort(request);
     let missing = keysToCollect(request);
-    const visit = (key: Key, history: KeyHistory): boolean => {
+    const visit = (key: KeyString, history: KeyHistory): boolean => {
       budget.spend(0);
       const position = history.livePositionAt(at);
       if (position < 0) return false;
@@ -269,7 +269,7 @@ class RangeRead {
   }
 
   /** Adds a key to the response, unless that has reached the limit of the request. */
-  #add(key: Key, history: KeyHistory, position: number): void {
+  #add(key: KeyString, history: KeyHistory, position: number): void {
     this.#more = this.request.limit > 0 && this.#addedKeys === this.request.limit;
     if (this.#more) return;
     const kv = keyValueOf(this.mvcc, this.request, key, history, position);
@@ -330,7 +330,7 @@ export function hasFilters(request: RangeRequest): boolean {
 function keyValueOf(
   mvcc: Mvcc,
   request: RangeRequest,
-  key: Key,
+  key: KeyString,
   history: KeyHistory,
   position: number,
 ): Buffer {
@@ -339,7 +339,7 @@ function keyValueOf(
   return keyFromIndex(key, history, position, decodeKeyValue(mvcc.read(history, position)).lease);
 }
 
-function keyFromIndex(key: Key, history: KeyHistory, position: number, lease = 0n): Buffer {
+function keyFromIndex(key: KeyString, history: KeyHistory, position: number, lease = 0n): Buffer {
   const version = history.version(position);
   return encodeKeyValue(
     key,
@@ -374,7 +374,7 @@ export interface RangePart {
   readonly kvs: Buffer;
   readonly count: number;
   /** Where the next part begins; null: this is the last part. */
-  readonly nextKey: Key | null;
+  readonly nextKey: KeyString | null;
 }
 
 /**
@@ -388,7 +388,7 @@ export function readRangePart(mvcc: Mvcc, request: RangeRequest): RangePart {
   const kvs: Buffer[] = [];
   let visited = 0;
   let bytes = 0;
-  let nextKey: Key | null = null;
+  let nextKey: KeyString | null = null;
   mvcc.index.visit(request.key, endOf(request.key, request.rangeEnd), (key, history) => {
     if (kvs.length >= maxKeys || bytes >= PART_BYTES || visited >= PART_VISITED_KEYS) {
       nextKey = key;

@@ -1,6 +1,6 @@
 import { asError } from '../lib/errors.js';
 import { DamagedStoreError } from './errors.js';
-import type { Key } from './key.js';
+import type { KeyString } from './key.js';
 import type { KvWrite, Revision } from './ports.js';
 import { RevisionCache } from './revision-cache.js';
 import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revision-chunks.js';
@@ -14,7 +14,7 @@ const REMOVAL_BYTES = 256;
 
 const NO_VALUE = Buffer.alloc(0);
 
-export function encodeDeletion(key: Key, main: number): Buffer {
+export function encodeDeletion(key: KeyString, main: number): Buffer {
   return encodeKeyValue(key, 0, main, 0, NO_VALUE, 0n);
 }
 
@@ -33,7 +33,7 @@ export interface RecordTotals {
  * A record that is not in the store yet. For a deletion only its key, which the index has in memory
  * anyway: a command can delete millions of keys.
  */
-type Unflushed = Buffer | Key;
+type Unflushed = Buffer | KeyString;
 
 function recordOf(unflushed: Unflushed, main: number): Buffer {
   return typeof unflushed === 'string' ? encodeDeletion(unflushed, main) : unflushed;

@@ -9,7 +9,7 @@ import {
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
-import { endOf, type Key, type KeyRange } from './key.js';
+import { endOf, type KeyRange, type KeyString } from './key.js';
 import type { KeyHistory, KeyIndex } from './key-index.js';
 import { hasFilters } from './range.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -65,7 +65,7 @@ export function costOfWrite(index: KeyIndex, write: Write, storeBytes: number): 
 }
 
 /** The size of the value that a put with `ignore_value` copies, with its key. */
-function copiedBytesOf(index: KeyIndex, key: Key): number {
+function copiedBytesOf(index: KeyIndex, key: KeyString): number {
   const history = index.find(key);
   return history?.isLive === true ? history.bytes(history.newest) : 0;
 }

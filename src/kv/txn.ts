@@ -7,7 +7,7 @@ import type {
 } from '../rpc/generated/etcdserverpb.js';
 import { isConditionTrue } from './conditions.js';
 import { compacted, futureRevision, keyNotFound, KvError, leaseNotFound } from './errors.js';
-import { endOf, type Key } from './key.js';
+import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import { type LeaseTable, NO_LEASE } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
@@ -280,7 +280,7 @@ export function* deleteRange(
   mvcc.counts.deletes++;
   const body = new DeleteRangeBody();
   let deleted = 0;
-  const remove = (key: Key, history: KeyHistory): boolean => {
+  const remove = (key: KeyString, history: KeyHistory): boolean => {
     budget.spend(0);
     if (!history.isLive) return false;
     if (request.prevKv) {

@@ -3,7 +3,7 @@ import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
 import { type Credentials, TRUSTED } from '../kv/auth/permissions.js';
 import type { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
-import type { Key } from '../kv/key.js';
+import type { KeyString } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
@@ -198,9 +198,9 @@ export interface MemberStatus {
 
 /** The fields of etcd's WatchCreateRequest that the member needs. */
 export interface WatchRequest {
-  readonly key: Key;
+  readonly key: KeyString;
   /** Empty: only `key`. A zero byte: all keys from `key` on. */
-  readonly rangeEnd: Key;
+  readonly rangeEnd: KeyString;
   /** The first revision to report; 0: the one after the current. May lie in the future. */
   readonly startRevision: number;
   /** Each event also has the previous value, if the history still has it. */
@@ -210,8 +210,8 @@ export interface WatchRequest {
 }
 
 /** One change of one key. All watches of the key share the object. */
-export interface WatchEvent {
-  readonly key: Key;
+export interface KeyChange {
+  readonly key: KeyString;
   readonly isDelete: boolean;
   readonly modRevision: number;
   /**
@@ -237,7 +237,7 @@ export interface WatchListener {
    *   then buffers nothing for this watch. After `Watch.resume` it reports the same events again,
    *   from history.
    */
-  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean;
+  onEvents(events: readonly KeyChange[], revision: number, isPartial: boolean): boolean;
   /** False: the listener would not take events now. None are reported until `Watch.resume`. */
   canReceive?(): boolean;
   /** The watch has ended, because a compaction removed history that it still needed. */

@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { Queue } from '../lib/queue.js';
+import { Fifo } from '../lib/fifo.js';
 
 /** How long tasks run before the event loop continues with timers, disks and peers. */
 const TURN_MS = 10;
@@ -26,8 +26,8 @@ export class Turns {
   #isRunning = false;
   #isScheduled = false;
   #isNewNext = true;
-  readonly #new = new Queue<Task>();
-  readonly #unfinished = new Queue<Task>();
+  readonly #new = new Fifo<Task>();
+  readonly #unfinished = new Fifo<Task>();
 
   run(task: Task): void {
     if (this.#isRunning || this.#isScheduled) {

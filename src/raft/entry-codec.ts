@@ -1,6 +1,6 @@
 import { crc32 } from '../lib/crc32.js';
 import { CorruptRecordError } from './errors.js';
-import type { Configuration, Entry, LogIndex, MemberId, Term } from './messages.js';
+import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
 /*
  * One encoding of an entry, made once when it is proposed and then shared by the log on disk and by
@@ -28,7 +28,7 @@ const CHANGE = 1;
 /** Bytes of a configuration before its ids. */
 const COUNTS_BYTES = 4;
 
-class EncodedEntry implements Entry {
+class EncodedEntry implements LogEntry {
   constructor(
     readonly index: LogIndex,
     readonly term: Term,
@@ -51,7 +51,7 @@ export function makeEntry(
   term: Term,
   payload: Uint8Array,
   configuration: Configuration | null = null,
-): Entry {
+): LogEntry {
   const prefix = configuration ? encodeConfiguration(configuration) : NO_BYTES;
   const record = allocateRecord(RECORD_HEADER_BYTES + prefix.length + payload.length);
   record.writeUInt32BE(prefix.length + payload.length, 0);
@@ -96,11 +96,11 @@ function encodeConfiguration({ voters, learners }: Configuration): Buffer {
 }
 
 /** The records of consecutive entries, one after the other. */
-export function encodeRecords(entries: readonly Entry[]): Buffer {
+export function encodeRecords(entries: readonly LogEntry[]): Buffer {
   return Buffer.concat(entries.map((entry) => entry.record));
 }
 
-export function recordChecksum({ record }: Entry): number {
+export function recordChecksum({ record }: LogEntry): number {
   return record.readUInt32BE(4);
 }
 
@@ -109,8 +109,8 @@ export function recordChecksum({ record }: Entry): number {
  * @throws CorruptRecordError when a checksum, a length or the order of the indexes is wrong; it
  *   names the position.
  */
-export function decodeRecords(bytes: Buffer): Entry[] {
-  const entries: Entry[] = [];
+export function decodeRecords(bytes: Buffer): LogEntry[] {
+  const entries: LogEntry[] = [];
   for (let offset = 0; offset < bytes.length;) {
     const record = recordAt(bytes, offset);
     const entry = entryOf(record, offset);
@@ -127,7 +127,7 @@ export function decodeRecords(bytes: Buffer): Entry[] {
   return entries;
 }
 
-function entryOf(record: Buffer, offset: number): Entry {
+function entryOf(record: Buffer, offset: number): LogEntry {
   const kind = record[KIND_OFFSET];
   const term = readUInt53BE(record, 16);
   if (kind !== CHANGE) return new EncodedEntry(readUInt53BE(record, 8), term, null, record);

@@ -1,9 +1,9 @@
 import { InvariantError } from './errors.js';
-import type { Configuration, Entry, LogIndex, SnapshotMarker, Term } from './messages.js';
+import type { Configuration, LogEntry, LogIndex, SnapshotMarker, Term } from './messages.js';
 
 /** The log after the last snapshot, in memory. */
 export class RaftLog {
-  #entries: Entry[] = [];
+  #entries: LogEntry[] = [];
   /** End positions of the marker and of each entry, in bytes since the log was opened. */
   #ends: number[] = [0];
   #marker: SnapshotMarker;
@@ -13,11 +13,11 @@ export class RaftLog {
    */
   #epoch = 0;
   /** The entries that change the configuration, ascending. */
-  #changes: Entry[] = [];
+  #changes: LogEntry[] = [];
   /** Called whenever another configuration is in force. */
   onConfiguration: () => void = () => {};
 
-  constructor(marker: SnapshotMarker, entries: readonly Entry[]) {
+  constructor(marker: SnapshotMarker, entries: readonly LogEntry[]) {
     this.#marker = marker;
     for (const entry of entries) this.append(entry);
   }
@@ -85,12 +85,12 @@ export class RaftLog {
   }
 
   /** The entries after `index` that change the configuration, ascending. */
-  changesAfter(index: LogIndex): readonly Entry[] {
+  changesAfter(index: LogIndex): readonly LogEntry[] {
     return this.#changes.filter((change) => change.index > index);
   }
 
   /** @throws InvariantError when the log does not hold `index`. */
-  at(index: LogIndex): Entry {
+  at(index: LogIndex): LogEntry {
     const entry = this.#entries[index - this.firstIndex];
     if (!entry) {
       throw new InvariantError(
@@ -114,7 +114,7 @@ export class RaftLog {
     );
   }
 
-  append(entry: Entry): void {
+  append(entry: LogEntry): void {
     if (entry.index !== this.lastIndex + 1 || entry.term < this.lastTerm) {
       throw new InvariantError(
         `entry (term ${entry.term}, index ${entry.index}) cannot follow (term ${this.lastTerm}, ` +
@@ -145,7 +145,7 @@ export class RaftLog {
   }
 
   /** Entries from `from` on: the first one, and as many more as fit into `maxBytes`. */
-  slice(from: LogIndex, maxBytes: number): Entry[] {
+  slice(from: LogIndex, maxBytes: number): LogEntry[] {
     const start = from - this.firstIndex;
     let end = start;
     let bytes = 0;
@@ -159,7 +159,7 @@ export class RaftLog {
   }
 
   /** From `from` through `through`, both included. */
-  between(from: LogIndex, through: LogIndex): Entry[] {
+  between(from: LogIndex, through: LogIndex): LogEntry[] {
     return this.#entries.slice(from - this.firstIndex, through - this.firstIndex + 1);
   }
 

@@ -1,6 +1,6 @@
 import { compactIfDue } from './compaction.js';
 import { dropRemovedPeers, stepDownIfRemoved } from './membership.js';
-import type { Entry, MemberId } from './messages.js';
+import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
 import type { Raft } from './raft.js';
 import { announceCommitIndex, replicateTo, sendHeartbeatTo } from './rpc/append-entries.js';
@@ -138,7 +138,7 @@ export async function runApplier(raft: Raft): Promise<void> {
   }
 }
 
-function nextBatch(raft: Raft): Entry[] {
+function nextBatch(raft: Raft): LogEntry[] {
   if (raft.neededSnapshot !== null) return [];
   const through = Math.min(
     raft.commitIndex,
@@ -148,7 +148,7 @@ function nextBatch(raft: Raft): Entry[] {
   return through > raft.lastApplied ? raft.log.between(raft.lastApplied + 1, through) : [];
 }
 
-function onApplied(raft: Raft, entries: readonly Entry[]): void {
+function onApplied(raft: Raft, entries: readonly LogEntry[]): void {
   raft.lastApplied += entries.length;
   raft.applied.notifyAll();
   compactIfDue(raft);

@@ -1,5 +1,5 @@
 import { isOneStep } from './configuration.js';
-import type { Configuration, Entry } from './messages.js';
+import type { Configuration, LogEntry } from './messages.js';
 import type { Raft } from './raft.js';
 import { sendHeartbeatTo } from './rpc/append-entries.js';
 import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
@@ -45,7 +45,7 @@ export function changeConfiguration(
   raft: Raft,
   next: Configuration,
   payload: Uint8Array,
-): Entry | ChangeRefusal {
+): LogEntry | ChangeRefusal {
   const refusal = changeRefusal(raft);
   if (refusal) return refusal;
   raft.check(

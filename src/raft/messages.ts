@@ -14,7 +14,7 @@ export type MemberId = bigint;
  * A slot of the log. `record` is its one encoding, shared by disk and wire (entry-codec.ts);
  * `payload` is a view into it.
  */
-export interface Entry {
+export interface LogEntry {
   readonly index: LogIndex;
   readonly term: Term;
   /** The command for the state machine. Empty for the no-op of a new leader (§8). */
@@ -50,7 +50,7 @@ export interface SnapshotMarker {
 
 // The messages of proto/raft.proto, as consensus uses them.
 export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & {
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
 };
 export type InstallSnapshotArgs = Omit<wire.InstallSnapshotArgs, 'snapshot'> & {
   readonly snapshot: SnapshotMarker;

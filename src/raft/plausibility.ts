@@ -4,7 +4,7 @@ import type { RaftLog } from './log.js';
 import type {
   AppendEntriesArgs,
   Configuration,
-  Entry,
+  LogEntry,
   LogIndex,
   MemberId,
   Term,
@@ -63,7 +63,7 @@ export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): vo
 function checkFirstNewEntry(
   receiver: Receiver,
   args: AppendEntriesArgs,
-  { index, term }: Entry,
+  { index, term }: LogEntry,
 ): void {
   const previousTerm = receiver.log.termAt(index - 1) ?? 0;
   if (term === 0 || term < previousTerm) {

@@ -6,7 +6,6 @@ import type {
   AppendEntriesArgs,
   AppendEntriesReply,
   Configuration,
-  Entry,
   ForwardedRequest,
   ForwardedResponse,
   ForwardProposalsArgs,
@@ -14,6 +13,7 @@ import type {
   HardState,
   InstallSnapshotArgs,
   InstallSnapshotReply,
+  LogEntry,
   LogIndex,
   MemberId,
   ReadIndexArgs,
@@ -31,14 +31,14 @@ export interface Loaded {
   /** Where the log begins. Index 0, term 0 before the first compaction. */
   readonly snapshot: SnapshotMarker;
   /** All entries after `snapshot.index`, without a gap. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
 }
 
 /** Written atomically. */
 export interface Change {
   readonly hardState?: HardState;
   /** Consecutive. Whatever the log held from the first of these indexes on is replaced. */
-  readonly entries?: readonly Entry[];
+  readonly entries?: readonly LogEntry[];
 }
 
 /**
@@ -92,7 +92,7 @@ export interface StateMachine {
    * Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member
    * stops.
    */
-  apply(entries: readonly Entry[]): void | Promise<void>;
+  apply(entries: readonly LogEntry[]): void | Promise<void>;
   /**
    * Checks a proposal of the member `origin`. Returns what is appended, which may have fewer
    * permissions.
@@ -103,7 +103,7 @@ export interface StateMachine {
    * Checks an entry of the leader before it is appended. @param before the configuration before it
    * @throws MalformedMessageError when it could not be applied
    */
-  checkEntry(entry: Entry, before: Configuration): void;
+  checkEntry(entry: LogEntry, before: Configuration): void;
   /** Makes all applied entries durable. Resolves to the last of them. */
   persist(): Promise<{ readonly index: LogIndex; readonly term: number }>;
   /** @param configurationAt the configuration as of an index, for the snapshot's marker */

@@ -9,8 +9,8 @@ import { LocalDisk } from './local-disk.js';
 import { RaftLog } from './log.js';
 import type {
   Configuration,
-  Entry,
   HardState,
+  LogEntry,
   LogIndex,
   MemberId,
   Role,
@@ -353,7 +353,7 @@ export class Raft {
    * Appends an entry in currentTerm. `endTurn` writes it to disk and sends it to the peers, so the
    * caller schedules a turn.
    */
-  appendToLog(payload: Uint8Array, configuration: Configuration | null = null): Entry {
+  appendToLog(payload: Uint8Array, configuration: Configuration | null = null): LogEntry {
     const entry = makeEntry(this.log.lastIndex + 1, this.currentTerm, payload, configuration);
     this.log.append(entry);
     return entry;

@@ -1,5 +1,5 @@
 import { CorruptRecordError } from '../raft/errors.js';
-import type { Entry, LogIndex } from '../raft/messages.js';
+import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { LogState } from '../rpc/generated/raftkv.store.js';
 import { type Database, type Disk, RAFT_DATABASE } from './disk.js';
 import { DamageError } from './errors.js';
@@ -40,8 +40,8 @@ export class LogRemains {
   }
 
   /** The entries that follow the given one, up to the first that is damaged or missing. */
-  async entriesAfter(index: LogIndex, term: number): Promise<Entry[]> {
-    const found: Entry[] = [];
+  async entriesAfter(index: LogIndex, term: number): Promise<LogEntry[]> {
+    const found: LogEntry[] = [];
     try {
       for await (const chunk of chunksAfter(this.database, index)) {
         for (const entry of chunk) {

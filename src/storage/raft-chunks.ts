@@ -1,6 +1,6 @@
 import { decodeRecords, encodeRecords, recordChecksum } from '../raft/entry-codec.js';
 import { CorruptRecordError } from '../raft/errors.js';
-import type { Entry, LogIndex } from '../raft/messages.js';
+import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
 
 /**
@@ -42,7 +42,7 @@ export class RaftChunks {
   /** The next write replaces the log from this index on. Infinity: it replaces nothing. */
   #replaceFrom: LogIndex = Infinity;
   /** Consecutive, from `#replaceFrom` on. */
-  #staged: Entry[] = [];
+  #staged: LogEntry[] = [];
   #operations: BatchOperation[] = [];
 
   constructor(database: Database) {
@@ -50,8 +50,8 @@ export class RaftChunks {
   }
 
   /** Reads all chunks. Called before all changes. @throws CorruptRecordError */
-  async load(): Promise<Entry[]> {
-    const all: Entry[] = [];
+  async load(): Promise<LogEntry[]> {
+    const all: LogEntry[] = [];
     const view = this.#database.snapshot();
     try {
       for await (const page of view.pages(CHUNK_RANGE)) {
@@ -68,7 +68,7 @@ export class RaftChunks {
   }
 
   /** Replaces the log from the first of these entries on. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly LogEntry[]): void {
     const first = entries[0]!.index;
     this.#replaceFrom = Math.min(this.#replaceFrom, first);
     const begin = this.#staged[0]?.index ?? first;
@@ -133,12 +133,12 @@ export class RaftChunks {
     }
   }
 
-  #put(entries: readonly Entry[]): void {
+  #put(entries: readonly LogEntry[]): void {
     this.#add(entries);
     this.#operations.push({ key: chunkKey(entries.at(-1)!.index), value: encodeRecords(entries) });
   }
 
-  #add(entries: readonly Entry[]): void {
+  #add(entries: readonly LogEntry[]): void {
     const last = entries.at(-1)!;
     const checksum = recordChecksum(last);
     this.#chunks.push({ first: entries[0]!.index, last: last.index, checksum });
@@ -152,7 +152,7 @@ export class RaftChunks {
 }
 
 /** The chunks that end after `index`. Earlier ones are not read. @throws CorruptRecordError */
-export async function* chunksAfter(database: Database, index: LogIndex): AsyncIterable<Entry[]> {
+export async function* chunksAfter(database: Database, index: LogIndex): AsyncIterable<LogEntry[]> {
   const view = database.snapshot();
   try {
     for await (const page of view.pages({ gte: chunkKey(index + 1), lt: CHUNK_RANGE.lt })) {
@@ -163,7 +163,7 @@ export async function* chunksAfter(database: Database, index: LogIndex): AsyncIt
   }
 }
 
-function decodeChunk(key: Buffer, records: Buffer | undefined): Entry[] {
+function decodeChunk(key: Buffer, records: Buffer | undefined): LogEntry[] {
   const entries = records ? decodeRecords(records) : [];
   const last = entries.at(-1);
   if (last && chunkKey(last.index).equals(key)) return entries;

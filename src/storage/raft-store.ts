@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
-import type { Entry, HardState, LogIndex, SnapshotMarker } from '../raft/messages.js';
+import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
@@ -263,7 +263,7 @@ export class RaftStoreOnDisk implements RaftStore {
     this.#state = { ...this.#state, currentTerm, candidateId: votedFor ?? 0n };
   }
 
-  #extendTo(entries: readonly Entry[]): void {
+  #extendTo(entries: readonly LogEntry[]): void {
     const first = entries[0]!;
     const last = entries.at(-1)!;
     const { snapshotIndex, currentTerm } = this.#state;

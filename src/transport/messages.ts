@@ -155,7 +155,7 @@ function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
   return { term, leaderId, prevLogIndex, prevLogTerm, entries, leaderCommit, round };
 }
 
-function decodeEntries(records: Buffer): raft.Entry[] {
+function decodeEntries(records: Buffer): raft.LogEntry[] {
   try {
     return decodeRecords(records);
   } catch (error) {

@@ -10,7 +10,7 @@ import {
   memberChangeMessage,
 } from '../../src/kv/members.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Configuration, Entry } from '../../src/raft/messages.js';
+import type { Configuration, LogEntry } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
 import * as etcd from '../../src/rpc/generated/etcdserverpb.js';
 import * as commands from '../../src/rpc/generated/raftkv.commands.js';
@@ -138,7 +138,7 @@ function likelyEntry(
   index: number,
   term: number,
   { voters, learners }: Configuration,
-): Entry {
+): LogEntry {
   if (random.chance(0.85)) return makeEntry(index, term, likelyPayload(random));
   const change = likelyChange(random);
   const changed = (ids: readonly bigint[]): bigint[] => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
-import type { Lease } from '../../src/kv/lease-table.js';
+import type { StoredLease } from '../../src/kv/lease-table.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
 import {
@@ -17,9 +17,9 @@ const { put: PUT, txn: TXN } = CommandKind;
 const { leaseGrant: GRANT, leaseRevoke: REVOKE, leaseExpire: EXPIRE } = CommandKind;
 const RANGE_ALL = { key: '\0', rangeEnd: '\0' };
 
-function grant(driver: Driver, id: bigint, ttlSeconds = 60n): Lease {
+function grant(driver: Driver, id: bigint, ttlSeconds = 60n): StoredLease {
   driver.done(GRANT, LeaseGrantRequest.encode({ ID: id, TTL: Number(ttlSeconds) }));
-  return driver.machine.leases.find(id) as Lease;
+  return driver.machine.leases.find(id) as StoredLease;
 }
 
 function put(driver: Driver, key: string, lease: bigint, more: Partial<PutRequest> = {}): void {

@@ -1,4 +1,4 @@
-import { endOf, type Key } from '../../src/kv/key.js';
+import { endOf, type KeyString } from '../../src/kv/key.js';
 import {
   type Compare,
   Compare_CompareResult as CompareResult,
@@ -19,14 +19,14 @@ import {
 interface Change {
   readonly main: number;
   readonly sub: number;
-  readonly key: Key;
+  readonly key: KeyString;
   /** Null for a deletion. */
   readonly value: Buffer | null;
   readonly lease: bigint;
 }
 
 interface Kv {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly create: number;
   readonly mod: number;
   readonly version: number;
@@ -98,7 +98,7 @@ export class ReferenceModel {
     });
   }
 
-  keysOf(id: bigint): Key[] {
+  keysOf(id: bigint): KeyString[] {
     return this.#select('', '\0', this.revision)
       .filter((kv) => kv.lease === id)
       .map((kv) => kv.key);
@@ -114,7 +114,7 @@ export class ReferenceModel {
   }
 
   /** The events of a revision as watchers receive them, also if it is compacted. */
-  eventsAt(revision: number): { readonly key: Key; readonly event: Message }[] {
+  eventsAt(revision: number): { readonly key: KeyString; readonly event: Message }[] {
     const changes = this.#changes.filter(({ main }) => main === revision);
     return changes.map(({ key }) => {
       const [previous] = this.#select(key, '', revision - 1);
@@ -175,9 +175,9 @@ export class ReferenceModel {
     return Math.max(this.revision, this.#changes.at(-1)?.main ?? 0);
   }
 
-  #select(first: Key, rangeEnd: Key, revision: number): Kv[] {
+  #select(first: KeyString, rangeEnd: KeyString, revision: number): Kv[] {
     const end = endOf(first, rangeEnd);
-    const state = new Map<Key, Kv>();
+    const state = new Map<KeyString, Kv>();
     for (const { main, key, value, lease } of this.#changes) {
       if (main > revision || key < first || (end !== null && key >= end)) continue;
       const before = state.get(key);
@@ -197,7 +197,7 @@ export class ReferenceModel {
     return [...state.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
-  #change(key: Key, value: Buffer | null, lease: bigint): void {
+  #change(key: KeyString, value: Buffer | null, lease: bigint): void {
     const main = this.revision + 1;
     const sub = this.#changes.filter((change) => change.main === main).length;
     this.#changes.push({ main, sub, key, value, lease });
@@ -364,7 +364,10 @@ function compareKv(compare: Compare, kv: Kv): boolean {
   return compare.result === CompareResult.NOT_EQUAL ? sign !== 0 : true;
 }
 
-function order(a: number | bigint | Key | Buffer, b: number | bigint | Key | Buffer): number {
+function order(
+  a: number | bigint | KeyString | Buffer,
+  b: number | bigint | KeyString | Buffer,
+): number {
   if (Buffer.isBuffer(a) && Buffer.isBuffer(b)) return Buffer.compare(a, b);
   return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -8,7 +8,7 @@ import { Applier } from '../../src/member/apply/applier.js';
 import type { KeySpace } from '../../src/member/member-disk.js';
 import { PendingProposals } from '../../src/member/requests/proposals.js';
 import { WatchHub } from '../../src/member/watches/hub.js';
-import type { Entry } from '../../src/raft/messages.js';
+import type { LogEntry } from '../../src/raft/messages.js';
 import { DeleteRangeRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from '../kv/memory-kv-store.js';
 
@@ -45,7 +45,7 @@ async function start() {
   );
   const { waiters } = state;
   let index = 0;
-  const entry = (kind: CommandKind, request: Buffer): Entry => ({
+  const entry = (kind: CommandKind, request: Buffer): LogEntry => ({
     index: ++index,
     term: 1,
     payload: encodeCommand(kind, 1, index, request),

@@ -13,7 +13,7 @@ import { StorageError } from '../../src/raft/errors.js';
 import {
   type AppendEntriesArgs,
   type Configuration,
-  type Entry,
+  type LogEntry,
   MAX_TERM_LEAP,
 } from '../../src/raft/messages.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -47,7 +47,7 @@ const PUT = command(CommandKind.put, PutRequest.encode({ key: 'k' }));
 function append(
   leaderId: bigint,
   term: number,
-  entries: Entry[] = [],
+  entries: LogEntry[] = [],
   prevLogTerm = 0,
 ): AppendEntriesArgs {
   const prevLogIndex = (entries[0]?.index ?? 1) - 1;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { memberChangeMessage } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
-import type { Entry } from '../../src/raft/messages.js';
+import type { LogEntry } from '../../src/raft/messages.js';
 import type { PeerAddress } from '../../src/raft/ports.js';
 import { until } from '../until.js';
 import { type Started, startLeader } from './support.js';
@@ -74,7 +74,7 @@ test('a leader checks a change only after it has applied the one before', async 
     });
   // The state machine is slow: the first change is committed long before it is applied.
   const apply = member.applier.apply.bind(member.applier);
-  t.mock.method(member.applier, 'apply', (entries: readonly Entry[]) =>
+  t.mock.method(member.applier, 'apply', (entries: readonly LogEntry[]) =>
     clock.sleep(500).then(() => apply(entries)),
   );
   const [first, second] = await Promise.all([ask(1, learner), ask(2, { ...learner, id: 10n })]);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import { type Configuration, type Entry, MAX_TERM_LEAP } from '../../src/raft/messages.js';
+import { type Configuration, type LogEntry, MAX_TERM_LEAP } from '../../src/raft/messages.js';
 import { PeerReceiver } from '../../src/raft/node.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import { Cluster } from './support/cluster.js';
@@ -35,7 +35,7 @@ test('rejects a leader that removes all other voters at once', async () => {
   cluster.isForgiving = true; // no leader has sent this
   const raft = cluster.raft('n1');
   const receiver = new PeerReceiver(raft);
-  const send = (...entries: Entry[]) =>
+  const send = (...entries: LogEntry[]) =>
     receiver.appendEntries({
       ...append({ term: 2, prevLogIndex: 1, prevLogTerm: 1, leaderCommit: 9 }),
       entries,

@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type {
   Configuration,
-  Entry,
   HardState,
+  LogEntry,
   LogIndex,
   MemberId,
   Term,
@@ -34,7 +34,7 @@ class Seen {
   leaderTerm = 0;
   configuration: Configuration | null = null;
   /** By index. */
-  readonly entries: Entry[] = [];
+  readonly entries: LogEntry[] = [];
 }
 
 type Change = { readonly index: LogIndex; readonly configuration: Configuration };
@@ -83,7 +83,7 @@ export class Invariants {
   }
 
   /** Called before the state machine, which is at `lastApplied`, applies entries. */
-  onApply(member: Observed, raft: Raft, lastApplied: LogIndex, entries: readonly Entry[]): void {
+  onApply(member: Observed, raft: Raft, lastApplied: LogIndex, entries: readonly LogEntry[]): void {
     this.check(member, raft);
     for (const [position, { index, term }] of entries.entries()) {
       if (index !== lastApplied + position + 1 || this.#committed.get(index)?.term !== term) {
@@ -151,7 +151,7 @@ export class Invariants {
 
   #onAcknowledged(
     member: Observed,
-    { index, term }: Pick<Entry, 'index' | 'term'>,
+    { index, term }: Pick<LogEntry, 'index' | 'term'>,
     leaderTerm: Term,
   ): void {
     if (!member.disk.holds(index, term)) {
@@ -228,7 +228,7 @@ export class Invariants {
    * If entries with equal index and term are equal and follow equal terms, then so are the logs
    * before them.
    */
-  #onEntry(member: Observed, raft: Raft, { index, term, record, configuration }: Entry): void {
+  #onEntry(member: Observed, raft: Raft, { index, term, record, configuration }: LogEntry): void {
     const previousTerm = raft.log.termAt(index - 1);
     const known = this.#entries.get(`${index}@${term}`);
     if (known === undefined) {

@@ -4,7 +4,7 @@ import type { KvResult } from '../../src/kv/results.js';
 import { promised } from '../../src/member/api.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
-import type { Entry } from '../../src/raft/messages.js';
+import type { LogEntry } from '../../src/raft/messages.js';
 import * as api from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Input } from '../../src/rpc/message.js';
@@ -63,7 +63,7 @@ export class Oracle {
   ) {}
 
   /** A member is about to apply these entries. Only the first member to reach an index counts. */
-  apply(entries: readonly Entry[]): void {
+  apply(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       if (entry.index <= this.#appliedIndex || entry.payload.length === 0) continue;
       this.#appliedIndex = entry.index;
@@ -85,7 +85,7 @@ export class Oracle {
     }
   }
 
-  #execute({ index, term }: Entry, { kind, request }: Command): Answer | null {
+  #execute({ index, term }: LogEntry, { kind, request }: Command): Answer | null {
     const { model } = this;
     const { nowMs } = this.scheduler;
     if (kind === CommandKind.put) return model.put(api.PutRequest.decode(request));

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Entry, LogIndex, SnapshotMarker, Term } from '../../src/raft/messages.js';
+import type { LogEntry, LogIndex, SnapshotMarker, Term } from '../../src/raft/messages.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Database, Disk } from '../../src/storage/disk.js';
 import { LevelDisk } from '../../src/storage/level-disk.js';
@@ -118,7 +118,7 @@ export const MARKER_0: SnapshotMarker = {
   configuration: { voters: [1n, 2n, 0xffff_ffff_ffff_ffffn], learners: [] },
 };
 
-export function log(first: LogIndex, term: Term, count: number, payloadBytes = 20): Entry[] {
+export function log(first: LogIndex, term: Term, count: number, payloadBytes = 20): LogEntry[] {
   return Array.from({ length: count }, (_, position) =>
     makeEntry(first + position, term, Buffer.alloc(payloadBytes, first + position)),
   );

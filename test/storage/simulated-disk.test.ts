@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import type { Entry, SnapshotMarker } from '../../src/raft/messages.js';
+import type { LogEntry, SnapshotMarker } from '../../src/raft/messages.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
 import { SimDisk } from '../../src/testing/simulation/disk.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -43,7 +43,7 @@ interface Model {
   readonly currentTerm: number;
   readonly votedFor: bigint | null;
   readonly begin: SnapshotMarker;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
 }
 
 test('a power cut at any moment leaves what was acknowledged, and nothing but a prefix of what was asked for', async () => {

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Entry } from '../../src/raft/messages.js';
+import type { LogEntry } from '../../src/raft/messages.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 
 /** Records as a decoder makes them. */
@@ -32,7 +32,7 @@ export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = re
   terms: fc.array(fc.integer({ min: 1, max: 1_000_000 }), { minLength: 7, maxLength: 7 }),
 }).map(({ payloads, terms, ...rest }) => {
   terms.sort((a, b) => a - b);
-  const entries: Entry[] = payloads.map((payload, position) =>
+  const entries: LogEntry[] = payloads.map((payload, position) =>
     // Every third changes who belongs.
     makeEntry(
       rest.prevLogIndex + 1 + position,

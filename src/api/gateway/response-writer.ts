@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import { asError } from '../../lib/errors.js';
-import { Queue } from '../../lib/queue.js';
+import { Fifo } from '../../lib/fifo.js';
 import type { Share } from '../../net/account.js';
 import { PIECE_BYTES } from './json.js';
 
@@ -20,7 +20,7 @@ interface QueuedMessage {
 export class ResponseWriter {
   /** Called when all messages were sent. */
   onDrain: (() => void) | null = null;
-  readonly #queue = new Queue<QueuedMessage>();
+  readonly #queue = new Fifo<QueuedMessage>();
   /** The charge of the messages that were not sent completely. */
   #unsentBytes = 0;
   #isWriting = false;

@@ -1,4 +1,4 @@
-import { bytesOf, type Key } from '../../kv/key.js';
+import { bytesOf, type KeyString } from '../../kv/key.js';
 import { shortText } from '../../lib/logger.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
@@ -47,11 +47,11 @@ export function summarizeRequest({ log, request: type }: Method, request: Buffer
  * @param rangeEnd as in etcd's requests: empty for a single key, a zero byte for all keys from
  *   `key` on
  */
-export function summarizeKey(key: Key, rangeEnd: Key): KeySummary {
+export function summarizeKey(key: KeyString, rangeEnd: KeyString): KeySummary {
   return { ...keyText('key', key), ...(rangeEnd === '' ? {} : keyText('rangeEnd', rangeEnd)) };
 }
 
-function keyText(name: string, key: Key): KeySummary {
+function keyText(name: string, key: KeyString): KeySummary {
   const bytes = bytesOf(key);
   const text = bytes.toString();
   return UNREADABLE.test(text)
@@ -66,10 +66,18 @@ function summarizeKeys(type: MessageType<unknown>, message: Message): RequestSum
 }
 
 /** The keys and ranges of a message and of its nested messages. */
-function* rangesIn(type: MessageType<unknown>, message: Message): Generator<readonly [Key, Key]> {
+function* rangesIn(
+  type: MessageType<unknown>,
+  message: Message,
+): Generator<readonly [KeyString, KeyString]> {
   const fields = type.fields();
   const key = fields.find(({ isKey }) => isKey);
-  if (key) yield [message[key.property] as Key, (message['rangeEnd'] as Key | undefined) ?? ''];
+  if (key) {
+    yield [
+      message[key.property] as KeyString,
+      (message['rangeEnd'] as KeyString | undefined) ?? '',
+    ];
+  }
   for (const field of fields) {
     if (field.message) {
       for (const nested of valuesOf(field, message)) {

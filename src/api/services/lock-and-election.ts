@@ -1,6 +1,6 @@
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
 import { prefixRange } from '../../coordination/values.js';
-import { bytesOf, type Key, keyOf } from '../../kv/key.js';
+import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
 import {
   KVService,
   RangeRequest_SortOrder as SortOrder,
@@ -100,11 +100,11 @@ function leaderOf({ leader }: { readonly leader: LeaderKey | undefined }): Leade
   return leader;
 }
 
-function candidatesOf(name: Key) {
+function candidatesOf(name: KeyString) {
   return prefixRange(exclusive(bytesOf(name)).prefix);
 }
 
-function readLeader(store: RecipeStore, name: Key): Promise<RangeResponse> {
+function readLeader(store: RecipeStore, name: KeyString): Promise<RangeResponse> {
   const { key, rangeEnd } = candidatesOf(name);
   const range = { key: keyOf(key), rangeEnd: keyOf(rangeEnd), limit: 1 };
   return store.call(KVService.Range, {
@@ -121,7 +121,7 @@ function readLeader(store: RecipeStore, name: Key): Promise<RangeResponse> {
 function observe(recipes: Recipes) {
   const { parts } = recipes;
   const run = async (
-    name: Key,
+    name: KeyString,
     store: RecipeStore,
     send: SendResponse,
     signal: AbortSignal,

@@ -10,11 +10,11 @@ import {
 } from '../../coordination/recipes/lock-queue.js';
 import type { KeySelector } from '../../coordination/values.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
-import { bytesOf, type Key, keyOf } from '../../kv/key.js';
+import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { Credentials, LeaseId, MemberApi, WatchEvent } from '../../member/api.js';
+import type { Credentials, KeyChange, LeaseId, MemberApi } from '../../member/api.js';
 import {
   Compare_CompareTarget,
   KVService,
@@ -87,7 +87,7 @@ export class RecipeStore implements QueueStore {
 
   /** Executes `request` unless the key was deleted since. */
   changeIfCreatedAt(
-    key: Key,
+    key: KeyString,
     createRevision: number,
     request: RequestOp['request'],
   ): Promise<WireTxnResponse> {
@@ -119,7 +119,7 @@ export class RecipeStore implements QueueStore {
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
     startRevision: number,
-    isLast: (event: WatchEvent) => boolean,
+    isLast: (event: KeyChange) => boolean,
   ): Promise<void> {
     const { signal } = this;
     const caller = this.#caller;
@@ -170,7 +170,7 @@ export class RecipeError extends Error {}
 
 /** A key that owns a lock or leads an election. */
 export interface OwnedKey {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly createRevision: number;
   readonly lease: LeaseId;
   /** At which the key was created or found, and at which it was the oldest. */
@@ -239,7 +239,7 @@ export class Recipes {
       name,
       lease: given,
       value,
-    }: { readonly name: Key; readonly lease: LeaseId; readonly value: Buffer | null },
+    }: { readonly name: KeyString; readonly lease: LeaseId; readonly value: Buffer | null },
     lost: string,
   ): Promise<OwnedKey> {
     const lease = await this.leaseFor(given, store);
@@ -272,7 +272,7 @@ export class Recipes {
   }
 
   /** Never rejects: without a majority, the key exists until its lease expires. */
-  async #remove(store: RecipeStore, key: Key, createRevision: number): Promise<void> {
+  async #remove(store: RecipeStore, key: KeyString, createRevision: number): Promise<void> {
     await store.changeIfCreatedAt(key, createRevision, deleteOp(key)).catch((thrown: unknown) => {
       const { logger } = this.parts;
       logger.warn(
@@ -283,13 +283,13 @@ export class Recipes {
   }
 }
 
-export function putOp(key: Key, lease: LeaseId, value: Buffer): RequestOp['request'] {
+export function putOp(key: KeyString, lease: LeaseId, value: Buffer): RequestOp['request'] {
   return {
     case: 'requestPut',
     value: { key, value, lease, prevKv: false, ignoreValue: false, ignoreLease: false },
   };
 }
 
-export function deleteOp(key: Key): RequestOp['request'] {
+export function deleteOp(key: KeyString): RequestOp['request'] {
   return { case: 'requestDeleteRange', value: { key, rangeEnd: '', prevKv: false } };
 }

@@ -1,6 +1,6 @@
 import { EMPTY_BODY } from '../../kv/wire/responses.js';
 import { encodeWatchId, eventsSize, FRAGMENT, writeEvents } from '../../kv/wire/watch.js';
-import type { WatchEvent } from '../../member/api.js';
+import type { KeyChange } from '../../member/api.js';
 import type { ResponseEncoder } from './handler.js';
 
 /** The options of a watch for its responses. */
@@ -20,9 +20,9 @@ const KEPT_RESPONSES = 8;
  * of the event loop.
  */
 export class EventResponses {
-  #events: readonly WatchEvent[] | null = null;
+  #events: readonly KeyChange[] | null = null;
   readonly #kept = new Map<string, readonly Buffer[]>();
-  readonly #fields = new WeakMap<readonly WatchEvent[], Buffer>();
+  readonly #fields = new WeakMap<readonly KeyChange[], Buffer>();
 
   /**
    * @param fragmentBytes the size limit for parts of a split response. A single event may be larger
@@ -38,7 +38,7 @@ export class EventResponses {
    * @param isPartial the last response is a fragment too
    */
   encode(
-    events: readonly WatchEvent[],
+    events: readonly KeyChange[],
     revision: number,
     style: EventStyle,
     isPartial = false,
@@ -62,7 +62,7 @@ export class EventResponses {
   }
 
   /** The field `events` for a part of a large revision. All watches of a part agree on `prevKv`. */
-  eventsField(events: readonly WatchEvent[], prevKv: boolean): Buffer {
+  eventsField(events: readonly KeyChange[], prevKv: boolean): Buffer {
     let field = this.#fields.get(events);
     if (field === undefined) {
       field = respond(
@@ -81,7 +81,7 @@ export class EventResponses {
   }
 
   #encode(
-    events: readonly WatchEvent[],
+    events: readonly KeyChange[],
     revision: number,
     { watchId, prevKv, fragment }: EventStyle,
     isPartial: boolean,

@@ -8,7 +8,7 @@ import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
-import type { MemberApi, Watch, WatchEvent, WatchListener } from '../../member/api.js';
+import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { SMALL_RESPONSE_BYTES } from '../../net/account.js';
 import {
@@ -186,7 +186,7 @@ export class WatchStream implements StreamListener {
   /** @returns false if the client is slow. The stream resumes the watch later */
   sendEvents(
     watch: Subscription,
-    events: readonly WatchEvent[],
+    events: readonly KeyChange[],
     revision: number,
     isPartial: boolean,
   ): boolean {
@@ -222,7 +222,7 @@ export class WatchStream implements StreamListener {
 
   #sendPart(
     watch: Subscription,
-    events: readonly WatchEvent[],
+    events: readonly KeyChange[],
     revision: number,
     isPartial: boolean,
   ): boolean {
@@ -539,7 +539,7 @@ class Subscription implements WatchListener, EventStyle {
     return WATCH_BYTES + this.range.key.length + this.range.rangeEnd.length;
   }
 
-  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+  onEvents(events: readonly KeyChange[], revision: number, isPartial: boolean): boolean {
     return this.stream.sendEvents(this, events, revision, isPartial);
   }
 

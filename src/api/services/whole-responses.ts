@@ -1,7 +1,7 @@
 import { joinInSteps } from '../../kv/wire/responses.js';
 import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
-import { Queue } from '../../lib/queue.js';
+import { Fifo } from '../../lib/fifo.js';
 
 /** A response that waits to be joined and sent. */
 export interface WholeResponse {
@@ -20,7 +20,7 @@ export interface WholeResponse {
  * time, and no faster than clients read them.
  */
 export class WholeResponses {
-  readonly #queue = new Queue<WholeResponse>();
+  readonly #queue = new Fifo<WholeResponse>();
   #isRunning = false;
   /** Notified when all responses are sent. */
   readonly becameIdle = new Condition();

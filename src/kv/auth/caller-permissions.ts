@@ -4,7 +4,7 @@ import type {
   TxnRequest,
 } from '../../rpc/generated/etcdserverpb.js';
 import { oldAuthRevision, permissionDenied, userEmpty } from '../errors.js';
-import type { Key, KeyRange } from '../key.js';
+import type { KeyRange, KeyString } from '../key.js';
 import { type LeaseTable, NO_LEASE } from '../lease-table.js';
 import { type AuthView, ROOT } from './auth-store.js';
 import { CheckedKeys } from './checked-keys.js';
@@ -94,7 +94,7 @@ export class CallerPermissions {
         ? lease.checked
         : new CheckedKeys(lease.keys, revision);
     if (lease.keys.size > FEW_KEYS) lease.checked = checked;
-    const isAllowed = (key: Key) => this.view[permission](user, { key, rangeEnd: '' });
+    const isAllowed = (key: KeyString) => this.view[permission](user, { key, rangeEnd: '' });
     if (!checked.every(`${permission} ${user}`, isAllowed)) throw permissionDenied();
   }
 

@@ -1,4 +1,4 @@
-import type { Key } from '../key.js';
+import type { KeyString } from '../key.js';
 
 /**
  * Remembers how far the keys of one lease were checked for each user. Each renewal and each put
@@ -9,7 +9,7 @@ export class CheckedKeys {
   /**
    * The keys in the order in which they were attached, including those that were detached since.
    */
-  readonly #attached: Key[];
+  readonly #attached: KeyString[];
   /** For each subject, the position in #attached before which no key is forbidden. */
   readonly #positions = new Map<string, number>();
 
@@ -18,7 +18,7 @@ export class CheckedKeys {
    * @param authRevision the results are valid only at this revision
    */
   constructor(
-    private readonly keys: ReadonlySet<Key>,
+    private readonly keys: ReadonlySet<KeyString>,
     readonly authRevision: number,
   ) {
     this.#attached = [...keys];
@@ -29,7 +29,7 @@ export class CheckedKeys {
     return this.#attached.length > 2 * this.keys.size;
   }
 
-  onAttached(key: Key): void {
+  onAttached(key: KeyString): void {
     this.#attached.push(key);
   }
 
@@ -38,10 +38,10 @@ export class CheckedKeys {
    *
    * @param subject identifies `isAllowed`: the permission and the user
    */
-  every(subject: string, isAllowed: (key: Key) => boolean): boolean {
+  every(subject: string, isAllowed: (key: KeyString) => boolean): boolean {
     let position = this.#positions.get(subject) ?? 0;
     for (; position < this.#attached.length; position++) {
-      const key = this.#attached[position] as Key;
+      const key = this.#attached[position] as KeyString;
       if (!isAllowed(key) && this.keys.has(key)) break;
     }
     this.#positions.set(subject, position);

@@ -8,7 +8,7 @@ import {
   writeBigVarint,
   writeVarint,
 } from '../../rpc/wire.js';
-import type { Key } from '../key.js';
+import type { KeyString } from '../key.js';
 
 /*
  * The state machine stores each revision of a key as an encoded mvccpb.KeyValue. So a read copies
@@ -27,7 +27,7 @@ const NO_VALUE: Buffer = Buffer.alloc(0);
 
 /** mvccpb.KeyValue, with the key as a string. */
 export interface StoredKeyValue {
-  readonly key: Key;
+  readonly key: KeyString;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
@@ -38,7 +38,7 @@ export interface StoredKeyValue {
 
 /** A `version` of 0 means a deletion: only key and modRevision are encoded. */
 export function encodeKeyValue(
-  key: Key,
+  key: KeyString,
   createRevision: number,
   modRevision: number,
   version: number,
@@ -82,7 +82,7 @@ export function encodeKeyValue(
 /** @throws MalformedMessageError */
 export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   const reader = new WireReader(bytes);
-  let key: Key = '';
+  let key: KeyString = '';
   let createRevision = 0;
   let modRevision = 0;
   let version = 0;

@@ -10,7 +10,7 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type {
   Configuration,
-  Entry,
+  LogEntry,
   LogIndex,
   MemberId,
   SnapshotMarker,
@@ -120,11 +120,11 @@ export class Applier implements StateMachine {
     return admitForwardedCommand(payload, origin);
   }
 
-  checkEntry(entry: Entry, before: Configuration): void {
+  checkEntry(entry: LogEntry, before: Configuration): void {
     checkChangeEntry(entry, before, this.kv.removedMembers);
   }
 
-  apply(entries: readonly Entry[]): void | Promise<void> {
+  apply(entries: readonly LogEntry[]): void | Promise<void> {
     this.slowApplies.begin();
     const end = this.clock.now() + MAX_TURN_MS;
     let resultBytes = 0;
@@ -151,7 +151,7 @@ export class Applier implements StateMachine {
     if (this.kv.pendingBytes >= this.maxUnflushedBytes) return this.flush();
   }
 
-  async #applyAfter(pause: Promise<void>, rest: readonly Entry[]): Promise<void> {
+  async #applyAfter(pause: Promise<void>, rest: readonly LogEntry[]): Promise<void> {
     this.waiters.onApplied(this.kv.appliedIndex);
     await pause;
     await this.apply(rest);
@@ -170,7 +170,7 @@ export class Applier implements StateMachine {
   }
 
   /** @returns bytes of the result; null: the command is large, and not applied completely yet */
-  #beginOne(entry: Entry): number | null {
+  #beginOne(entry: LogEntry): number | null {
     const { payload } = entry;
     if (payload.length === 0) {
       this.kv.applyNoop(entry.index, entry.term);
@@ -193,7 +193,7 @@ export class Applier implements StateMachine {
    * Applies the rest of a large command. Heartbeats, health checks and reads are answered between
    * its steps.
    */
-  async #continueOne(entry: Entry, rest: readonly Entry[]): Promise<void> {
+  async #continueOne(entry: LogEntry, rest: readonly LogEntry[]): Promise<void> {
     let outcome: ApplyOutcome | null = null;
     while (outcome === null) {
       await this.#nextTurn();
@@ -210,7 +210,7 @@ export class Applier implements StateMachine {
   }
 
   /** @returns bytes of the result */
-  #onApplied(entry: Entry, command: Command, outcome: ApplyOutcome): number {
+  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome): number {
     this.pending.onApplied(entry, command, outcome);
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);

@@ -9,7 +9,7 @@ import {
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import type { Key } from '../../kv/key.js';
+import type { KeyString } from '../../kv/key.js';
 import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
@@ -118,7 +118,7 @@ export class EtcdBackup {
    * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
    * later change deletes the key.
    */
-  readonly #orphans = new Map<Key, Revision>();
+  readonly #orphans = new Map<KeyString, Revision>();
 
   constructor(file: BboltFile) {
     this.#file = file;
@@ -136,7 +136,7 @@ export class EtcdBackup {
   }
 
   status(): BackupStatus {
-    const keys = new Set<Key>();
+    const keys = new Set<KeyString>();
     for (const writes of this.#records(true)) {
       for (const { table, value } of writes) {
         if (table !== 'revision' || value === null) continue;

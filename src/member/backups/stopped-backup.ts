@@ -1,5 +1,5 @@
 import { KvStateMachine } from '../../kv/state-machine.js';
-import type { Entry } from '../../raft/messages.js';
+import type { LogEntry } from '../../raft/messages.js';
 import { type Disk, KV_DATABASES, kvDatabase } from '../../storage/disk.js';
 import { DamageError } from '../../storage/errors.js';
 import { KvStoreOnDisk } from '../../storage/kv-store.js';
@@ -58,7 +58,7 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
   );
 }
 
-async function applyAll(kv: KvStateMachine, entries: readonly Entry[]): Promise<void> {
+async function applyAll(kv: KvStateMachine, entries: readonly LogEntry[]): Promise<void> {
   for (const { index, term, payload } of entries) {
     const command = payload.length === 0 ? null : decodeOrRefuse(payload);
     if (command === null || command instanceof Error) kv.applyNoop(index, term);

@@ -1,6 +1,6 @@
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import { bytesOf, type Key } from '../../kv/key.js';
+import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
 import {
@@ -233,7 +233,7 @@ export function minLeaseTtlSeconds(electionTimeoutMs: number): number {
 }
 
 /** The field `keys` of LeaseTimeToLiveResponse. */
-function writeKey(writer: WireWriter, key: Key): void {
+function writeKey(writer: WireWriter, key: KeyString): void {
   writer.content(5, bytesOf(key));
 }
 

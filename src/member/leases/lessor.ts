@@ -1,5 +1,5 @@
 import { CommandKind } from '../../kv/commands.js';
-import type { Lease } from '../../kv/lease-table.js';
+import type { StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { Member } from '../member.js';
@@ -24,12 +24,12 @@ export class Lessor {
   #term = 0;
   /** No lease expires earlier (clock, ms). */
   #nextExpiryAt = 0;
-  readonly #expiring = new Set<Lease>();
+  readonly #expiring = new Set<StoredLease>();
 
   constructor(private readonly member: Member) {}
 
   /** Called when a lease was granted or renewed. */
-  start(lease: Lease, extensionMs = 0): void {
+  start(lease: StoredLease, extensionMs = 0): void {
     lease.expiresAt = this.member.clock.now() + 1000 * lease.ttlSeconds + extensionMs;
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
@@ -97,7 +97,7 @@ export class Lessor {
     return true;
   }
 
-  #expire(lease: Lease): void {
+  #expire(lease: StoredLease): void {
     this.#expiring.add(lease);
     const request = LeaseExpire.encode({
       term: this.#term,

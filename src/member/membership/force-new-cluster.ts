@@ -3,7 +3,7 @@ import { encodeMemberChange, type MemberChange } from '../../kv/members.js';
 import { type Logger, silentLogger } from '../../lib/logger.js';
 import { makeEntry } from '../../raft/entry-codec.js';
 import { RaftLog } from '../../raft/log.js';
-import type { Configuration, Entry, MemberId } from '../../raft/messages.js';
+import type { Configuration, LogEntry, MemberId } from '../../raft/messages.js';
 import type { Disk } from '../../storage/disk.js';
 import { DamageError } from '../../storage/errors.js';
 import {
@@ -120,7 +120,7 @@ async function removeOtherMembers(
     if (changes.length === 0) return others;
     // A new term: this member has not voted for another candidate in it.
     const term = hardState.currentTerm + 1;
-    const newEntries: Entry[] = [];
+    const newEntries: LogEntry[] = [];
     let configuration = log.configuration;
     for (const [sequence, change] of changes.entries()) {
       configuration = withChange(configuration, change);

@@ -8,7 +8,7 @@ import {
   type MemberRecord,
   problemOf,
 } from '../../kv/members.js';
-import type { Configuration, Entry } from '../../raft/messages.js';
+import type { Configuration, LogEntry } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { type ChangeRequest, configurationOf } from './reconfiguration.js';
@@ -50,7 +50,7 @@ export function readChangeRequest({
  * @throws MalformedMessageError
  */
 export function checkChangeEntry(
-  entry: Entry,
+  entry: LogEntry,
   before: Configuration,
   removed: ReadonlySet<bigint>,
 ): void {

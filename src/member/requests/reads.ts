@@ -6,7 +6,7 @@ import { StepBudget, type Steps } from '../../kv/steps.js';
 import { isSerializableTxn } from '../../kv/txn.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { Queue } from '../../lib/queue.js';
+import { Fifo } from '../../lib/fifo.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { FlowControl } from '../../rpc/handlers.js';
@@ -382,14 +382,14 @@ export class LongReads {
 /** A queue in which connections take turns, so that a flood of reads delays others little. */
 class WaitingReads<T> {
   /** In the order of their next turn. None is empty. */
-  readonly #connections = new Map<string | undefined, Queue<T>>();
+  readonly #connections = new Map<string | undefined, Fifo<T>>();
 
   get isEmpty(): boolean {
     return this.#connections.size === 0;
   }
 
   push({ peerAddress }: CallContext, read: T): void {
-    const reads = this.#connections.get(peerAddress) ?? new Queue();
+    const reads = this.#connections.get(peerAddress) ?? new Fifo();
     reads.push(read);
     this.#connections.set(peerAddress, reads);
   }

@@ -5,7 +5,7 @@ import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import type { Random } from '../../lib/random.js';
-import type { WatchEvent, WatchListener, WatchRequest } from '../api.js';
+import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
 import { LargeRevisions } from './large-revisions.js';
@@ -364,7 +364,7 @@ export class WatchHub {
    */
   #notify(
     watch: HubWatch,
-    events: readonly WatchEvent[],
+    events: readonly KeyChange[],
     revision: number,
     isPartial = false,
   ): boolean {

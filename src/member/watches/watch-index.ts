@@ -1,5 +1,5 @@
-import { endOf, type Key, laterEnd } from '../../kv/key.js';
-import { Queue } from '../../lib/queue.js';
+import { endOf, type KeyString, laterEnd } from '../../kv/key.js';
+import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
 import type { HubWatch } from './watch.js';
 
@@ -17,10 +17,10 @@ export interface WatchGroup extends Interval {
 export class WatchIndex {
   readonly #groups = new Map<string, WatchGroup>();
   /** Groups of a single key: at most one per combination of filters. */
-  readonly #single = new Map<Key, WatchGroup[]>();
+  readonly #single = new Map<KeyString, WatchGroup[]>();
   readonly #ranges: RangeTree<WatchGroup>;
   /** Groups that have lost their last watch. See `sweep`. */
-  readonly #emptied = new Queue<WatchGroup>();
+  readonly #emptied = new Fifo<WatchGroup>();
   #size = 0;
 
   /** @param random null: deterministic, for tests */
@@ -97,7 +97,7 @@ export class WatchIndex {
   }
 
   /** Returns the groups that receive a change of `key`. */
-  groupsOf(key: Key, isDelete: boolean): WatchGroup[] {
+  groupsOf(key: KeyString, isDelete: boolean): WatchGroup[] {
     const found: WatchGroup[] = [];
     const visit = (group: WatchGroup) => {
       if (group.watches.size > 0 && !(isDelete ? group.noDelete : group.noPut)) found.push(group);
@@ -124,8 +124,8 @@ function compareGroups(a: WatchGroup, b: WatchGroup): number {
 
 /** A range of keys. `end` is exclusive; null: no end. */
 export interface Interval {
-  readonly from: Key;
-  readonly end: Key | null;
+  readonly from: KeyString;
+  readonly end: KeyString | null;
 }
 
 const DEFAULT_SEED = 0x9e3779b9;
@@ -137,7 +137,7 @@ interface Node<T extends Interval> {
   left: Node<T> | null;
   right: Node<T> | null;
   /** The highest end in this subtree. */
-  maxEnd: Key | null;
+  maxEnd: KeyString | null;
 }
 
 /**
@@ -177,7 +177,7 @@ export class RangeTree<T extends Interval> {
   }
 
   /** Calls `visitor` with every item whose range contains `key`. */
-  visit(key: Key, visitor: (item: T) => void): void {
+  visit(key: KeyString, visitor: (item: T) => void): void {
     visitNode(this.#root, key, visitor);
   }
 
@@ -226,7 +226,7 @@ export class RangeTree<T extends Interval> {
 
 function visitNode<T extends Interval>(
   tree: Node<T> | null,
-  key: Key,
+  key: KeyString,
   visitor: (item: T) => void,
 ): void {
   let node = tree;
@@ -241,7 +241,7 @@ function visitNode<T extends Interval>(
   }
 }
 
-function isBefore(key: Key, end: Key | null): boolean {
+function isBefore(key: KeyString, end: KeyString | null): boolean {
   return end === null || key < end;
 }
 
@@ -262,6 +262,6 @@ function updated<T extends Interval>(node: Node<T>): Node<T> {
 }
 
 /** Returns the empty key, which is lower than every end, for an empty tree. */
-function maxEndOf<T extends Interval>(node: Node<T> | null): Key | null {
+function maxEndOf<T extends Interval>(node: Node<T> | null): KeyString | null {
   return node === null ? '' : node.maxEnd;
 }

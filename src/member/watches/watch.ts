@@ -1,7 +1,7 @@
 import type { Change, ChangeLog } from '../../kv/change-log.js';
-import { endOf, type Key } from '../../kv/key.js';
+import { endOf, type KeyString } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
-import type { Watch, WatchEvent, WatchListener, WatchRequest } from '../api.js';
+import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
 import type { WatchHub } from './hub.js';
 import type { WatchGroup } from './watch-index.js';
 
@@ -27,7 +27,7 @@ export class HubWatch implements Watch {
   /** Set by the WatchIndex while the watch is synced. */
   group: WatchGroup | null = null;
   /** The exclusive end of the range; null: no end. */
-  readonly end: Key | null;
+  readonly end: KeyString | null;
 
   /**
    * @param next the first revision that the watch has not received. May be too low while the watch
@@ -70,7 +70,7 @@ export class HubWatch implements Watch {
   }
 
   /** Whether the watch receives such a change. */
-  matches(key: Key, isDelete: boolean): boolean {
+  matches(key: KeyString, isDelete: boolean): boolean {
     if (isDelete ? this.request.noDelete : this.request.noPut) return false;
     return key >= this.request.key && (this.end === null || key < this.end);
   }
@@ -80,7 +80,7 @@ export class HubWatch implements Watch {
 const EVENT_BYTES = 300;
 
 /** A change of a key, shared by all watches of that key, so that it is encoded only once. */
-export class SharedEvent implements WatchEvent {
+export class SharedEvent implements KeyChange {
   #plain: Buffer | null = null;
   #withPrevKv: Buffer | null = null;
   #prevKvBytes: number | null = null;
@@ -96,7 +96,7 @@ export class SharedEvent implements WatchEvent {
     private readonly onGrown: (bytes: number) => void = () => undefined,
   ) {}
 
-  get key(): Key {
+  get key(): KeyString {
     return this.change.key;
   }
 

@@ -3,7 +3,7 @@ import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
   AppendEntriesArgs,
   AppendEntriesReply,
-  Entry,
+  LogEntry,
   LogIndex,
   MemberId,
 } from '../messages.js';
@@ -72,7 +72,7 @@ function send(
   progress: Progress,
   prevLogIndex: LogIndex,
   prevLogTerm: number,
-  entries: Entry[],
+  entries: LogEntry[],
 ): void {
   progress.sentCommitIndex = Math.max(
     progress.sentCommitIndex,
@@ -390,7 +390,7 @@ function findMismatch(
  * Appends new entries. Deletes only from the first conflicting entry on: a late message must not
  * undo a later one.
  */
-function appendNew(raft: Raft, entries: readonly Entry[]): void {
+function appendNew(raft: Raft, entries: readonly LogEntry[]): void {
   const { log } = raft;
   for (const entry of entries) {
     if (entry.index <= log.marker.index) continue;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { CommandKind } from '../../../src/kv/commands.js';
-import type { WatchEvent, WatchListener, WatchRequest } from '../../../src/member/api.js';
+import type { KeyChange, WatchListener, WatchRequest } from '../../../src/member/api.js';
 import { MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
 import {
   CompactionRequest,
@@ -54,7 +54,7 @@ class Reader implements WatchListener {
     throw error;
   }
 
-  onEvents(events: readonly WatchEvent[], revision: number, isPartial: boolean): boolean {
+  onEvents(events: readonly KeyChange[], revision: number, isPartial: boolean): boolean {
     assert.equal(this.compactedAt, null, 'received after its end');
     assert.ok(events.length > 0);
     assert.ok(

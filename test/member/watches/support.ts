@@ -1,4 +1,4 @@
-import type { WatchEvent, WatchListener, WatchRequest } from '../../../src/member/api.js';
+import type { KeyChange, WatchListener, WatchRequest } from '../../../src/member/api.js';
 
 export const watchOf = (request: Partial<WatchRequest>): WatchRequest => ({
   key: '',
@@ -13,14 +13,14 @@ export const watchOf = (request: Partial<WatchRequest>): WatchRequest => ({
 /** Records the events it receives, as `revision+key` or `revision-key`. */
 export class RecordingListener implements WatchListener {
   readonly received: string[] = [];
-  readonly batches: { readonly events: readonly WatchEvent[]; readonly revision: number }[] = [];
+  readonly batches: { readonly events: readonly KeyChange[]; readonly revision: number }[] = [];
   isSlow = false;
   beforeEvents: () => void = () => undefined;
   compactRevision: number | null = null;
   failure: Error | null = null;
   canReceive = (): boolean => true;
 
-  onEvents(events: readonly WatchEvent[], revision: number): boolean {
+  onEvents(events: readonly KeyChange[], revision: number): boolean {
     this.beforeEvents();
     if (this.isSlow) return false;
     this.batches.push({ events, revision });

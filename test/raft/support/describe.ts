@@ -1,10 +1,10 @@
 import type {
   AppendEntriesArgs,
-  Entry,
   ForwardProposalsArgs,
   ForwardProposalsReply,
   InstallSnapshotArgs,
   InstallSnapshotReply,
+  LogEntry,
   RequestVoteArgs,
 } from '../../../src/raft/messages.js';
 import type {
@@ -94,7 +94,7 @@ function wordsOfReply(rpc: Message['rpc'], reply: never): string {
   return '';
 }
 
-function positions(entries: readonly Entry[]): string {
+function positions(entries: readonly LogEntry[]): string {
   return entries.map(({ index, term }) => `${index}@${term}`).join(',');
 }
 

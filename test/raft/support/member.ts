@@ -1,5 +1,5 @@
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { Configuration, Entry, MemberId } from '../../../src/raft/messages.js';
+import type { Configuration, LogEntry, MemberId } from '../../../src/raft/messages.js';
 import { RaftNode } from '../../../src/raft/node.js';
 import type { RaftOptions } from '../../../src/raft/options.js';
 import type { PeerHandler, RaftPorts, Random, Transport } from '../../../src/raft/ports.js';
@@ -24,7 +24,7 @@ export class Member implements Endpoint {
    */
   readonly draws: number[] = [];
   drawAnother = (bound: number): number => Math.floor(bound / 2) + 20 * Number(this.id);
-  onApply: (entry: Entry) => void = () => {};
+  onApply: (entry: LogEntry) => void = () => {};
   /** Handles requests that followers forward to it as the leader. */
   onForwardedRequest: NonNullable<RaftPorts['onForwardedRequest']> = async () => undefined;
   #store: MemoryStore | null = null;

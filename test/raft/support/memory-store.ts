@@ -1,8 +1,8 @@
 import { decodeRecords } from '../../../src/raft/entry-codec.js';
 import { StorageError } from '../../../src/raft/errors.js';
 import type {
-  Entry,
   HardState,
+  LogEntry,
   LogIndex,
   SnapshotMarker,
   Term,
@@ -22,7 +22,7 @@ interface Write {
 export class MemoryDisk {
   hardState: HardState = { currentTerm: 0, votedFor: null };
   /** Entries after `snapshot`, as copies. */
-  entries: Entry[] = [];
+  entries: LogEntry[] = [];
   /** While true, writes wait for `complete`. */
   isHolding = false;
   /** All further writes fail. */
@@ -138,7 +138,7 @@ export class MemoryStore implements RaftStore {
 }
 
 /** Copies an entry by encoding it, so that the disk shares no object with the member. */
-function copyOf(entry: Entry): Entry[] {
+function copyOf(entry: LogEntry): LogEntry[] {
   return decodeRecords(Buffer.from(entry.record));
 }
 

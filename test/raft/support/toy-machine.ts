@@ -2,7 +2,7 @@ import { crc32 } from '../../../src/lib/crc32.js';
 import { InvariantError } from '../../../src/raft/errors.js';
 import type {
   Configuration,
-  Entry,
+  LogEntry,
   LogIndex,
   SnapshotMarker,
   Term,
@@ -68,7 +68,7 @@ export class ToyMachine implements StateMachine {
   isAlive = true;
   state: ToyState;
   /** Called with every applied entry, in order. */
-  onApply: (entry: Entry) => void = () => {};
+  onApply: (entry: LogEntry) => void = () => {};
 
   constructor(private readonly volume: ToyVolume) {
     this.state = volume.durable;
@@ -84,7 +84,7 @@ export class ToyMachine implements StateMachine {
 
   checkEntry(): void {}
 
-  apply(entries: readonly Entry[]): void | Promise<void> {
+  apply(entries: readonly LogEntry[]): void | Promise<void> {
     if (this.volume.applying.isHeld) {
       return this.volume.applying.pass().then(() => this.#apply(entries));
     }
@@ -133,7 +133,7 @@ export class ToyMachine implements StateMachine {
     this.volume.isUnreadable = false;
   }
 
-  #apply(entries: readonly Entry[]): void {
+  #apply(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       if (!this.isAlive) return;
       if (entry.index !== this.state.index + 1) {

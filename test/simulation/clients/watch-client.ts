@@ -1,4 +1,4 @@
-import type { Watch, WatchEvent, WatchRequest } from '../../../src/member/api.js';
+import type { KeyChange, Watch, WatchRequest } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Host } from '../cluster.js';
@@ -107,7 +107,7 @@ export class Watcher {
   }
 
   /** @returns false if the watcher is too slow to take the events: it must receive them again */
-  #onEvents(events: readonly WatchEvent[], through: number, isPartial: boolean): boolean {
+  #onEvents(events: readonly KeyChange[], through: number, isPartial: boolean): boolean {
     const { sim } = this;
     const { prevKv } = this.#request;
     if (this.#state !== 'reading') this.#violate(`received events while it was ${this.#state}`);

@@ -1,5 +1,5 @@
 /** A FIFO queue. Unlike Array.shift, its shift() takes constant time on average. */
-export class Queue<T> {
+export class Fifo<T> {
   readonly #items: (T | undefined)[] = [];
   /** Position of the first remaining item. */
   #at = 0;
