@@ -30,13 +30,40 @@ const MOD_REVISION = tagOf(3, VARINT);
  */
 export class ChangeLog {
   readonly #mvcc: Mvcc;
+  /** See `hold`. */
+  #heldRevision: number | null = null;
 
   constructor(mvcc: Mvcc) {
     this.#mvcc = mvcc;
   }
 
+  /**
+   * Returns a log that is complete from `revision` on, whatever is compacted later. Compactions
+   * wait until `release` is called, as for a running read.
+   *
+   * @throws KvError KV_COMPACTED
+   */
+  hold(revision: number): ChangeLog {
+    this.#checkNotCompacted(revision);
+    const held = new ChangeLog(this.#mvcc);
+    held.#heldRevision = revision;
+    this.#mvcc.pin(revision);
+    return held;
+  }
+
+  /** Afterwards a log from `hold` is like any other. */
+  release(): void {
+    if (this.#heldRevision !== null) this.#mvcc.unpin(this.#heldRevision);
+    this.#heldRevision = null;
+  }
+
+  /** Reads below it are rejected. */
+  get compactRevision(): number {
+    return this.#heldRevision ?? this.#mvcc.compactRevision;
+  }
+
   isCompacted(revision: number): boolean {
-    return revision < this.#mvcc.compactRevision;
+    return revision < this.compactRevision;
   }
 
   /**
@@ -52,8 +79,7 @@ export class ChangeLog {
       this.#checkNotCompacted(revision);
       // A backup that was restored with --bump-revision starts with a compact revision that has no
       // changes.
-      const mustExist =
-        sub === 0 && revision > FIRST_REVISION && revision !== this.#mvcc.compactRevision;
+      const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;
       yield changeOf(kv, revision);
@@ -124,7 +150,7 @@ export class ChangeLog {
    * compacted.
    */
   reachesBefore(revision: number): boolean {
-    return revision - 1 >= this.#mvcc.compactRevision;
+    return revision - 1 >= this.compactRevision;
   }
 
   /**
@@ -147,7 +173,7 @@ export class ChangeLog {
   }
 
   #checkNotCompacted(revision: number): void {
-    const { compactRevision } = this.#mvcc;
+    const { compactRevision } = this;
     if (revision < compactRevision) throw compacted(revision, compactRevision);
   }
 }

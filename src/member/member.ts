@@ -485,6 +485,7 @@ export class Member implements MemberApi {
       this.#pending.expire(now, this.term);
       this.waiters.expire(now);
       this.membership.expire(now);
+      this.watches.expire(now);
     }
   }
 

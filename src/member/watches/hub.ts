@@ -8,6 +8,7 @@ import type { Random } from '../../lib/random.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
+import { HeldHistory } from './held-history.js';
 import { LargeRevisions } from './large-revisions.js';
 import { hasLargePrevKvs, HubWatch, RecentEvents, type SharedEvent } from './watch.js';
 import { type WatchGroup, WatchIndex } from './watch-index.js';
@@ -48,6 +49,7 @@ export class WatchHub {
   #round: HubWatch[] = [];
   readonly #recent: RecentEvents;
   readonly #large: LargeRevisions;
+  readonly #held = new HeldHistory();
   /** Notifies the synced watches of `revision`; null: that is done. */
   #notifying: Steps<void> | null = null;
   /** When (clock, ms) notifying pauses. */
@@ -77,6 +79,7 @@ export class WatchHub {
       {
         deliver: (watch, events, nextSub) => this.#deliverPart(watch, events, nextSub),
         giveBack: (watch) => this.#place(watch),
+        heldLogOf: (watch) => this.#held.logOf(watch),
       },
       turnChanges,
     );
@@ -117,6 +120,7 @@ export class WatchHub {
 
   resume(watch: HubWatch): void {
     if (watch.state !== 'slow') return;
+    this.#held.onRead(watch);
     this.#slow.delete(watch);
     this.#place(watch);
   }
@@ -127,6 +131,7 @@ export class WatchHub {
     if (watch.state === 'large') this.#large.remove(watch);
     this.#unsynced.delete(watch);
     this.#slow.delete(watch);
+    this.#held.release(watch);
     this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
@@ -162,9 +167,15 @@ export class WatchHub {
     this.notifiedRevision = this.revision;
   }
 
+  /** Ends the holds on history that have lasted too long. Called periodically. */
+  expire(now: number): void {
+    this.#held.expire(now);
+  }
+
   /** Called before the store is closed to install a snapshot. */
   onInstalling(): void {
     this.#kv = null;
+    this.#held.releaseAll();
     this.#large.interrupt();
   }
 
@@ -245,14 +256,18 @@ export class WatchHub {
 
   #advance(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): void {
     budget.spend(1, 0);
-    const { compactRevision } = kv;
+    // The cached events are only for watches that need nothing compacted.
+    const held = watch.next <= kv.compactRevision ? this.#held.logOf(watch) : undefined;
+    const log = held ?? kv.changes;
+    const recent = held ? new RecentEvents(this.#turnChanges) : this.#recent;
+    const { compactRevision } = log;
     if (watch.listener.canReceive?.() === false) return this.#setSlow(watch);
     if (watch.next < compactRevision) {
       this.cancel(watch);
       watch.listener.onCompacted(compactRevision);
       return;
     }
-    const slice = readSlice(kv.changes, this.#recent, watch, this.revision, budget);
+    const slice = readSlice(log, recent, watch, this.revision, budget);
     if (slice === null) {
       this.#unsynced.delete(watch);
       watch.state = 'large';
@@ -355,6 +370,7 @@ export class WatchHub {
   #unsync(watch: HubWatch, next: number): void {
     this.#synced.remove(watch);
     watch.next = next;
+    this.#held.add(watch, (this.#kv as KvStateMachine).changes, this.#now());
     this.#place(watch);
   }
 
@@ -388,6 +404,7 @@ export class WatchHub {
   #place(watch: HubWatch): void {
     if (watch.next > this.revision) {
       watch.state = 'synced';
+      this.#held.release(watch);
       this.#synced.add(watch);
       return;
     }

@@ -14,6 +14,8 @@ export interface PartReceiver {
   deliver(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void;
   /** Takes a watch back, which continues where it is. */
   giveBack(watch: HubWatch): void;
+  /** The history that is held for a watch, if any. */
+  heldLogOf(watch: HubWatch): ChangeLog | undefined;
 }
 
 /**
@@ -25,7 +27,8 @@ export interface PartReceiver {
 export class LargeRevisions {
   /** In the order in which they are served. */
   readonly #waiting = new Map<string, Set<HubWatch>>();
-  #current: { party: Set<HubWatch>; revision: number; steps: Steps<void> } | null = null;
+  #current: { party: Set<HubWatch>; revision: number; log: ChangeLog; steps: Steps<void> } | null =
+    null;
   readonly #budget = new StepBudget(0);
 
   /** @param turnChanges the most changes that are read in a turn, and the most events of a part */
@@ -62,26 +65,37 @@ export class LargeRevisions {
   /** Stops reading, and gives the watches of the current party back. */
   interrupt(): void {
     for (const watch of this.#current?.party ?? []) this.receiver.giveBack(watch);
+    this.#current?.log.release();
     this.#current = null;
   }
 
   /** Does the work of one turn of the event loop. */
-  step(log: ChangeLog): void {
+  step(history: ChangeLog): void {
     this.#budget.renew(this.turnChanges);
     while (!this.#budget.isOver && this.hasWork) {
       this.#budget.spend(0);
-      const { party, revision, steps } = (this.#current ??= this.#nextParty(log));
+      const { party, revision, log, steps } = (this.#current ??= this.#nextParty(history));
       if (party.size === 0 || log.isCompacted(revision) || steps.next().done === true) {
         this.interrupt();
       }
     }
   }
 
-  #nextParty(log: ChangeLog) {
+  #nextParty(history: ChangeLog) {
     const [name, party] = this.#waiting.entries().next().value as [string, Set<HubWatch>];
     this.#waiting.delete(name);
     const first = party.values().next().value as HubWatch;
-    return { party, revision: first.next, steps: this.#send(log, first, party) };
+    const log = this.#logFor(party, first.next) ?? history;
+    return { party, revision: first.next, log, steps: this.#send(log, first, party) };
+  }
+
+  /** If one watch of the party holds history, the party does too, since that watch may leave. */
+  #logFor(party: ReadonlySet<HubWatch>, revision: number): ChangeLog | undefined {
+    for (const watch of party) {
+      const held = this.receiver.heldLogOf(watch);
+      if (held) return held.hold(revision - 1);
+    }
+    return undefined;
   }
 
   *#send(log: ChangeLog, example: HubWatch, party: ReadonlySet<HubWatch>): Steps<void> {
