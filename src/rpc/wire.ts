@@ -18,6 +18,8 @@ const TWO_TO_32 = 2 ** 32;
  * each takes two levels.
  */
 const MAX_DEPTH = 512;
+/** More than fit into memory, and a small integer for V8. */
+const ANY_ITEMS = 2 ** 30 - 1;
 
 /** The bytes are not a valid message. The error text is the same as in etcd. */
 export class MalformedMessageError extends Error {
@@ -42,8 +44,11 @@ export class WireReader {
   #low = 0;
   #high = 0;
   #depth = 0;
+  #itemsLeft: number;
 
-  constructor(bytes: Uint8Array) {
+  /** @param maxItems limits fields, embedded messages and packed values together */
+  constructor(bytes: Uint8Array, maxItems = ANY_ITEMS) {
+    this.#itemsLeft = maxItems;
     this.#bytes = Buffer.isBuffer(bytes)
       ? bytes
       : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -55,7 +60,9 @@ export class WireReader {
     return this.#position;
   }
 
+  /** Codecs call this before each item, so it also counts them. */
   atEnd(): boolean {
+    if (--this.#itemsLeft < 0) throw malformed('proto: the message has too many fields');
     return this.#position >= this.#end;
   }
 

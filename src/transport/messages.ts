@@ -7,7 +7,7 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../rpc/generated/raftkv.raft.js';
-import { MalformedMessageError, WireWriter } from '../rpc/wire.js';
+import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 
 /*
  * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, with one
@@ -21,6 +21,11 @@ import { MalformedMessageError, WireWriter } from '../rpc/wire.js';
  * accepted under another setting.
  */
 export const MAX_MESSAGE_BYTES = 64 * 1024 * 1024;
+/**
+ * An empty item takes two bytes in a message, and a hundred when it is decoded. The times of 50,000
+ * leases, which is the most that members send, need a quarter of this.
+ */
+const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
  * At a million entries a second a log reaches it in a hundred years. After a greater index nothing
  * could be appended for long.
@@ -102,15 +107,20 @@ export function encodeReply<N extends RpcName>(name: N, reply: Rpcs[N]['reply'])
 }
 
 /** Buffers in the result are views into `bytes`. @throws MalformedMessageError */
+export function decodeMessage(bytes: Uint8Array): PeerMessage {
+  return PeerMessage.read(new WireReader(bytes, MAX_MESSAGE_ITEMS));
+}
+
+/** Buffers in the result are views into `bytes`. @throws MalformedMessageError */
 export function decodeArgs<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs[N]['args'] {
-  const { request } = PeerMessage.decode(bytes);
+  const { request } = decodeMessage(bytes);
   if (request?.case !== name) throw malformed(`expected a request ${name}`);
   return receivedArgs(name, request.value);
 }
 
 /** @throws MalformedMessageError */
 export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs[N]['reply'] {
-  return receivedReply(name, PeerMessage.decode(bytes).response);
+  return receivedReply(name, decodeMessage(bytes).response);
 }
 
 /** AppendEntriesArgs in parts: the last field holds the entries, which are copied only once. */
@@ -204,7 +214,8 @@ function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   if (voters.length === 0) throw malformed('snapshot has no voters, expected at least one');
   checkAscending('voters', voters);
   checkAscending('learners', learners);
-  const both = learners.find((learner) => voters.includes(learner));
+  const isVoter = new Set(voters);
+  const both = learners.find((learner) => isVoter.has(learner));
   if (both !== undefined) throw malformed(`member ${both.toString(16)} is both voter and learner`);
 }
 

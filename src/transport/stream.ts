@@ -4,7 +4,7 @@ import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js'
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
-import { encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
+import { decodeMessage, encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 
 /**
@@ -120,7 +120,7 @@ export class PeerStream {
   onMessage(bytes: Buffer): void {
     if (this.isOver) return;
     try {
-      const { number, introduction, request, response } = PeerMessage.decode(bytes);
+      const { number, introduction, request, response } = decodeMessage(bytes);
       const peer = this.#peer;
       if (peer) peer.meter.receivedBytes += bytes.length;
       if (this.#isIntroduced === (introduction !== undefined)) {

@@ -255,6 +255,18 @@ test('sends a large batch, and no more than may be in flight', async (t) => {
   );
 });
 
+test('does not decode a message with millions of items', async (t) => {
+  const { me, peer } = await pair(t);
+  const withItems = (length: number) => ({
+    term: 7,
+    originId: ME,
+    proposals: new Array<Buffer>(length).fill(Buffer.alloc(0)),
+  });
+  assert.ok(await me.transport.forwardProposals(PEER, withItems(100_000)));
+  const reply = await me.transport.forwardProposals(PEER, withItems(1_100_000));
+  assert.deepEqual([reply, peer.handler.asked.length], [null, 1]);
+});
+
 test('a request that has failed does not count for the limit of open requests any more', async (t) => {
   const { me, peer } = await pair(t, new FakeHandler({ forwardProposals: async () => null }));
   const args = { term: 7, originId: ME, proposals: [Buffer.alloc(MAX_OPEN_BYTES / 8)] };
