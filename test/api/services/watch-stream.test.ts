@@ -331,10 +331,11 @@ test('sends the fragments of a large revision as the client reads, with nothing 
 for (const ending of ['cancelled', 'compacted']) {
   test(`a stream continues when a watch is ${ending} between two fragments`, async () => {
     const { member, stream, create, ask } = await withKeys();
-    create({ ...ALL_KEYS, fragment: true });
+    member.remove('k', 'l');
+    // It begins in the past: a watch that was up to date would keep its history.
+    create({ ...ALL_KEYS, fragment: true, start_revision: 3002 });
     create({});
     stream.isRead = false;
-    member.remove('k', 'l');
     member.catchUp();
     member.put('a');
     stream.responses();
