@@ -64,7 +64,7 @@ export async function watchLeader(
 ): Promise<void> {
   let known = leaderOf(member);
   while (!member.isStopped) {
-    await member.leadershipChanged.wait();
+    await member.consensus.leadershipChange();
     const now = leaderOf(member);
     const isNews = now.id !== known.id || (now.id !== null && now.term !== known.term);
     known = now;

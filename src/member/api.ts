@@ -1,3 +1,4 @@
+import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
 import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
 import { type Credentials, TRUSTED } from '../kv/auth/permissions.js';
@@ -15,9 +16,6 @@ import type {
 } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { FlowControl } from '../rpc/handlers.js';
-import type { Maintenance } from './maintenance/maintenance.js';
-import type { Membership } from './membership/membership.js';
-import type { DiskSpaceStatus } from './space/disk-space.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
 
@@ -123,7 +121,7 @@ export interface MemberApi {
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
-  readonly membership: Pick<Membership, 'isLearner' | 'isTaken' | 'change'>;
+  readonly membership: MembershipApi;
   /**
    * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
    * no longer the leader.
@@ -131,12 +129,7 @@ export interface MemberApi {
   transferLeadership(target?: bigint): Promise<void>;
 
   readonly auth: AuthApi;
-  readonly maintenance: Pick<
-    Maintenance,
-    'quotaBytes' | 'memory' | 'alarms' | 'setAlarm' | 'defragment'
-  > & {
-    readonly disk: DiskSpaceStatus;
-  };
+  readonly maintenance: MaintenanceApi;
   /**
    * Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED,
    * or when the disk fails.
@@ -169,6 +162,14 @@ export interface CallContext {
  * it returns.
  */
 export type Done<T> = (error: Error | null, result?: T) => void;
+
+/** How a part of the member appends a command of its own. See `MemberApi.propose`. */
+export type Propose = (
+  kind: CommandKind,
+  request: Uint8Array,
+  call: CallContext,
+  done: Done<KvResult>,
+) => void;
 
 /** Turns a function with a callback into a promise. */
 export function promised<T>(start: (done: Done<T>) => void): Promise<T> {
@@ -293,6 +294,53 @@ export interface LeaseTimeToLive {
   /** The encoded field `keys` of a LeaseTimeToLiveResponse. Empty unless requested. */
   readonly keys: Uint8Array;
   readonly revision: number;
+}
+
+// Members of the cluster
+
+export interface MembershipApi {
+  /** This member receives the log but does not vote. */
+  readonly isLearner: boolean;
+  /** Whether a current or a removed member has this id. */
+  isTaken(id: bigint): boolean;
+  /**
+   * Changes the members of the cluster, and resolves to the new list. The leader checks first
+   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
+   * does.
+   */
+  change(change: MemberChange, call?: CallContext): Promise<readonly MemberRecord[]>;
+}
+
+// Maintenance
+
+export interface MaintenanceApi {
+  /** Null: no limit. */
+  readonly quotaBytes: number | null;
+  /** Memory that the keys and leases need, and may need. */
+  readonly memory: { readonly usedBytes: number; readonly maxBytes: number };
+  readonly disk: DiskSpaceStatus;
+  /**
+   * Active alarms, as this member has applied them.
+   *
+   * @param type an AlarmType; 0 or absent: all types
+   */
+  alarms(type?: number): readonly Alarm[];
+  /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
+  setAlarm(request: AlarmRequest, call?: CallContext): Promise<KvResult>;
+  /**
+   * Rejects with KV_NO_SPACE if the disk has too little free space for it. Callers during a
+   * defragmentation wait for the same one.
+   */
+  defragment(): Promise<void>;
+}
+
+export interface DiskSpaceStatus {
+  /** The last measurement; Infinity: not measured yet. */
+  readonly freeBytes: number;
+  /** Less than the reserve is free, or was free and the disk has not recovered yet. */
+  readonly isLow: boolean;
+  /** Whether the voters with enough space are no majority without this member. */
+  readonly isNeeded: boolean;
 }
 
 // Users and roles

@@ -1,18 +1,21 @@
 import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js';
 import type { Credentials } from '../kv/auth/permissions.js';
+import type { KvStateMachine } from '../kv/state-machine.js';
 import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
-import type { Applier } from './apply/applier.js';
 
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
-export function authOf(applier: Applier, tokens: Tokens): AuthApi {
+export function authOf(
+  kv: () => Pick<KvStateMachine, 'auth' | 'permissionsOf'>,
+  tokens: Tokens,
+): AuthApi {
   return {
     get view() {
-      return applier.kv.auth;
+      return kv().auth;
     },
-    permissionsOf: (caller) => applier.kv.permissionsOf(caller),
+    permissionsOf: (caller) => kv().permissionsOf(caller),
     userOfToken: (digest) => tokens.userOf(digest),
     onChanged: (listener) => tokens.listen(listener),
   };

@@ -1,18 +1,15 @@
-import { capabilityRefusal, type Command, CommandKind, encodeCommand } from '../kv/commands.js';
+import { AlarmType } from '../kv/alarms.js';
+import { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
-import { type MemberRecord, membersText } from '../kv/members.js';
+import type { MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
-import type { Condition } from '../lib/condition.js';
-import { type RaftkvError } from '../lib/errors.js';
-import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
-import { RaftNode } from '../raft/node.js';
-import type { Clock, Logger, PeerCallHandler, PeerHandler, Random } from '../raft/ports.js';
+import type { RaftkvError } from '../lib/errors.js';
+import type { PeerCallHandler, PeerHandler, StartCheck } from '../raft/ports.js';
+import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import { CompactionRequest } from '../rpc/generated/etcdserverpb.js';
-import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
@@ -23,129 +20,87 @@ import {
   type LeaseId,
   type LeaseRenewed,
   type LeaseTimeToLive,
+  type MaintenanceApi,
   type MemberApi,
+  type MembershipApi,
   type MemberStatus,
   promised,
-  TRUSTED,
   type Watch,
   type WatchListener,
   type WatchRequest,
 } from './api.js';
-import type { AppliedWaiters } from './apply/applied-waiters.js';
-import { Applier } from './apply/applier.js';
-import { AS_ROOT, authOf, Tokens, withRevision } from './auth.js';
 import { commandVersionOf, requireUpToDate } from './command-version.js';
+import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
-import { Leases } from './leases/leases.js';
-import { Maintenance, runFlusher, untilCompacted } from './maintenance/maintenance.js';
-import { type MemberDisk, openMemberDisk } from './member-disk.js';
-import type { MemberPorts } from './member-ports.js';
-import { MemberStarts } from './membership/member-starts.js';
-import { Membership, REMOVED_TEXT, transferLeadership } from './membership/membership.js';
-import { runPublisher } from './membership/publisher.js';
-import {
-  DEFAULT_MAX_LEARNERS,
-  DEFAULT_TOKEN_TTL_MS,
-  type MemberOptions,
-  requestTimeoutMs,
-} from './options.js';
-import { OWN_COMMANDS, PendingProposals, writeRefusal } from './requests/proposals.js';
-import { Queries, ReadBarrier, runHash } from './requests/reads.js';
-import { metricNameOf, RequestDurations } from './requests/request-durations.js';
-import { NO_COST, WriteCosts } from './requests/write-costs.js';
-import { SpaceReclaimer } from './space/space-reclaimer.js';
-import { memberStatus, StatusReporter } from './status/cluster-status.js';
-import { type MemberMeters, metersOf } from './status/meters.js';
-import { runWatchCatchUp } from './watches/catch-up.js';
-import { WatchHub } from './watches/hub.js';
+import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
+import { REMOVED_TEXT } from './membership/membership.js';
+import { type MemberOptions, requestTimeoutMs } from './options.js';
+import type { MemberMeters } from './status/meters.js';
+import { wire, type Wiring } from './wiring.js';
 
-export type { MemberPorts };
-
-/** How often requests that have timed out are ended, in ms. */
-const TIMEOUT_POLL_MS = 100;
+export interface MemberPorts extends Environment {
+  /**
+   * Called after the data were loaded, before the member participates in the cluster. If it
+   * rejects, the member does not start.
+   */
+  readonly beforeStart?: (member: Member) => Promise<void>;
+}
 
 /**
  * One member of a cluster: consensus, state machine and disk. The daemon, embedded nodes and the
  * simulator all use this class.
+ *
+ * It starts and stops the parts that wiring.ts creates, and passes each call to one of them.
+ * Invariant: however the member ends, consensus stops first, and then all pending requests fail. So
+ * no client waits for a member that has stopped.
  */
 export class Member implements MemberApi {
-  readonly node: RaftNode;
-  readonly #pending: PendingProposals;
-  readonly applier: Applier;
-  readonly barrier: ReadBarrier;
-  readonly #queries: Queries;
-  readonly #durations: RequestDurations;
-  readonly #leases: Leases;
-  readonly #costs = new WriteCosts(() => this.node.raft);
-  /** For the member's background tasks and the simulator. */
-  readonly watches: WatchHub;
+  readonly options: MemberOptions;
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  readonly electionTimeoutMs: number;
+  readonly consensus: RaftStatus;
   readonly auth: AuthApi;
-  readonly #reclaimer: SpaceReclaimer;
-  readonly maintenance: Maintenance;
-  readonly membership: Membership;
-  readonly starts: MemberStarts;
-  readonly #clusterStatus: StatusReporter;
+  readonly maintenance: MaintenanceApi;
+  readonly membership: MembershipApi;
+  /** For the transport, which compares the starts when two members connect. */
+  readonly starts: StartCheck;
   /** Answers the requests of peers. */
   readonly peerHandler: PeerHandler & PeerCallHandler;
-  readonly timeoutMs: number;
-  #dbSizeBytes = 0;
-  #freeBytes = Infinity;
-  #refusedWrites = 0;
+
+  readonly #ports: MemberPorts;
+  readonly #disk: MemberDisk;
+  readonly #keySpace: KeySpace;
+  readonly #parts: Wiring;
   #tasks: Promise<unknown> = Promise.resolve();
   #stopping: Promise<void> | null = null;
 
-  private constructor(
-    readonly options: MemberOptions,
-    private readonly ports: MemberPorts,
-    private readonly disk: MemberDisk,
-  ) {
-    // Each part uses only the parts above it while it is constructed. No callback runs before
-    // #start().
-    const { clock, random, peerClient = null, onPeers = () => undefined } = ports;
-    const { keySpace } = disk;
-    this.timeoutMs = requestTimeoutMs(options);
-    this.#pending = new PendingProposals(random.below(2 ** 48 - 1));
-    this.watches = new WatchHub(keySpace.kv, {
-      random,
-      clock,
-      turnChanges: options.tuning?.watchTurnChanges,
-    });
-    this.applier = new Applier(keySpace, this.#pending, this.watches, options, ports, {
-      onMembers: (command) => this.#onMembers(command),
-      onCommandVersion: (version) => this.#onCommandVersion(version),
-    });
-    this.node = new RaftNode(options.memberId, disk.loaded, options.raft, {
-      clock,
-      random,
-      store: disk.raftStore,
-      transport: ports.transport,
-      stateMachine: this.applier,
-      onForwardedRequest: (request) => this.#answerForwarded(request),
-      onConfiguration: () => this.membership.onConfiguration(),
-      logger: ports.logger.child({ component: 'raft' }),
+  private constructor(options: MemberOptions, ports: MemberPorts, disk: MemberDisk) {
+    const parts = wire(options, ports, disk, {
       onFailure: (error) => this.#onFailure(error),
+      leave: (reason) => this.leave(reason),
     });
-    this.barrier = new ReadBarrier(this.node, this.applier, this.waiters, clock, this.timeoutMs);
-    this.#durations = new RequestDurations(clock);
-    this.#queries = new Queries(this.applier, this.barrier, clock, this.#durations);
-    this.#leases = new Leases(this, this.#queries);
-    const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
-    keySpace.kv.auth.listener = tokens;
-    this.auth = authOf(this.applier, tokens);
-    this.#reclaimer = new SpaceReclaimer(
-      keySpace,
-      () => ports.disk.freeBytes(),
-      () => this.isStopped,
-    );
-    this.maintenance = new Maintenance(this, this.#reclaimer, keySpace.views, peerClient);
-    this.#clusterStatus = new StatusReporter(this, peerClient);
-    const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
-    this.membership = new Membership(this, this.#pending, { isStrict, maxLearners }, onPeers);
-    this.starts = new MemberStarts(this, disk.raftStore, random);
-    this.peerHandler = {
-      ...this.node.peerHandler,
-      callPeer: (request) => this.#answerPeer(request),
-    };
+    this.options = options;
+    this.#ports = ports;
+    this.#disk = disk;
+    this.#keySpace = disk.keySpace;
+    this.#parts = parts;
+    this.memberId = options.memberId;
+    this.clusterId = options.clusterId;
+    this.electionTimeoutMs = options.raft.electionTimeoutMs;
+    this.consensus = parts.node.status;
+    this.auth = parts.auth;
+    this.maintenance = parts.maintenance;
+    this.membership = parts.membership;
+    this.starts = parts.starts;
+    this.peerHandler = parts.peerHandler;
+  }
+
+  /**
+   * The only way to the parts from outside, for tests and the simulator. No other code may call it.
+   */
+  static inspect(member: Member): Wiring {
+    return member.#parts;
   }
 
   /**
@@ -160,7 +115,8 @@ export class Member implements MemberApi {
       }
       requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
       const member = new Member(options, ports, disk);
-      if (member.starts.refusal) throw member.starts.refusal;
+      const { refusal } = member.#parts.starts;
+      if (refusal) throw refusal;
       await ports.beforeStart?.(member);
       member.#start();
       return member;
@@ -171,163 +127,94 @@ export class Member implements MemberApi {
   }
 
   #start(): void {
-    const { keySpace } = this.disk;
+    const { clock, logger } = this.#ports;
+    const { node, watches, start } = this.#parts;
+    const keySpace = this.#keySpace;
     // Deferred, because it is called during a read, and the callbacks of released clients run
     // synchronously.
-    keySpace.onDamage = (error) => this.clock.defer(() => this.node.raft.fail(error));
+    keySpace.onDamage = (error) => clock.defer(() => node.fail(error));
     if (keySpace.damage) {
       const { error: err } = keySpace.damage;
-      this.logger.error(
+      logger.error(
         { err },
         'the data of this member are damaged, waiting for a snapshot from the leader',
       );
-      this.watches.close();
-      this.node.requestSnapshot();
+      watches.close();
+      node.requestSnapshot();
     }
-    this.#saveKnownMembers();
-    this.membership.start();
-    this.node.start();
     this.#tasks = Promise.all(
-      [
-        runFlusher(this),
-        this.#runRequestTimeouts(),
-        runPublisher(this),
-        this.#leases.run(),
-        runWatchCatchUp(this),
-        this.maintenance.run(),
-        this.maintenance.runReclaimer(),
-        this.ports.peerClient ? this.starts.introduce(this.ports.peerClient) : Promise.resolve(),
-      ].map((task) => task.catch((error: unknown) => this.node.raft.fail(error))),
+      start().map((task) => task.catch((error: unknown) => node.fail(error))),
     );
   }
 
-  /** @param command the applied change of members; null after a snapshot was installed */
-  #onMembers(command: Command | null): void {
-    // They are closed while the key space is damaged.
-    if (command === null && !this.isStopped) this.watches.reopen();
-    this.#saveKnownMembers();
-    this.membership.onApplied(command);
-    this.starts.onMembers();
-  }
-
-  /** A member needs the addresses and starts of its peers also when its key space is damaged. */
-  #saveKnownMembers(): void {
-    const { raftStore } = this.disk;
-    const members = this.peersAndSelf();
-    const known = raftStore.knownMembers;
-    const hasSameStarts = members.every(
-      ({ start }, place) => start?.id === known[place]?.start?.id,
-    );
-    if (hasSameStarts && membersText(members) === membersText(known)) return;
-    raftStore.saveKnownMembers(members).catch((error: unknown) => this.node.raft.fail(error));
-  }
-
-  #onCommandVersion(commandVersion: number): void {
-    if (!this.membership.isRemoved(this.memberId)) {
-      requireUpToDate(commandVersion, commandVersionOf(this.options));
-    }
-    this.logger.info({ commandVersion }, 'enabled the features that all members support');
-  }
-
-  #onFailure(error: Error): void {
-    this.#releaseClients();
-    const report = () => this.ports.onFailure(error);
-    const { damageRecorded } = this.disk.keySpace;
-    // A daemon exits in onFailure. A damaged disk may also hang.
-    if (damageRecorded) {
-      void Promise.race([damageRecorded, this.clock.sleep(this.timeoutMs)]).then(report);
-    } else {
-      report();
-    }
-  }
-
-  async #answerPeer(request: PeerRequest): Promise<PeerResponse | null> {
-    const response =
-      this.#clusterStatus.answer(request) ?? (await this.maintenance.answer(request));
-    return response ? { memberId: this.memberId, response } : null;
-  }
-
-  async #answerForwarded(
-    request: ForwardedRequest['request'],
-  ): Promise<ForwardedResponse['response']> {
-    if (request?.case === 'leaseTimes') {
-      const ttlSeconds = await this.#leases.answer(request.value);
-      return ttlSeconds && { case: 'leaseTimes', value: { ttlSeconds } };
-    }
-    const value = request && (await this.membership.answer(request.value));
-    return value ? { case: 'memberChange', value } : undefined;
-  }
-
-  get memberId(): bigint {
-    return this.options.memberId;
-  }
-
-  get clusterId(): bigint {
-    return this.options.clusterId;
-  }
+  // State
 
   get term(): number {
-    return this.node.raft.currentTerm;
+    return this.consensus.term;
+  }
+
+  get isStopped(): boolean {
+    return this.consensus.isStopped;
+  }
+
+  get isLeader(): boolean {
+    return this.consensus.isLeader;
+  }
+
+  get isUpToDate(): boolean {
+    const { consensus } = this;
+    return (
+      consensus.knowsRecentCommits() && this.#parts.applier.lastApplied >= consensus.commitIndex
+    );
+  }
+
+  /** The key space is damaged, and no snapshot has replaced it yet. */
+  get isDamaged(): boolean {
+    return this.#parts.applier.isDamaged;
+  }
+
+  /** Whether the cluster knows this start of the member, with its name and client URLs. */
+  get isPublished(): boolean {
+    return this.#parts.starts.isPublished;
+  }
+
+  /** Whether some member has the alarm CORRUPT. */
+  get hasCorruptAlarm(): boolean {
+    return this.#keySpace.kv.alarms.has(AlarmType.corrupt);
   }
 
   get revision(): number {
-    return this.applier.kv.revision;
+    return this.#keySpace.kv.revision;
+  }
+
+  get compactRevision(): number {
+    return this.#keySpace.kv.compactRevision;
   }
 
   /** The version of the commands that the cluster may use. */
   get commandVersion(): number {
-    return this.applier.kv.commandVersion;
+    return this.#keySpace.kv.commandVersion;
   }
 
-  get compactRevision(): number {
-    return this.applier.kv.compactRevision;
+  /** The size of the keys and their history, without what was compacted. */
+  get dataBytes(): number {
+    return this.#keySpace.kv.bytes;
   }
 
-  get clock(): Clock {
-    return this.ports.clock;
+  status(): MemberStatus {
+    return this.#parts.reporter.status();
   }
 
-  get logger(): Logger {
-    return this.ports.logger;
+  describeMembers(): Promise<readonly DescribedMember[]> {
+    return this.#parts.reporter.describeMembers();
   }
 
-  get waiters(): AppliedWaiters {
-    return this.applier.waiters;
+  /** Counters since the start of the member, for metrics. */
+  meters(): MemberMeters {
+    return this.#parts.meters();
   }
 
-  get random(): Random {
-    return this.ports.random;
-  }
-
-  get electionTimeoutMs(): number {
-    return this.options.raft.electionTimeoutMs;
-  }
-
-  /** Notified when the role, term or leader changes, and when the member stops. */
-  get leadershipChanged(): Condition {
-    return this.node.raft.leadershipChanged;
-  }
-
-  get isStopped(): boolean {
-    return this.node.raft.stopped;
-  }
-
-  get isLeader(): boolean {
-    return this.node.raft.role === 'leader';
-  }
-
-  get isUpToDate(): boolean {
-    const { raft } = this.node;
-    return raft.knowsRecentCommits() && this.applier.lastApplied >= raft.commitIndex;
-  }
-
-  get dbSizeBytes(): number {
-    return this.#dbSizeBytes;
-  }
-
-  get freeBytes(): number {
-    return this.#freeBytes;
-  }
+  // Keys
 
   propose(
     kind: CommandKind,
@@ -336,131 +223,69 @@ export class Member implements MemberApi {
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
-    const checked = decoded && this.#costs.check(this.applier.kv, decoded, call.caller ?? null);
-    const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
-    const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.options.maxRequestBytes;
-    const refusal =
-      writeRefusal(this.node, request.length, this.#pending.size, maxRequestBytes) ??
-      (checked instanceof Error ? checked : null) ??
-      this.maintenance.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
-      capabilityRefusal(kind, this.applier.kv.commandVersion);
-    if (refusal) {
-      this.#refusedWrites++;
-      const refuse = () => this.ports.clock.defer(() => done(refusal));
-      // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange
-      // for the exceptions.
-      if (refusal.code === 'KV_NO_SPACE') this.maintenance.noSpaceAlarm.afterChange(refuse);
-      else refuse();
-      return;
-    }
-    const now = this.ports.clock.now();
-    const deadline = now + this.timeoutMs;
-    call.onStep?.('Send raft proposal');
-    const timed = this.#durations.timed(
-      metricNameOf(kind, request),
-      this.#costs.charge(cost, done),
-    );
-    const sequence = this.#pending.add(timed, deadline, this.term);
-    // Other members accept the administration of users and roles only with a user
-    // (`admitForwardedCommand`).
-    const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    const payload = encodeCommand(
-      kind,
-      this.#pending.bootId,
-      sequence,
-      request,
-      caller ? withRevision(this.applier.kv.auth, caller) : null,
-    );
-    const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
-    const send = (): void => {
-      if (this.ports.clock.now() >= sendBefore) return;
-      this.node.propose(payload, sendBefore, (outcome) =>
-        this.#pending.onAppendResult(sequence, outcome),
-      );
-    };
-    this.#pending.keep(sequence, payload.length, send);
-    send();
-  }
-
-  async compact(request: Uint8Array, call: CallContext = {}): Promise<KvResult> {
-    const { physical, revision } = CompactionRequest.decode(request);
-    const result = await promised<KvResult>((done) =>
-      this.propose(CommandKind.compact, request, call, done),
-    );
-    if (physical) await untilCompacted(this, revision);
-    return result;
+    this.#parts.proposer.propose(kind, request, call, done, decoded);
   }
 
   range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void {
-    this.#queries.range(request, call, done);
+    this.#parts.queries.range(request, call, done);
   }
 
   rangePart(request: RangeRequest, call: CallContext): Promise<RangePart> {
-    return promised((done) => this.#queries.rangePart(request, call, done));
+    return promised((done) => this.#parts.queries.rangePart(request, call, done));
   }
 
   txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void {
-    if (isReadOnlyTxn(request)) this.#queries.txn(request, call, done);
-    else this.propose(CommandKind.txn, encoded, call, done, request);
+    if (isReadOnlyTxn(request)) this.#parts.queries.txn(request, call, done);
+    else this.#parts.proposer.propose(CommandKind.txn, encoded, call, done, request);
+  }
+
+  compact(request: Uint8Array, call?: CallContext): Promise<KvResult> {
+    return this.#parts.maintenance.compact(request, call);
   }
 
   linearizableRead(): Promise<void> {
-    return promised((done) => this.barrier.pass(done));
+    return this.#parts.linearizableRead();
   }
 
   watch(request: WatchRequest, listener: WatchListener): Watch {
-    return this.watches.watch(request, listener);
+    return this.#parts.watches.watch(request, listener);
   }
 
   hashKV(revision: number): Promise<KeySpaceHash> {
-    return promised((done) => this.applier.read((kv) => runHash(kv, this.clock, revision, done)));
+    return this.#parts.hashKV(revision);
   }
 
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    return this.applier.openBackup();
+    return this.#parts.applier.openBackup();
   }
 
+  // Leases
+
   leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted> {
-    return this.#leases.grant(ttlSeconds, id, call);
+    return this.#parts.leases.grant(ttlSeconds, id, call);
   }
 
   leaseRevoke(id: LeaseId, call?: CallContext): Promise<KvResult> {
-    return this.#leases.revoke(id, call);
+    return this.#parts.leases.revoke(id, call);
   }
 
   leaseKeepAlive(id: LeaseId, call?: CallContext): Promise<LeaseRenewed> {
-    return this.#leases.keepAlive(id, call);
+    return this.#parts.leases.keepAlive(id, call);
   }
 
   leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: CallContext): Promise<LeaseTimeToLive> {
-    return this.#leases.timeToLive(id, withKeys, call);
+    return this.#parts.leases.timeToLive(id, withKeys, call);
   }
 
   leases(call?: CallContext): Promise<KvResult> {
-    return this.#leases.list(call);
+    return this.#parts.leases.list(call);
   }
 
-  status(): MemberStatus {
-    return memberStatus(this);
-  }
-
-  describeMembers(): Promise<readonly DescribedMember[]> {
-    return this.#clusterStatus.describeMembers();
-  }
-
-  /** Counters since the start of the member, for metrics. */
-  meters(): MemberMeters {
-    return metersOf(this, {
-      pending: this.#pending.size,
-      failed: this.#pending.failed + this.#refusedWrites,
-      durations: this.#durations,
-      leases: this.#leases.counts,
-    });
-  }
+  // The cluster
 
   members(): readonly MemberRecord[] {
-    return this.applier.kv.members();
+    return this.#keySpace.kv.members();
   }
 
   /**
@@ -468,44 +293,53 @@ export class Member implements MemberApi {
    * known list.
    */
   peersAndSelf(): readonly MemberRecord[] {
-    const members = this.members();
-    return members.length > 0 ? members : this.disk.raftStore.knownMembers;
+    return this.#parts.knownMembers.list();
+  }
+
+  /** Ids of removed members. They cannot be used again. */
+  get removedIds(): ReadonlySet<bigint> {
+    return this.#keySpace.kv.removedMembers;
+  }
+
+  /** Called when a peer says that this member was removed. Stops it after an election timeout. */
+  onRemoved(): void {
+    this.#parts.membership.onRemoved();
   }
 
   transferLeadership(target?: bigint): Promise<void> {
-    return transferLeadership(this.node, target);
+    return this.#parts.membership.transferLeadership(target);
   }
 
-  /** Fails requests whose deadline has passed. It never waits for the disk, which may hang. */
-  async #runRequestTimeouts(): Promise<void> {
-    const { clock } = this.ports;
-    while (!this.isStopped) {
-      await clock.sleep(TIMEOUT_POLL_MS);
-      const now = clock.now();
-      this.#pending.expire(now, this.term);
-      this.waiters.expire(now);
-      this.membership.expire(now);
-      this.watches.expire(now);
-    }
+  /** For `beforeStart`. Rejects with InconsistentError if a peer has other data. */
+  compareWithPeers(): Promise<void> {
+    return this.#parts.corruption.checkBeforeStart();
   }
+
+  // Ends
 
   /** Stops permanently, for example because the member was removed from the cluster. */
   leave(reason: RaftkvError): void {
-    this.ports.logger.warn(
+    this.#ports.logger.warn(
       { memberId: this.memberId.toString(16), code: reason.code },
       reason.message,
     );
-    this.node.raft.stop();
+    this.#parts.node.halt();
     this.#onFailure(reason);
   }
 
-  async measure(): Promise<void> {
-    this.#dbSizeBytes = await this.disk.keySpace.sizeBytes();
-    await this.measureFreeSpace();
-  }
-
-  async measureFreeSpace(): Promise<void> {
-    this.#freeBytes = await this.#reclaimer.freeBytes();
+  #onFailure(error: Error): void {
+    this.#parts.releaseClients();
+    const report = () => this.#ports.onFailure(error);
+    const { damageRecorded } = this.#keySpace;
+    // A daemon exits in onFailure. A damaged disk may also hang.
+    if (damageRecorded) {
+      void Promise.race([
+        damageRecorded,
+        this.#ports.clock.sleep(requestTimeoutMs(this.options)),
+      ]).then(report);
+    } else {
+      report();
+    }
   }
 
   /**
@@ -517,22 +351,15 @@ export class Member implements MemberApi {
   }
 
   async #stop(): Promise<void> {
-    this.node.raft.stop();
-    this.#releaseClients();
+    const { node, applier, releaseClients } = this.#parts;
+    node.halt();
+    releaseClients();
     try {
-      await this.node.stop();
+      await node.stop();
       await this.#tasks;
-      if (!this.node.raft.failure && !this.applier.isDamaged) await this.applier.flush();
+      if (!node.status.hasFailed && !applier.isDamaged) await applier.flush();
     } finally {
-      await this.disk.close();
+      await this.#disk.close();
     }
-  }
-
-  /** Fails all pending requests and closes the watches, so that clients use another member. */
-  #releaseClients(): void {
-    this.#pending.failAll();
-    this.waiters.failAll();
-    this.#leases.failAll();
-    this.watches.close();
   }
 }

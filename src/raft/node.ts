@@ -1,11 +1,14 @@
 import { MalformedMessageError } from '../rpc/wire.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
+import { beginRound, changeConfiguration, type ChangeRefusal } from './membership.js';
 import type {
   AppendEntriesArgs,
+  Configuration,
   ForwardedRequest,
   ForwardedResponse,
   ForwardProposalsArgs,
   InstallSnapshotArgs,
+  LogEntry,
   LogIndex,
   MemberId,
   ReadIndexArgs,
@@ -24,44 +27,86 @@ import { abandonTransfer, answerInstallSnapshot } from './rpc/install-snapshot.j
 import { answerReadIndex } from './rpc/read-index.js';
 import { answerRequestVote } from './rpc/request-vote.js';
 import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeout-now.js';
+import { RaftStatus } from './status.js';
 import type { ProposalOutcome } from './waiting-requests.js';
 
+export { majorityOf } from './configuration.js';
+export { REMOVED_PEER_TIMEOUTS } from './leader-state.js';
+export { HEARTBEATS_BEFORE_ELECTION } from './raft.js';
+export type { ProposalOutcome };
+
 /**
- * The entry point of consensus: starts its loops, and passes requests of clients and peers to the
- * Raft state.
+ * The entry point of consensus, as `Node` is in etcd's raft: starts its loops, and passes requests
+ * of clients and peers to the Raft state.
+ *
+ * Only code in this folder touches that state. All other code changes it through the methods of
+ * this class, and reads it through `status`. So the rules of Raft can be checked by reading this
+ * folder.
  */
 export class RaftNode {
-  readonly raft: Raft;
+  readonly #raft: Raft;
+  readonly status: RaftStatus;
   /** Handles the RPCs of peers. */
   readonly peerHandler: PeerReceiver;
   #loops: Promise<unknown> = Promise.resolve();
 
   constructor(id: MemberId, loaded: Loaded, options: RaftOptions, ports: RaftPorts) {
-    this.raft = new Raft(id, loaded, options, ports, endTurn);
-    this.peerHandler = new PeerReceiver(this.raft);
+    this.#raft = new Raft(id, loaded, options, ports, endTurn);
+    this.status = new RaftStatus(this.#raft);
+    this.peerHandler = new PeerReceiver(this.#raft);
+  }
+
+  /**
+   * The only way to the state from outside, for the tests of consensus (test/raft) and for the
+   * invariants and mutations of the simulator (test/simulation). No other code may call it.
+   */
+  static inspect(node: RaftNode): Raft {
+    return node.#raft;
   }
 
   start(): void {
     const loops = [runElection, runHeartbeat, runApplier];
     this.#loops = Promise.all(
-      loops.map((run) => run(this.raft).catch((error: unknown) => this.raft.fail(error))),
+      loops.map((run) => run(this.#raft).catch((error: unknown) => this.#raft.fail(error))),
     );
   }
 
   /** Resolves when all loops have ended. Then consensus does not use the state machine any more. */
   async stop(): Promise<void> {
-    this.raft.stop();
+    this.#raft.stop();
     await this.#loops;
-    await abandonTransfer(this.raft);
+    await abandonTransfer(this.#raft);
+  }
+
+  /** Stops at once: sends nothing more, and fails the waiting requests. `stop` must follow. */
+  halt(): void {
+    this.#raft.stop();
+  }
+
+  /** Like `halt`, because of an error, which `RaftPorts.onFailure` then receives. */
+  fail(error: unknown): void {
+    this.#raft.fail(error);
+  }
+
+  /** Starts a task that nothing awaits. If it rejects, consensus fails. */
+  spawn(task: () => Promise<void>): void {
+    this.#raft.spawn(task);
+  }
+
+  /** Until `task` has succeeded, the member starts no election, and the requests of peers wait. */
+  async abstainDuring(task: () => Promise<unknown>): Promise<void> {
+    this.#raft.isParticipating = false;
+    await task();
+    this.#raft.participate();
   }
 
   /**
    * Proposes a command to the leader: this member or another one. `done` is called exactly once.
    */
   propose(payload: Buffer, deadline: number, done: (outcome: ProposalOutcome) => void): void {
-    this.raft.waiting.addProposal({ payload, deadline, done });
-    if (this.raft.stopped) this.raft.waiting.failAll();
-    else this.raft.scheduleTurn();
+    this.#raft.waiting.addProposal({ payload, deadline, done });
+    if (this.#raft.stopped) this.#raft.waiting.failAll();
+    else this.#raft.scheduleTurn();
   }
 
   /**
@@ -69,9 +114,9 @@ export class RaftNode {
    * with null when no leader confirmed it in time.
    */
   readIndex(deadline: number, done: (readIndex: LogIndex | null) => void): void {
-    this.raft.waiting.addRead({ deadline, done });
-    if (this.raft.stopped) this.raft.waiting.failAll();
-    else this.raft.scheduleTurn();
+    this.#raft.waiting.addRead({ deadline, done });
+    if (this.#raft.stopped) this.#raft.waiting.failAll();
+    else this.#raft.scheduleTurn();
   }
 
   /**
@@ -80,7 +125,7 @@ export class RaftNode {
    * entries. If it is the leader, it transfers leadership.
    */
   requestSnapshot(): void {
-    this.raft.neededSnapshot ??= this.raft.ports.stateMachine.lastApplied;
+    this.#raft.neededSnapshot ??= this.#raft.ports.stateMachine.lastApplied;
   }
 
   /**
@@ -88,7 +133,24 @@ export class RaftNode {
    * may repeat the request.
    */
   forwardRequest(request: ForwardedRequest['request']): Promise<ForwardedResponse['response']> {
-    return forwardRequest(this.raft, request);
+    return forwardRequest(this.#raft, request);
+  }
+
+  /**
+   * On the leader: sends a heartbeat to all peers. Those are alive whose `ackedRound` in
+   * `status.followers` reaches the returned number.
+   */
+  probeFollowers(): number {
+    return beginRound(this.#raft);
+  }
+
+  /**
+   * On the leader: appends a change of at most one voter. It is in force at once.
+   *
+   * @param payload the command for the state machine
+   */
+  changeConfiguration(next: Configuration, payload: Uint8Array): LogEntry | ChangeRefusal {
+    return changeConfiguration(this.#raft, next, payload);
   }
 
   /**
@@ -97,7 +159,7 @@ export class RaftNode {
    */
   transferLeadership(target?: MemberId): Promise<void> {
     return new Promise((resolve, reject) => {
-      transferLeadership(this.raft, target ?? bestSuccessor(this.raft), (error) => {
+      transferLeadership(this.#raft, target ?? bestSuccessor(this.#raft), (error) => {
         if (error) reject(error);
         else resolve();
       });

@@ -126,8 +126,8 @@ export class Raft {
 
   readonly counts = new RaftCounts();
   /**
-   * While false, the member starts no election, and the requests of peers wait. src/member sets it
-   * until the peers had time to say that they know a later start of this member.
+   * While false, the member starts no election, and the requests of peers wait. See
+   * RaftNode.abstainDuring.
    */
   isParticipating = true;
   /** Notified when isParticipating becomes true, and at stop. */

@@ -104,7 +104,7 @@ export class PeerNetwork {
       listenUrls: isConfigured ? listenPeerUrls.map(({ url }) => url) : peerUrlsOf(member.memberId),
       tls: this.#tls?.server ?? null,
       handler: member.peerHandler,
-      isRemoved: (id) => member.membership.isRemoved(id),
+      isRemoved: (id) => member.removedIds.has(id),
       members: () => this.#peers,
       currentMembers: async () => {
         const members = await this.currentMembers();
@@ -122,13 +122,13 @@ export class PeerNetwork {
  * yet.
  */
 function descriptionOf(member: Member): ClusterDescription | null {
-  const { clusterId, memberId, membership } = member;
+  const { clusterId, memberId } = member;
   const members = member.members();
   if (members.length === 0) return null;
   return {
     clusterId,
     members,
-    removedIds: [...membership.removed],
+    removedIds: [...member.removedIds],
     memberId,
     commandVersion: member.commandVersion,
   };

@@ -39,7 +39,7 @@ export class ScheduledBackups {
   constructor(
     private readonly member: Pick<
       Member,
-      'clusterId' | 'linearizableRead' | 'openBackup' | 'applier' | 'maintenance'
+      'clusterId' | 'linearizableRead' | 'openBackup' | 'dataBytes' | 'hasCorruptAlarm'
     >,
     name: string,
     private readonly plan: BackupPlan,
@@ -99,7 +99,7 @@ export class ScheduledBackups {
     const time = this.ports.wallClock();
     try {
       await this.#requireCurrentData();
-      const part = await this.#directory.write(this.#chunks(), this.member.applier.kv.bytes);
+      const part = await this.#directory.write(this.#chunks(), this.member.dataBytes);
       const revision = await verifyBackup(part);
       const { size: sizeBytes } = await stat(part);
       const kept = await this.#directory.keep({ time, revision });
@@ -145,7 +145,7 @@ export class ScheduledBackups {
       };
       void this.member.linearizableRead().then(resolve, onFailure).finally(forget);
     });
-    if (this.member.maintenance.hasCorruptAlarm) {
+    if (this.member.hasCorruptAlarm) {
       throw new Error('the alarm CORRUPT is active; see docs/operating.md, "Members that differ"');
     }
   }

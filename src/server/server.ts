@@ -11,9 +11,7 @@ import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
-import { checkBeforeStart } from '../member/maintenance/corruption-check.js';
 import { Member } from '../member/member.js';
-import { isPublished } from '../member/membership/publisher.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { MemberId } from '../raft/messages.js';
@@ -218,7 +216,7 @@ async function startMember(
   // A peer can report the removal while the member is still starting.
   const onRemoved = (): void =>
     void starting.then(
-      ({ membership }) => membership.onRemoved(),
+      (started) => started.onRemoved(),
       () => undefined,
     );
   const peers = new PeerNetwork(
@@ -245,8 +243,8 @@ async function startMember(
     },
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
-      if (config.initialCorruptCheck && !loaded.applier.isDamaged) {
-        await checkBeforeStart(loaded, transport);
+      if (config.initialCorruptCheck && !loaded.isDamaged) {
+        await loaded.compareWithPeers();
       }
     },
   });
@@ -482,7 +480,7 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
 
 async function untilReady(member: Member): Promise<void> {
   while (!member.isStopped) {
-    if (isPublished(member) && (await canRead(member))) return;
+    if (member.isPublished && (await canRead(member))) return;
     await sleep(READY_POLL_MS);
   }
   return new Promise(() => undefined);

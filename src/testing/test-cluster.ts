@@ -302,7 +302,7 @@ export class TestCluster implements AsyncDisposable {
     const name = this.leader();
     const leader = name === undefined ? undefined : this.#member(name);
     const led = leader?.member;
-    if (!leader || !led?.node.raft.hasCommittedInTerm()) return false;
+    if (!leader || !led?.consensus.hasCommittedInTerm()) return false;
     const index = this.#members.indexOf(leader);
     const hearing = this.#members.filter(
       (_, other) => !this.#links.isCut(index, other) && !this.#links.isCut(other, index),
@@ -313,7 +313,7 @@ export class TestCluster implements AsyncDisposable {
       return (
         member !== null &&
         member.status().leaderId === leader.id &&
-        member.node.raft.lastApplied >= led.node.raft.commitIndex
+        member.consensus.lastApplied >= led.consensus.commitIndex
       );
     });
   }

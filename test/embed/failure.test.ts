@@ -4,6 +4,7 @@ import { Client, credentials, type StatusObject } from '@grpc/grpc-js';
 import { EmbeddedNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { Member } from '../../src/member/member.js';
 import type { ServiceTable } from '../../src/rpc/handlers.js';
 import { startServer } from '../../src/server/server.js';
 import { atEnd, cleanUp, folder, freeUrl } from './support.js';
@@ -32,7 +33,7 @@ async function startedNode(
   });
   atEnd(() => node.close());
   await node.ready();
-  return { node, fail: (error: Error) => server.member.node.raft.fail(error) };
+  return { node, fail: (error: Error) => Member.inspect(server.member).node.fail(error) };
 }
 
 test('a failed member emits an event, rejects requests and can be closed', async () => {

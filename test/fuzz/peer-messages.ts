@@ -11,7 +11,7 @@ import {
 } from '../../src/kv/members.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Configuration, LogEntry } from '../../src/raft/messages.js';
-import type { Raft } from '../../src/raft/raft.js';
+import type { RaftStatus } from '../../src/raft/status.js';
 import * as etcd from '../../src/rpc/generated/etcdserverpb.js';
 import * as commands from '../../src/rpc/generated/raftkv.commands.js';
 import {
@@ -156,7 +156,7 @@ type Request = { [N in RpcName]: [N, Rpcs[N]['args']] }[RpcName];
 /** A request of HOSTILE whose term and indexes are near to those of its receiver. */
 export function likelyRequest(
   random: SeededRandom,
-  { currentTerm, role, log, commitIndex }: Raft,
+  { term: currentTerm, role, log, commitIndex }: RaftStatus,
 ): Request {
   const near = (value: number): number =>
     random.chance(0.9)

@@ -72,7 +72,7 @@ export class PeersTarget {
     assert.equal(status?.case, 'callPeerReply', 'another member got no reply');
     await until(
       'all is applied',
-      () => member.isStopped || member.node.raft.lastApplied === member.node.raft.commitIndex,
+      () => member.isStopped || member.consensus.lastApplied === member.consensus.commitIndex,
     );
     const unexpected = failures.filter(({ message }) => !BROKEN_INVARIANT.test(message));
     assert.deepEqual(unexpected, [], 'the member has stopped');
@@ -80,7 +80,7 @@ export class PeersTarget {
     assert.deepEqual(errors, [], 'the member logged an error');
     await member.stop();
     const restarted = await started.home.start();
-    assert.equal(restarted.member.applier.isDamaged, false, 'the data of the member are damaged');
+    assert.equal(restarted.member.isDamaged, false, 'the data of the member are damaged');
   }
 
   /** Sends several messages on one stream, which ends with the first malformed one. */
@@ -98,7 +98,7 @@ export class PeersTarget {
         peer.send(damagedMessage(random, PeerMessage));
         continue;
       }
-      const [name, args] = likelyRequest(random, member.node.raft);
+      const [name, args] = likelyRequest(random, member.consensus);
       const response = peer.ask(name, args).then((received) => {
         if (received && received.case !== 'failure') {
           this.replies.set(name, (this.replies.get(name) ?? 0) + 1);

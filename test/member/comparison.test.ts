@@ -5,10 +5,10 @@ import type { KeySpaceHash } from '../../src/kv/hash.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import {
   checkBeforeStart,
-  type ComparedMember,
+  type ComparisonParts,
   membersThatDiffer,
 } from '../../src/member/maintenance/corruption-check.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { ManualClock } from '../manual-clock.js';
@@ -41,13 +41,12 @@ test('finds the members that differ from a majority, or reports member 0', () =>
 
 const OWN: KeySpaceHash = { hash: 7, compactRevision: 5, revision: 9 };
 
-function compared(): ComparedMember {
+function compared(): ComparisonParts {
   return {
     memberId: 0xa1n,
-    revision: 9,
     clock: new ManualClock(),
     logger: silentLogger,
-    isStopped: false,
+    consensus: { isStopped: false },
     timeoutMs: 1000,
     members: () =>
       [1n, 0xa1n].map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
@@ -62,7 +61,7 @@ function saying(hash: KeySpaceHash | undefined | null): PeerClient {
 }
 
 test('does not start if a peer has other data, with the error text of etcd', async () => {
-  await assert.rejects(checkBeforeStart(compared(), saying({ ...OWN, hash: 8 })), {
+  await assert.rejects(checkBeforeStart(compared(), saying({ ...OWN, hash: 8 }), OWN.revision), {
     code: 'MEMBER_INCONSISTENT',
     message: /^a1 found data inconsistency with peers; see /,
   });
@@ -70,7 +69,7 @@ test('does not start if a peer has other data, with the error text of etcd', asy
 
 test('starts if no peer returns a different hash of the same revisions', async () => {
   for (const hash of [OWN, { ...OWN, hash: 8, compactRevision: 6 }, undefined, null]) {
-    await checkBeforeStart(compared(), saying(hash));
+    await checkBeforeStart(compared(), saying(hash), OWN.revision);
   }
 });
 

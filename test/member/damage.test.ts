@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
-import type { Member } from '../../src/member/member.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
+import { Member } from '../../src/member/member.js';
 import {
   CompactionRequest,
   PutRequest,
@@ -37,7 +36,7 @@ async function restarted(t: TestContext, ids: bigint[]) {
       isRecorded: existsSync(join(database, 'DAMAGED')),
     });
   const member = (await home.start(agreeingPeers, {}, { onFailure })).member;
-  await until('the start is published', () => isPublished(member));
+  await until('the start is published', () => member.isPublished);
   const stopsAtDamage = async () => {
     await until('the member has stopped', () => failures.length > 0);
     await member.stop();
@@ -103,7 +102,7 @@ for (const [name, read] of Object.entries(readers)) {
     await stopsAtDamage();
     // Only a damaged record needs a snapshot.
     const again = (await home.start()).member;
-    assert.equal(again.applier.isDamaged, read === readBackup);
+    assert.equal(Member.inspect(again).applier.isDamaged, read === readBackup);
     if (read !== readBackup) assert.ok(Buffer.from((await get(again)).body).includes(FIRST_VALUE));
   });
 }
@@ -116,7 +115,7 @@ test('a member without space for a copy of its key space waits for a snapshot', 
   const full = new FaultyDisk();
   full.freeBytes = 1000;
   const disk = full.wrap(new LevelDisk(home.path));
-  assert.equal((await home.start(peers(), {}, { disk })).member.applier.isDamaged, true);
+  assert.equal((await home.start(peers(), {}, { disk })).member.isDamaged, true);
   assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [true, false]);
 });
 

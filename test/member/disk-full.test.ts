@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../src/kv/commands.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import type { Member } from '../../src/member/member.js';
 import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { settle } from '../manual-clock.js';

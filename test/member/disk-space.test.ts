@@ -2,9 +2,8 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../src/kv/commands.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import type { Member } from '../../src/member/member.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
 import type { MemberId } from '../../src/raft/messages.js';
 import type { PeerClient, Transport } from '../../src/raft/ports.js';
 import { DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -49,7 +48,7 @@ async function startCluster(t: TestContext): Promise<readonly Started[]> {
     members.set(memberId, one.member);
     started.push(one);
   }
-  await until('the start is published', () => started.every(({ member }) => isPublished(member)));
+  await until('the start is published', () => started.every(({ member }) => member.isPublished));
   return started;
 }
 

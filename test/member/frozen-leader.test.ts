@@ -45,7 +45,7 @@ for (const [name, request] of Object.entries(REQUESTS)) {
         })),
       forwardProposals: (peer, { term, proposals }) =>
         unlessFrozen(peer, () => {
-          const { log } = member.node.raft;
+          const { log } = member.consensus;
           const { lastIndex: prevLogIndex, lastTerm: prevLogTerm } = log;
           const entries = proposals.map((payload, position) =>
             makeEntry(prevLogIndex + 1 + position, term, payload),

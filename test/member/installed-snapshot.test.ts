@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
-import type { Member } from '../../src/member/member.js';
+import { Member } from '../../src/member/member.js';
 import { KeySpace } from '../../src/member/member-disk.js';
-import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { settle } from '../manual-clock.js';
+import { campaign } from '../raft/support/node-control.js';
 import { until } from '../until.js';
 import { agreeingPeers, lead, LONG_ELECTION_TIMEOUT, memberHome, peers, put } from './support.js';
 import { RecordingListener, watchOf } from './watches/support.js';
@@ -19,7 +19,7 @@ const LEADER = 2n;
 async function leaderWithKeys(t: TestContext): Promise<Member> {
   const home = await memberHome(t, CLUSTER);
   const { member } = await home.start(agreeingPeers, { memberId: LEADER });
-  startElection(member.node.raft);
+  campaign(Member.inspect(member).node);
   await put(member, 'a');
   await put(member, 'b');
   return member;
@@ -27,8 +27,8 @@ async function leaderWithKeys(t: TestContext): Promise<Member> {
 
 /** Sends a snapshot of `leader` to `follower`. Resolves when it is installed. */
 async function install(leader: Member, follower: Member): Promise<void> {
-  const snapshot = await leader.applier.openSnapshot((index) =>
-    leader.node.raft.log.configurationAt(index),
+  const snapshot = await Member.inspect(leader).applier.openSnapshot((index) =>
+    leader.consensus.log.configurationAt(index),
   );
   const transfer = {
     term: leader.term,
@@ -44,7 +44,7 @@ async function install(leader: Member, follower: Member): Promise<void> {
     data = next;
   }
   await snapshot.close();
-  assert.equal(follower.node.raft.lastApplied, snapshot.marker.index);
+  assert.equal(follower.consensus.lastApplied, snapshot.marker.index);
 }
 
 test('a watch that needs history during the installation of a snapshot waits for the new data', async (t) => {
@@ -52,7 +52,7 @@ test('a watch that needs history during the installation of a snapshot waits for
   const { member, failures } = await (
     await memberHome(t, CLUSTER)
   ).start(peers(), LONG_ELECTION_TIMEOUT);
-  const { log } = leader.node.raft;
+  const { log } = leader.consensus;
   for (let index = 1; member.revision < 2; index++) {
     await lead(member, LEADER, 1, index, log.at(index).payload);
   }
@@ -94,7 +94,7 @@ test('does not forward a write again that an installed snapshot contains', async
   await until('the leader has applied the write', () => leader.revision === 4);
 
   await install(leader, member);
-  await lead(member, 3n, 2, member.node.raft.lastApplied + 1);
+  await lead(member, 3n, 2, member.consensus.lastApplied + 1);
   member.propose(CommandKind.put, PutRequest.encode({ key: 'later' }), {}, () => {});
   await until('the later write is forwarded', () => forwarded.includes('later'));
   assert.deepEqual(forwarded, ['once', 'later']);
@@ -108,7 +108,7 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
     await memberHome(t, CLUSTER)
   ).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
   await install(leader, member);
-  startElection(member.node.raft);
+  campaign(Member.inspect(member).node);
   // The leader starts the time of the leases that it has, at the latest for this request.
   await member.leaseKeepAlive(lasting.id);
   const fresh = await member.leaseGrant(100, 3n);
@@ -117,6 +117,6 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
     assert.ok(ttlSeconds > 50 && ttlSeconds <= 110, `lease ${id} has ${ttlSeconds} s left`);
   }
   clock.jump(111_000);
-  await until('the leases have expired', () => member.applier.kv.leases.size === 1);
-  assert.ok(member.applier.kv.leases.find(lasting.id));
+  await until('the leases have expired', () => Member.inspect(member).applier.kv.leases.size === 1);
+  assert.ok(Member.inspect(member).applier.kv.leases.find(lasting.id));
 });

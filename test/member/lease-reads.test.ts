@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
+import type { Done } from '../../src/member/api.js';
+import { Member } from '../../src/member/member.js';
 import { STEP_KEYS } from '../../src/member/requests/reads.js';
 import { LeaseTimeToLiveResponse, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { put } from '../kv/support.js';
@@ -24,12 +26,12 @@ test('lists the keys of a large lease for few callers at a time, and never a par
   assert.deepEqual(new Set(await Promise.all(counts)), new Set([KEYS]));
 
   // The keys are detached in steps. A read that has passed its barrier may come between them.
-  t.mock.method(member, 'linearizableRead', () => Promise.resolve());
+  t.mock.method(Member.inspect(member).barrier, 'pass', (done: Done<void>) => done(null));
   let isRevoked = false;
   const revoked = member.leaseRevoke(id).then(() => (isRevoked = true));
   const meanwhile: Promise<number>[] = [];
   while (!isRevoked) {
-    if (member.applier.kv.isAttaching) meanwhile.push(countKeys());
+    if (Member.inspect(member).applier.kv.isAttaching) meanwhile.push(countKeys());
     await new Promise(setImmediate);
   }
   await revoked;

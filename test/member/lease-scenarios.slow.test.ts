@@ -4,7 +4,7 @@ import { CommandKind } from '../../src/kv/commands.js';
 import { type LeaseGranted, promised } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases/leases.js';
-import type { Member } from '../../src/member/member.js';
+import { Member } from '../../src/member/member.js';
 import {
   LeaseLeasesResponse,
   LeaseTimeToLiveResponse,
@@ -85,7 +85,7 @@ class World {
   /** Whether the lease is there, on each running member. */
   known(id: bigint): boolean[] {
     return this.sim.cluster.running.map(
-      (machine) => this.member(machine).applier.kv.leases.find(id) !== undefined,
+      (machine) => Member.inspect(this.member(machine)).applier.kv.leases.find(id) !== undefined,
     );
   }
 
@@ -102,7 +102,7 @@ class World {
     this.sim.cluster.crash(leader, 'power');
     await this.sim.until('another leader', () => {
       const next = this.sim.cluster.leader;
-      return next !== null && next !== leader && this.member(next).node.raft.hasCommittedInTerm();
+      return next !== null && next !== leader && this.member(next).consensus.hasCommittedInTerm();
     });
     this.sim.cluster.boot(leader);
     await this.sim.pass(2_000);
@@ -136,8 +136,8 @@ suite('leases of a cluster', () => {
     const world = await World.start(1);
     const { id } = await world.grant(world.leader, 5);
     await world.sim.pass(4_000);
-    const { applier, clock } = world.member(world.leader);
-    applier.kv.leases.find(id)!.expiresAt = clock.now();
+    const { applier, environment } = Member.inspect(world.member(world.leader));
+    applier.kv.leases.find(id)!.expiresAt = environment.clock.now();
     assert.equal(await world.keepAlive(world.leader, id), 0);
   });
 
@@ -193,7 +193,8 @@ suite('leases of a cluster', () => {
     const world = await World.start(3);
     const { id } = await world.grant(world.leader, 60);
     const { term } = world.member(world.leader);
-    const grantIndex = world.member(world.leader).applier.kv.leases.find(id)?.grantIndex ?? 0;
+    const grantIndex =
+      Member.inspect(world.member(world.leader)).applier.kv.leases.find(id)?.grantIndex ?? 0;
     const former = world.leader;
     await world.crashLeader();
     assert.notEqual(world.leader, former);
@@ -247,11 +248,11 @@ suite('leases of a cluster', () => {
     const { id } = await world.grant(world.follower, 5);
     await world.sim.settle();
     const { leader, follower } = world;
-    const { stateMachine } = world.member(leader).node.raft.ports;
-    const apply = stateMachine.apply.bind(stateMachine);
+    const { applier } = Member.inspect(world.member(leader));
+    const apply = applier.apply.bind(applier);
     let finish = (): void => undefined;
     const isFinished = new Promise<void>((resolve) => (finish = resolve));
-    stateMachine.apply = async (...args) => {
+    applier.apply = async (...args) => {
       await isFinished;
       return apply(...args);
     };
@@ -309,7 +310,7 @@ suite('leases of a cluster', () => {
     const remaining = await world.remaining(id);
     assert.ok(remaining >= 18, `${remaining} s remain`);
     await world.sim.until('its end', () => world.isGone(id), 22_000);
-    assert.equal(world.member(behind).applier.kv.leases.size, 0);
+    assert.equal(Member.inspect(world.member(behind)).applier.kv.leases.size, 0);
   });
 
   test('ends at most 1,000 leases per second', async () => {
@@ -321,10 +322,16 @@ suite('leases of a cluster', () => {
     }
     await world.sim.until('all grants', () => granted === 2500);
     const before = world.nowMs;
-    await world.sim.until('the first end', () => member.applier.kv.leases.size < 2500);
+    await world.sim.until(
+      'the first end',
+      () => Member.inspect(member).applier.kv.leases.size < 2500,
+    );
     const firstEnd = world.nowMs;
     assert.ok(firstEnd - before >= 2_500);
-    await world.sim.until('the last end', () => member.applier.kv.leases.size === 0);
+    await world.sim.until(
+      'the last end',
+      () => Member.inspect(member).applier.kv.leases.size === 0,
+    );
     const tookMs = world.nowMs - firstEnd;
     assert.ok(tookMs >= 2_000 && tookMs <= 4_000, `${tookMs} ms`);
   });
@@ -379,7 +386,7 @@ suite('leases of a cluster', () => {
     const { id } = await world.grant(world.follower, 30);
     const member = world.member(world.follower);
     let messages = 0;
-    const { node } = member;
+    const { node } = Member.inspect(member);
     const original = node.forwardRequest.bind(node);
     node.forwardRequest = (request) => {
       messages++;
@@ -418,8 +425,7 @@ suite('leases of a cluster', () => {
   test('ignores a forwarded request of a newer version', async () => {
     const world = await World.start(15);
     const answers: unknown[] = [];
-    void world
-      .member(world.follower)
+    void Member.inspect(world.member(world.follower))
       .node.forwardRequest(undefined)
       .then((answer) => answers.push(answer));
     await world.sim.until('the answer', () => answers.length > 0);

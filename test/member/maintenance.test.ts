@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
 import { promised } from '../../src/member/api.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
-import type { Member } from '../../src/member/member.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
+import { Member } from '../../src/member/member.js';
+import { requestTimeoutMs } from '../../src/member/options.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { rangeOf } from '../kv/support.js';
 import { until } from '../until.js';
@@ -60,9 +61,9 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
     await put(member, count % 20 === 0 ? `kept-${count}` : 'key', VALUE);
   }
   // A revision that is compacted before its flush never reaches the disk.
-  await member.applier.flush();
+  await Member.inspect(member).applier.flush();
   const size = async () => {
-    await member.measure();
+    await Member.inspect(member).usage.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();
     return { dbSizeBytes, dbSizeInUseBytes };
   };
@@ -90,7 +91,7 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
   await member.stop();
 
   const { member: again } = await home.start();
-  await again.measure();
+  await Member.inspect(again).usage.measure();
   assert.ok(again.status().dbSizeInUseBytes >= expected);
 });
 
@@ -100,7 +101,7 @@ test('does not clear an alarm that an operator has raised', async (t) => {
     member.maintenance.setAlarm({ action, memberId: 1n, type: AlarmType.noSpace });
   await set(AlarmAction.activate);
   await member.maintenance.defragment();
-  await member.measure();
+  await Member.inspect(member).usage.measure();
   await assert.rejects(put(member, 'key'), { code: 'KV_NO_SPACE' });
   // The alarm is checked before the TTL, which is too large.
   await assert.rejects(member.leaseGrant(9_000_000_001, 1n), { code: 'KV_NO_SPACE' });
@@ -144,7 +145,11 @@ async function startCompacting(t: TestContext) {
     CompactionRequest.encode({ revision: member.revision, physical: true }),
   );
   await new Promise((done) =>
-    member.waiters.add({ index: member.applier.lastApplied + 1, deadline: Infinity, resume: done }),
+    Member.inspect(member).applier.waiters.add({
+      index: Member.inspect(member).applier.lastApplied + 1,
+      deadline: Infinity,
+      resume: done,
+    }),
   );
   return { member, clock, compacted };
 }
@@ -153,7 +158,7 @@ test('a compaction pauses only briefly between its steps', async (t) => {
   const { member, clock, compacted } = await startCompacting(t);
   const startedAt = clock.now();
   await compacted;
-  assert.ok(clock.now() - startedAt < member.timeoutMs);
+  assert.ok(clock.now() - startedAt < requestTimeoutMs(member.options));
 });
 
 test('a physical compaction may take longer than the timeout of requests', async (t) => {

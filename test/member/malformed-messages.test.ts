@@ -79,9 +79,9 @@ function forwardChange(fields: Partial<MemberChangeRequest>): Send {
     });
 }
 
-function stateOf({ node: { raft } }: Member) {
-  const { currentTerm, commitIndex, log } = raft;
-  return { currentTerm, commitIndex, lastIndex: log.lastIndex, isLeader: raft.role === 'leader' };
+function stateOf({ consensus }: Member) {
+  const { term, commitIndex, log, isLeader } = consensus;
+  return { term, commitIndex, lastIndex: log.lastIndex, isLeader };
 }
 
 /** The sender loses its connection, the member says why, and nothing else changes. */
@@ -159,7 +159,7 @@ async function follower(t: TestContext) {
     'appendEntries',
     append(HONEST, 5, [makeEntry(1, 5, NO_OP), makeEntry(2, 5, PUT)]),
   );
-  await until('the entries are applied', () => started.member.node.raft.lastApplied === 2);
+  await until('the entries are applied', () => started.member.consensus.lastApplied === 2);
   return { ...started, leader };
 }
 
@@ -224,7 +224,7 @@ test('discards a complete snapshot whose data do not belong to its marker', asyn
     });
     offset += data.length;
   }
-  assert.deepEqual([failures, member.node.raft.lastApplied], [[], 2]);
+  assert.deepEqual([failures, member.consensus.lastApplied], [[], 2]);
 });
 
 test('discards a snapshot with a chunk that has more keys than values', async (t) => {

@@ -5,14 +5,15 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
-import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance/maintenance.js';
-import { MemberStarts } from '../../src/member/membership/member-starts.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
+import { FLUSH_INTERVAL_MS } from '../../src/member/apply/flusher.js';
+import { Member } from '../../src/member/member.js';
+import { MemberStarts, type MemberStartsParts } from '../../src/member/membership/member-starts.js';
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
-import { Member } from '../../src/rpc/generated/raftkv.store.js';
+import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
+import { untilSaved } from '../raft/support/node-control.js';
 import { until } from '../until.js';
 import {
   agreeingPeers,
@@ -57,7 +58,12 @@ class Model {
   }
 
   #start(): MemberStarts {
-    return new MemberStarts({} as never, this.directory, { below: () => ++this.#ids });
+    // Numbering and recording a start need no other parts.
+    const parts: Partial<MemberStartsParts> = {
+      store: this.directory,
+      random: { below: () => ++this.#ids },
+    };
+    return new MemberStarts(parts as MemberStartsParts);
   }
 
   do(step: number): void {
@@ -120,7 +126,7 @@ test('numbers only the starts that were published', async (t) => {
   for (const number of [1, 2]) {
     const { member } = await home.start();
     assert.equal(member.starts.own.number, number);
-    await until('the start is published', () => isPublished(member));
+    await until('the start is published', () => member.isPublished);
     await member.stop();
   }
   const cutOff = await memberHome(t, [1n, 2n, 3n]);
@@ -152,7 +158,7 @@ test('a member stops when a copy of its data directory has published a later sta
   const start = { number: 2, id: 99n };
   member.propose(
     CommandKind.publishMember,
-    Member.encode({ id: 1n, name: 'copy', start }),
+    MemberMessage.encode({ id: 1n, name: 'copy', start }),
     {},
     () => undefined,
   );
@@ -167,7 +173,6 @@ test('a member takes part in consensus when its peers have answered, or cannot b
     callPeer: (peer: bigint) => new Promise<null>((resolve) => asked.set(peer, resolve)),
   };
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start(undefined, {}, { peerClient });
-  const { raft } = member.node;
   let vote: RequestVoteReply | null | undefined;
   const position = { lastLogIndex: 0, lastLogTerm: 0 };
   const request = {
@@ -181,16 +186,16 @@ test('a member takes part in consensus when its peers have answered, or cannot b
   assert.deepEqual([...asked.keys()], [2n, 3n]);
   asked.get(2n)?.(null);
   await new Promise((resume) => setImmediate(resume));
-  assert.equal(raft.isParticipating, false);
+
   assert.equal(vote, undefined);
   asked.get(3n)?.(null);
-  await until('it takes part', () => raft.isParticipating);
+
   await until('it votes', () => vote?.voteGranted === true);
 });
 
 const THREE = [1n, 2n, 3n];
 const LATER: Start = { number: 2, id: 6n };
-const PUBLICATION = Member.encode({ id: 2n, name: 'm2', start: LATER });
+const PUBLICATION = MemberMessage.encode({ id: 2n, name: 'm2', start: LATER });
 
 /** Stops a member without its last flush. */
 async function crash({ member, disk }: Started): Promise<void> {
@@ -206,10 +211,11 @@ function assertKnowsLaterStart({ member }: Started): void {
 test('flushes applied entries that change no key', async (t) => {
   const started = await startLeader(t, {}, {}, THREE);
   await write(started.member, CommandKind.publishMember, PUBLICATION);
-  const { appliedIndex } = started.member.applier.kv;
+  const { appliedIndex } = Member.inspect(started.member).applier.kv;
   await started.clock.sleep(3 * FLUSH_INTERVAL_MS);
   await crash(started);
-  assert.equal((await started.home.start()).member.applier.kv.appliedIndex, appliedIndex);
+  const { member } = await started.home.start();
+  assert.equal(Member.inspect(member).applier.kv.appliedIndex, appliedIndex);
 });
 
 test('knows the start of a peer that is only in its log, also after a crash', async (t) => {
@@ -219,13 +225,13 @@ test('knows the start of a peer that is only in its log, also after a crash', as
     peers({ ...agreeingPeers, appendEntries: (...args) => transport.appendEntries(...args) }),
   );
   const { member } = started;
-  await until('the start is published', () => isPublished(member));
+  await until('the start is published', () => member.isPublished);
   transport = peers();
-  const { raft } = member.node;
-  const index = raft.log.lastIndex + 1;
+  const { log } = member.consensus;
+  const index = log.lastIndex + 1;
   member.propose(CommandKind.publishMember, PUBLICATION, {}, () => undefined);
-  await until('the entry is in the log', () => raft.log.lastIndex >= index);
-  await raft.disk.untilSaved(index);
+  await until('the entry is in the log', () => log.lastIndex >= index);
+  await untilSaved(Member.inspect(member).node, index);
   assertKnowsLaterStart(started);
   await crash(started);
   assertKnowsLaterStart(await home.start());
@@ -235,8 +241,8 @@ test('knows the start of a peer after the loss of its key space', async (t) => {
   const raft = { ...defaultMemberOptions.raft, snapshotCount: 1, snapshotCatchupEntries: 0 };
   const { member, home } = await startLeader(t, { raft }, {}, THREE);
   await write(member, CommandKind.publishMember, PUBLICATION);
-  const { log } = member.node.raft;
-  await until('the log is compacted', () => log.marker.index === log.lastIndex);
+  const { log } = member.consensus;
+  await until('the log is compacted', () => log.firstIndex > log.lastIndex);
   await member.stop();
   rmSync(join(home.path, 'kv-0'), { recursive: true });
   assertKnowsLaterStart(await home.start());

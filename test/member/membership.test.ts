@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memberChangeMessage } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
+import { Member } from '../../src/member/member.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import type { PeerAddress } from '../../src/raft/ports.js';
@@ -48,7 +49,7 @@ test('applies a repeated change once, also after a restart of the leader', async
   const first = await startLeader(t);
   const request = { bootId: 5, sequence: 1, change: memberChangeMessage(learner) };
   const ask = async ({ member }: Started, isRepeated: boolean) => {
-    const answer = await member.membership.answer({ ...request, isRepeated });
+    const answer = await Member.inspect(member).membership.answer({ ...request, isRepeated });
     return answer?.result;
   };
   const [one, other] = await Promise.all([ask(first, false), ask(first, true)]);
@@ -66,15 +67,16 @@ test('applies a repeated change once, also after a restart of the leader', async
 test('a leader checks a change only after it has applied the one before', async (t) => {
   const { member, clock, failures } = await startLeader(t);
   const ask = (sequence: number, change: MemberChange) =>
-    member.membership.answer({
+    Member.inspect(member).membership.answer({
       bootId: 5,
       sequence,
       isRepeated: false,
       change: memberChangeMessage(change),
     });
   // The state machine is slow: the first change is committed long before it is applied.
-  const apply = member.applier.apply.bind(member.applier);
-  t.mock.method(member.applier, 'apply', (entries: readonly LogEntry[]) =>
+  const { applier } = Member.inspect(member);
+  const apply = applier.apply.bind(applier);
+  t.mock.method(applier, 'apply', (entries: readonly LogEntry[]) =>
     clock.sleep(500).then(() => apply(entries)),
   );
   const [first, second] = await Promise.all([ask(1, learner), ask(2, { ...learner, id: 10n })]);
@@ -86,7 +88,12 @@ test('a leader limits the number of pending changes', async (t) => {
   const { member } = await startLeader(t);
   const ask = (sequence: number) => {
     const change = memberChangeMessage(removal(BigInt(sequence + 100)));
-    return member.membership.answer({ bootId: 5, sequence, isRepeated: false, change });
+    return Member.inspect(member).membership.answer({
+      bootId: 5,
+      sequence,
+      isRepeated: false,
+      change,
+    });
   };
   const answers = await Promise.all(
     Array.from({ length: MAX_WAITING_CHANGES + 10 }, (_, n) => ask(n + 1)),
@@ -103,7 +110,7 @@ test('a removed member answers its clients, and then stops with MEMBER_REMOVED',
     code: 'MEMBER_NOT_ENOUGH_STARTED',
   });
   const last = member.membership.change({ kind: 'update', id: 1n, peerURLs: ['http://h1:2'] });
-  member.membership.onRemoved();
+  member.onRemoved();
   await last;
   await until('the member has stopped', () => failures.length > 0);
   assert.equal((failures[0] as { code?: string } | undefined)?.code, 'MEMBER_REMOVED');

@@ -1,7 +1,6 @@
 import { GrpcClient } from '../../src/http2/client.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
+import { Member } from '../../src/member/member.js';
 import type { Transport } from '../../src/raft/ports.js';
-import { startElection } from '../../src/raft/rpc/request-vote.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../src/rpc/handlers.js';
 import { dial } from '../../src/transport/dial.js';
@@ -15,6 +14,7 @@ import {
 import { startPeerServer } from '../../src/transport/server.js';
 import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
+import { campaign } from '../raft/support/node-control.js';
 import type { Cleanup } from '../storage/fixtures.js';
 import { ANY_START, CLUSTER, knowing } from '../transport/member.js';
 import { until } from '../until.js';
@@ -126,8 +126,8 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
     return server.close();
   });
   if (role === 'leader') {
-    startElection(member.node.raft);
-    await until('the start is published', () => isPublished(member));
+    campaign(Member.inspect(member).node);
+    await until('the start is published', () => member.isPublished);
   }
   const url = server.addresses[0] as string;
   const connect = (id: bigint, isForEntries = false) =>

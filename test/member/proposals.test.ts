@@ -3,7 +3,7 @@ import { test, type TestContext } from 'node:test';
 import { COMMAND_HEADER_BYTES, CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import type { KvResult } from '../../src/kv/results.js';
 import type { Done } from '../../src/member/api.js';
-import { FLUSH_INTERVAL_MS } from '../../src/member/maintenance/maintenance.js';
+import { FLUSH_INTERVAL_MS } from '../../src/member/apply/flusher.js';
 import { PendingProposals } from '../../src/member/requests/proposals.js';
 import type { MemberId } from '../../src/raft/messages.js';
 import { until } from '../until.js';

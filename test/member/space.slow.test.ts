@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { Backup } from '../../src/member/api.js';
-import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/maintenance.js';
-import type { Member } from '../../src/member/member.js';
+import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
+import { Member } from '../../src/member/member.js';
 import { CompactionRequest, DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
 import { LONG_MS, put, startLeader, write } from './support.js';
@@ -20,7 +20,7 @@ async function fill(
   for (let count = 0; count < 4 * mebibytes; count += 4) {
     await Promise.all([0, 1, 2, 3].map((more) => put(member, keyOf(count + more), VALUE)));
   }
-  await member.applier.flush();
+  await Member.inspect(member).applier.flush();
 }
 
 function compact(member: Member) {
@@ -28,14 +28,14 @@ function compact(member: Member) {
 }
 
 async function fileBytes(member: Member): Promise<number> {
-  await member.measure();
-  return member.dbSizeBytes;
+  await Member.inspect(member).usage.measure();
+  return member.status().dbSizeBytes;
 }
 
 function untilReclaimed(member: Member): Promise<void> {
   return until(
     'the space is back',
-    async () => (await fileBytes(member)) < 1.4 * member.applier.kv.bytes + MIB,
+    async () => (await fileBytes(member)) < 1.4 * member.dataBytes + MIB,
   );
 }
 

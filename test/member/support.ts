@@ -4,7 +4,6 @@ import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Transport } from '../../src/raft/ports.js';
@@ -181,7 +180,7 @@ export async function startLeader(
 ) {
   const home = await memberHome(t, ids);
   const started = await home.start(ids.length > 1 ? agreeingPeers : peers(), options, ports);
-  await until('the start is published', () => isPublished(started.member));
+  await until('the start is published', () => started.member.isPublished);
   return { ...started, home };
 }
 
@@ -193,7 +192,7 @@ export async function lead(
   index: number,
   payload: Buffer = Buffer.alloc(0),
 ): Promise<void> {
-  const prevLogTerm = member.node.raft.log.termAt(index - 1) ?? 0;
+  const prevLogTerm = member.consensus.log.termAt(index - 1) ?? 0;
   const entries = [makeEntry(index, term, payload)];
   await member.peerHandler.appendEntries({
     term,
@@ -204,7 +203,7 @@ export async function lead(
     leaderCommit: index,
     round: 0,
   });
-  await until('it is applied', () => member.node.raft.lastApplied >= index);
+  await until('it is applied', () => member.consensus.lastApplied >= index);
 }
 
 export function write(member: Member, kind: CommandKind, request: Buffer): Promise<KvResult> {

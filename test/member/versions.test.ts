@@ -9,9 +9,9 @@ import {
 } from '../../src/kv/commands.js';
 import { lowestVersion } from '../../src/lib/version.js';
 import type { MemberError } from '../../src/member/errors.js';
-import { isPublished } from '../../src/member/membership/publisher.js';
+import { Member } from '../../src/member/member.js';
 import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { Member } from '../../src/rpc/generated/raftkv.store.js';
+import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { until } from '../until.js';
 import { memberHome, put, startLeader } from './support.js';
@@ -22,13 +22,13 @@ test('members ignore a committed command that they do not know, and log it', asy
   const home = await memberHome(t, [1n]);
   const lines: LogLine[] = [];
   const { member, failures } = await home.start(undefined, {}, { logger: recordingLogger(lines) });
-  await until('the start is published', () => isPublished(member));
+  await until('the start is published', () => member.isPublished);
   const unknown = Buffer.alloc(COMMAND_HEADER_BYTES);
   unknown[0] = LATER_KIND;
   for (const payload of [unknown, Buffer.from('no command')]) {
-    const { lastIndex } = member.node.raft.log;
-    member.node.propose(payload, Infinity, () => undefined);
-    await until('it is applied', () => member.applier.lastApplied > lastIndex);
+    const { lastIndex } = member.consensus.log;
+    Member.inspect(member).node.propose(payload, Infinity, () => undefined);
+    await until('it is applied', () => Member.inspect(member).applier.lastApplied > lastIndex);
   }
   assert.equal((await put(member, 'key')).revision, 2);
   const reasons = lines
@@ -57,14 +57,14 @@ test('a new kind of command is refused until all members understand it', async (
   });
   // A member that understands the command proposes it all the same. No member may execute it.
   const payload = encodeCommand(CommandKind.compact, 1, 1, compaction);
-  const { lastIndex } = member.node.raft.log;
-  member.node.propose(payload, Infinity, () => undefined);
-  await until('it is applied', () => member.applier.lastApplied > lastIndex);
+  const { lastIndex } = member.consensus.log;
+  Member.inspect(member).node.propose(payload, Infinity, () => undefined);
+  await until('it is applied', () => Member.inspect(member).applier.lastApplied > lastIndex);
   assert.equal(member.compactRevision, -1);
   await member.stop();
 
   const upgraded = await home.start(undefined, { tuning: { commandVersion: 2 } });
-  await until('the start is published', () => isPublished(upgraded.member));
+  await until('the start is published', () => upgraded.member.isPublished);
   assert.equal(upgraded.member.commandVersion, 2);
   assert.equal(upgraded.member.status().clusterVersion, '3.7.0');
   await upgraded.member.compact(compaction);
@@ -80,23 +80,27 @@ test('a new kind of command is refused until all members understand it', async (
 
 test('a member that is too old for its cluster stops before the next command, and a newer one continues', async (t) => {
   const { member, failures, home } = await startLeader(t);
-  const published = Member.encode({
+  const published = MemberMessage.encode({
     id: 1n,
     name: 'm1',
     commandVersion: COMMAND_VERSION + 1,
     start: member.starts.own,
   });
-  const { lastIndex } = member.node.raft.log;
-  member.node.propose(
+  const { lastIndex } = member.consensus.log;
+  Member.inspect(member).node.propose(
     encodeCommand(CommandKind.publishMember, 1, 1, published),
     Infinity,
     () => undefined,
   );
   const putRequest = PutRequest.encode({ key: 'key' });
-  member.node.propose(encodeCommand(CommandKind.put, 1, 2, putRequest), Infinity, () => undefined);
+  Member.inspect(member).node.propose(
+    encodeCommand(CommandKind.put, 1, 2, putRequest),
+    Infinity,
+    () => undefined,
+  );
   await until('the member has stopped', () => failures.length > 0);
   assert.equal((failures[0] as MemberError).code, 'MEMBER_OUTDATED');
-  assert.equal(member.applier.lastApplied, lastIndex + 1);
+  assert.equal(Member.inspect(member).applier.lastApplied, lastIndex + 1);
   await member.stop();
 
   const again = await home.start();

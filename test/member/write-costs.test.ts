@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
-import type { Member } from '../../src/member/member.js';
+import { Member } from '../../src/member/member.js';
 import {
   type Compare,
   Compare_CompareTarget as Target,
@@ -30,23 +30,23 @@ function txn(member: Member, fields: Parameters<typeof TxnRequest.encode>[0]): P
 
 /** Appends a transaction without the check before its proposal, as if the keys had grown since. */
 async function appendUnchecked(member: Member, success: RequestOp[]): Promise<void> {
-  const { lastIndex } = member.node.raft.log;
+  const { lastIndex } = member.consensus.log;
   const payload = encodeCommand(CommandKind.txn, 1, 1, TxnRequest.encode({ success }));
-  member.node.propose(payload, Infinity, () => undefined);
-  await until('it is applied', () => member.applier.lastApplied > lastIndex);
+  Member.inspect(member).node.propose(payload, Infinity, () => undefined);
+  await until('it is applied', () => Member.inspect(member).applier.lastApplied > lastIndex);
 }
 
 test('limits the values that transactions copy and read', async (t) => {
   const { member } = await startLeader(t, { maxRequestBytes: 20 * MIB });
   for (let i = 0; i < 5; i++) await put(member, `k${i}`, Buffer.alloc(13 * MIB));
   const { revision } = member;
-  const { lastIndex } = member.node.raft.log;
+  const { lastIndex } = member.consensus.log;
   await assert.rejects(txn(member, { success: copies(5) }), TOO_COSTLY);
   await assert.rejects(
     txn(member, { failure: copies(5).map((copy) => nested([copy])) }),
     TOO_COSTLY,
   );
-  assert.equal(member.node.raft.log.lastIndex, lastIndex, 'nothing has entered the log');
+  assert.equal(member.consensus.log.lastIndex, lastIndex, 'nothing has entered the log');
   await appendUnchecked(member, copies(5));
 
   const sorted = get('k', { ...ALL, sortTarget: 4, keysOnly: true });
@@ -56,7 +56,7 @@ test('limits the values that transactions copy and read', async (t) => {
     txn(member, { success: [putOp('x'), ...times(5, () => sorted)] }),
     TOO_COSTLY,
   );
-  assert.deepEqual([member.revision, member.applier.kv.liveKeys], [revision, 5]);
+  assert.deepEqual([member.revision, Member.inspect(member).applier.kv.liveKeys], [revision, 5]);
 
   // Each is within the limit, but together they are too much. The conditions keep the test cheap.
   const failing = { compare: [{ key: 'k0', target: Target.VERSION }], success: copies(4) };
@@ -97,7 +97,7 @@ test('applies the log of an older cluster as before', async (t) => {
     times(3000, () => del('k', 'l')),
   );
   await appendUnchecked(member, [putOp('x'), unused]);
-  assert.equal(member.applier.kv.liveKeys, 2001);
+  assert.equal(Member.inspect(member).applier.kv.liveKeys, 2001);
 });
 
 /**
@@ -185,7 +185,7 @@ test('a write during the conditions of a read-only transaction adds no steps to 
     compare: [{ ...ALL, target: Target.LEASE }],
     success: times(100, () => get('k', { ...ALL, countOnly: true })),
   });
-  const read = member.applier.kv.openTxn(TxnRequest.decode(counting));
+  const read = Member.inspect(member).applier.kv.openTxn(TxnRequest.decode(counting));
   assert.equal(read.step(1000), null);
   await put(member, 'x');
   let steps = 0;

@@ -57,7 +57,8 @@ function markCandidacies(transport: Transport): Transport {
   return transport;
 }
 
-function markPublication({ starts }: Member): void {
+function markPublication(member: Member): void {
+  const { starts } = Member.inspect(member);
   const record = starts.record.bind(starts);
   starts.record = async () => {
     await record();
@@ -103,14 +104,15 @@ function entriesOf({ prevLogIndex, prevLogTerm, entries }: AppendEntriesArgs): E
  * is the last applied entry.
  */
 function markAcknowledgements(member: Member): void {
-  const propose = member.propose.bind(member);
-  member.propose = (kind, request, call, done) => {
+  const { proposer, applier } = Member.inspect(member);
+  const propose = proposer.propose.bind(proposer);
+  proposer.propose = (kind, request, call, done, decoded) => {
     const acknowledge: typeof done = (error, result) => {
-      const { appliedIndex, appliedTerm } = member.applier.kv;
+      const { appliedIndex, appliedTerm } = applier.kv;
       if (error === null) mark({ type: 'stored', entries: [[appliedIndex, appliedTerm]] });
       done(error, result);
     };
-    propose(kind, request, call, acknowledge);
+    propose(kind, request, call, acknowledge, decoded);
   };
 }
 

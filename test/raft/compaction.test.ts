@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SnapshotExpiredError } from '../../src/raft/errors.js';
+import { RaftNode } from '../../src/raft/node.js';
 import { answerInstallSnapshot } from '../../src/raft/rpc/install-snapshot.js';
 import type { Cluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
@@ -188,12 +189,12 @@ test('a compaction that has begun earlier leaves the log alone while a snapshot 
   follower.volume.applying.isHeld = true;
   cluster.heal();
   await cluster.run(2 * T);
-  assert.ok(follower.up.raft.pendingInstall);
+  assert.ok(RaftNode.inspect(follower.up).pendingInstall);
 
-  Object.assign(follower.up.raft.options, { snapshotCatchupEntries: 0 });
+  Object.assign(RaftNode.inspect(follower.up).options, { snapshotCatchupEntries: 0 });
   finishFlush();
   await cluster.drain();
   follower.volume.applying.release();
   await cluster.settle();
-  assert.deepEqual([follower.up.raft.failure, follower.applied], [null, ['c']]);
+  assert.deepEqual([RaftNode.inspect(follower.up).failure, follower.applied], [null, ['c']]);
 });

@@ -45,7 +45,7 @@ test('there is no response when the leader has none, when this member is the lea
   const cluster = await clusterLedByN1();
   const responses = [forward(cluster, 'n2'), forward(cluster, 'n1')];
   await cluster.deliverAll();
-  cluster.member('n2').up.raft.stop();
+  cluster.member('n2').up.halt();
   responses.push(forward(cluster, 'n2'));
   await cluster.deliverAll();
   assert.deepEqual(responses, [[undefined], [undefined], [undefined]]);

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TransferError } from '../../src/raft/errors.js';
+import { RaftNode } from '../../src/raft/node.js';
 import type { ProposalOutcome } from '../../src/raft/waiting-requests.js';
 import { Cluster } from './support/cluster.js';
 import type { Message } from './support/network.js';
@@ -66,7 +67,7 @@ test('a member that stops ends each waiting request once', async () => {
   up.readIndex(Infinity, (index) => reads.push(index));
   await cluster.drain();
   assert.deepEqual([outcomes.length, reads.length], [0, 0]);
-  up.raft.stop();
+  up.halt();
   await transfer;
   await cluster.drain();
   assert.deepEqual(
@@ -94,9 +95,9 @@ test('a member that stops during the installation of a snapshot does not reply t
   const chunk = cluster.network.messages.find(({ rpc }) => rpc === 'installSnapshot');
   assert.ok(chunk);
   await cluster.deliver(chunk);
-  assert.ok(lagging.up.raft.pendingInstall, 'the installation is under way');
+  assert.ok(RaftNode.inspect(lagging.up).pendingInstall, 'the installation is under way');
   assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 1);
-  lagging.up.raft.stop();
+  lagging.up.halt();
   await cluster.drain();
   assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 0);
 });
@@ -124,8 +125,8 @@ test('a member with a failed disk stops without a reply', async () => {
   disk.isBroken = true;
   up.propose(Buffer.from('x'), Infinity, () => {});
   await cluster.drain();
-  assert.ok(up.raft.stopped);
-  assert.match(String(up.raft.failure), /disk is broken/);
+  assert.ok(RaftNode.inspect(up).stopped);
+  assert.match(String(RaftNode.inspect(up).failure), /disk is broken/);
 });
 
 test('two copies of a chunk that arrive in one turn are written once', async () => {

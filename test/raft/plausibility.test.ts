@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { type Configuration, type LogEntry, MAX_TERM_LEAP } from '../../src/raft/messages.js';
+import { RaftNode } from '../../src/raft/node.js';
 import { PeerReceiver } from '../../src/raft/node.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import { Cluster } from './support/cluster.js';
@@ -85,7 +86,8 @@ test('an error of the leader itself during a forwarded request stops it', async 
   await cluster.elect(leader);
   const failure = new Error('out of ink');
   leader.onForwardedRequest = () => Promise.reject(failure);
-  const { raft, peerHandler } = leader.up;
+  const { peerHandler } = leader.up;
+  const raft = RaftNode.inspect(leader.up);
   assert.equal(
     await peerHandler.forwardRequest({ term: raft.currentTerm, originId: 2n, request: undefined }),
     null,

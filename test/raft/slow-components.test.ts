@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_READ_ROUNDS } from '../../src/raft/leader-state.js';
+import { RaftNode } from '../../src/raft/node.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { Cluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
@@ -29,7 +30,11 @@ test('a blocked state machine stops neither replication nor heartbeats nor elect
   }
   await cluster.run(200);
   for (const { name, up } of cluster.all) {
-    assert.deepEqual([up.raft.commitIndex, up.raft.lastApplied], [21, 1], name);
+    assert.deepEqual(
+      [RaftNode.inspect(up).commitIndex, RaftNode.inspect(up).lastApplied],
+      [21, 1],
+      name,
+    );
   }
 
   await cluster.run(10_000);
@@ -45,7 +50,10 @@ test('a blocked state machine stops neither replication nor heartbeats nor elect
   assert.ok(successor, 'an election was held');
   successor.up.propose(Buffer.from('of the new term'), Infinity, () => {});
   await cluster.run(200);
-  assert.deepEqual([successor.up.raft.commitIndex, successor.up.raft.lastApplied], [23, 1]);
+  assert.deepEqual(
+    [RaftNode.inspect(successor.up).commitIndex, RaftNode.inspect(successor.up).lastApplied],
+    [23, 1],
+  );
 
   for (const { volume } of cluster.all) volume.applying.release();
   await cluster.start(cluster.member('n1'));

@@ -16,6 +16,7 @@ import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { loggerTo } from '../lib/recording-logger.js';
 import { DurableLog } from './durable-log.js';
 import { Invariants } from './invariants.js';
+import { raftOf } from './raft-of.js';
 import type { Simulation } from './simulation.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 
@@ -68,7 +69,7 @@ export class Host extends Machine {
    */
   get serving(): Member | null {
     const { member } = this;
-    return !member || this.isRetired || member.isStopped || member.node.raft.isAwaitingFirstSnapshot
+    return !member || this.isRetired || member.isStopped || raftOf(member).isAwaitingFirstSnapshot
       ? null
       : member;
   }
@@ -107,7 +108,7 @@ export class Cluster {
       // Nobody knows the starts of a removed member. Real members reject its connections, but this
       // network delivers its messages.
       if (!host.isRetired || this.isConfigured(host)) {
-        this.invariants.check(host, host.member.node.raft);
+        this.invariants.check(host, raftOf(host.member));
       }
     };
   }
@@ -219,7 +220,7 @@ export class Cluster {
   /** Members with the same applied index must have the same content. */
   compareState({ name, member, isDamaged }: Host): void {
     if (member === null) return;
-    const { kv } = member.applier;
+    const { kv } = Member.inspect(member).applier;
     let hash: string;
     try {
       hash = String(kv.contentHash());
@@ -289,12 +290,13 @@ export class Cluster {
     };
   }
 
-  #observeApplies(host: Host, { applier, node }: Member): void {
+  #observeApplies(host: Host, member: Member): void {
+    const { applier } = Member.inspect(member);
     const apply = applier.apply.bind(applier);
     applier.apply = (entries) => {
       try {
         if (applier.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
-        this.invariants.onApply(host, node.raft, applier.lastApplied, entries);
+        this.invariants.onApply(host, raftOf(member), applier.lastApplied, entries);
         this.sim.oracle.apply(entries);
         // The cluster forgets the starts of a removed member. From then on src/transport refuses
         // it, which this network does not.

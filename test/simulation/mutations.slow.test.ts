@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Member } from '../../src/member/member.js';
+import { Member } from '../../src/member/member.js';
 import { quorumReached } from '../../src/raft/configuration.js';
 import { calm, type Profile } from './profile.js';
+import { raftOf } from './raft-of.js';
 import { runSeed } from './run-seed.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
 
@@ -52,7 +53,8 @@ const mutations: readonly Mutation[] = [
     name: 'commits an entry of an earlier term by counting replicas (Figure 8)',
     violates: 'commit rule',
     profile: failingLeaders,
-    mutate({ node: { raft } }) {
+    mutate(member) {
+      const raft = raftOf(member);
       const matched = (id: bigint): number =>
         raft.progress.get(id)?.matchIndex ?? raft.disk.savedIndex;
       raft.advanceCommitIndex = () => {
@@ -66,23 +68,24 @@ const mutations: readonly Mutation[] = [
     name: 'grants its vote without comparing logs',
     violates: 'leader completeness',
     profile: failingLeaders,
-    mutate: ({ node }) => (node.raft.log.isUpToDate = () => true),
+    mutate: (member) => (raftOf(member).log.isUpToDate = () => true),
   },
   {
     name: 'counts votes from an earlier election',
     violates: 'election safety',
-    mutate: ({ node }) => (node.raft.votes.clear = () => undefined),
+    mutate: (member) => (raftOf(member).votes.clear = () => undefined),
   },
   {
     name: 'may vote again in the same term after a restart',
     violates: 'one vote per term',
     profile: failingLeaders,
-    mutate: ({ node }) => (node.raft.votedFor = null),
+    mutate: (member) => (raftOf(member).votedFor = null),
   },
   {
     name: 'acknowledges entries before they are on its disk',
     violates: 'durability',
-    mutate: ({ node }) => override(node.raft.disk, 'untilSaved', (original) => () => original(0)),
+    mutate: (member) =>
+      override(raftOf(member).disk, 'untilSaved', (original) => () => original(0)),
   },
   {
     name: 'changes the members while an earlier change is not committed',
@@ -93,14 +96,15 @@ const mutations: readonly Mutation[] = [
       disk: { writeMs: 0.1, syncMs: 500 },
       faultsMs: 60_000,
     },
-    mutate: ({ node }) =>
-      Object.defineProperty(node.raft.log, 'configurationIndex', { get: () => 0 }),
+    mutate: (member) =>
+      Object.defineProperty(raftOf(member).log, 'configurationIndex', { get: () => 0 }),
   },
   {
     name: 'takes part although it has lost its disk',
     violates: 'one vote per term',
     profile: { membership: { ...membership, thinkMs: 500, lostDisks: 1 } },
-    mutate({ starts }) {
+    mutate(member) {
+      const { starts } = Member.inspect(member);
       starts.onIntroduction = () => true;
       starts.onMembers = () => undefined;
     },
@@ -109,7 +113,8 @@ const mutations: readonly Mutation[] = [
     name: 'does not vote before it has received entries',
     violates: 'progress',
     profile: { startsLate: true, faultsMs: 2_000 },
-    mutate({ node: { raft } }) {
+    mutate(member) {
+      const raft = raftOf(member);
       override(
         raft.log,
         'isUpToDate',
@@ -122,7 +127,8 @@ const mutations: readonly Mutation[] = [
     name: 'proposes a write again whose first copy may be committed',
     violates: 'exactly once',
     profile: failingLeaders,
-    mutate({ node }) {
+    mutate(member) {
+      const { node } = Member.inspect(member);
       override(node, 'propose', (original) => (payload, deadline, done) => {
         original(payload, deadline, (outcome) =>
           outcome.kind === 'unknown' ? original(payload, deadline, done) : done(outcome),
@@ -134,12 +140,13 @@ const mutations: readonly Mutation[] = [
     name: 'serves reads without confirming its leadership',
     violates: 'linearizability',
     profile: { faults: { 'pause leader': 1_500 }, clients: 8, faultsMs: 30_000 },
-    mutate({ node }) {
+    mutate(member) {
+      const { node } = Member.inspect(member);
       override(
         node,
         'readIndex',
         (original) => (deadline, done) =>
-          node.raft.role === 'leader' ? done(node.raft.commitIndex) : original(deadline, done),
+          member.isLeader ? done(member.consensus.commitIndex) : original(deadline, done),
       );
     },
   },
@@ -147,8 +154,9 @@ const mutations: readonly Mutation[] = [
     name: 'skips an entry that the others apply',
     violates: 'equal states',
     profile: { clients: 0, faultsMs: 2_000 },
-    mutate({ applier, options }) {
-      if (options.name !== 'm1') return;
+    mutate(member) {
+      if (member.options.name !== 'm1') return;
+      const { applier } = Member.inspect(member);
       const payload = Buffer.alloc(0);
       override(
         applier,

@@ -3,6 +3,7 @@ import { RAFT_DATABASE } from '../../src/storage/disk.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { Cluster, Host } from './cluster.js';
+import { raftOf } from './raft-of.js';
 import type { Simulation } from './simulation.js';
 
 /** One occurrence of a fault. */
@@ -79,7 +80,8 @@ export const FAULTS = {
     void sim.ask(leader, 0, (member) => member.transferLeadership(id).catch(() => undefined));
   },
   'needless snapshot'({ sim, leader, target }) {
-    void sim.ask(leader, 0, async ({ node: { raft } }) => {
+    void sim.ask(leader, 0, async (member) => {
+      const raft = raftOf(member);
       const progress = raft.progress.get(target.id);
       if (raft.stopped || raft.neededSnapshot !== null || !progress || progress.isSendingSnapshot) {
         return;

@@ -60,8 +60,8 @@ test('a leader with a stalled disk transfers leadership, and the others accept w
 for (const isCutOff of [false, true]) {
   test(`a ${isCutOff ? 'cut off' : 'connected'} member that restarts in a loop adds no terms, and at most one entry each time`, async () => {
     const { sim, cluster, leader, follower } = await start();
-    const { term, node } = sim.member(leader);
-    const { lastIndex } = node.raft.log;
+    const { term, consensus } = sim.member(leader);
+    const { lastIndex } = consensus.log;
     if (isCutOff) sim.isolate(follower);
     for (let count = 0; count < 20; count++) {
       cluster.crash(follower, count % 2 === 0 ? 'power' : 'kill');
@@ -71,7 +71,7 @@ for (const isCutOff of [false, true]) {
     sim.heal();
     await sim.settle();
     assert.equal(sim.member(follower).term, term);
-    assert.ok(node.raft.log.lastIndex <= lastIndex + 20);
+    assert.ok(consensus.log.lastIndex <= lastIndex + 20);
   });
 }
 

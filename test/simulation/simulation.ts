@@ -140,7 +140,7 @@ export class Simulation {
     await this.until('a leader', () => {
       const { leader } = this.cluster;
       return (
-        leader !== null && leader !== except && this.member(leader).node.raft.hasCommittedInTerm()
+        leader !== null && leader !== except && this.member(leader).consensus.hasCommittedInTerm()
       );
     });
     return this.cluster.leader as Host;
@@ -177,10 +177,10 @@ export class Simulation {
   /** Waits until all members have applied all entries, and compares their data. */
   async settle(): Promise<void> {
     const isEqual = ({ serving }: Host): boolean => {
-      const raft = serving?.node.raft;
+      const consensus = serving?.consensus;
       return (
-        raft?.lastApplied === this.cluster.invariants.highestCommit &&
-        raft.log.lastIndex === raft.lastApplied
+        consensus?.lastApplied === this.cluster.invariants.highestCommit &&
+        consensus.log.lastIndex === consensus.lastApplied
       );
     };
     await this.until('equal members', () => this.members.every(isEqual), 120_000);

@@ -66,6 +66,6 @@ test('a follower begins to write new entries before it applies committed ones', 
   );
   assert.deepEqual(steps, ['write', 'apply 1']);
 
-  follower.raft.stop();
+  follower.halt();
   await store.close();
 });

@@ -2,13 +2,18 @@ import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { KvResult } from '../../kv/results.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Random } from '../../lib/random.js';
+import type { RaftNode } from '../../raft/node.js';
+import type { RaftStatus } from '../../raft/status.js';
 import {
   LeaseGrantRequest,
   LeaseRevokeRequest,
   LeaseStatus,
 } from '../../rpc/generated/etcdserverpb.js';
-import type { LeaseTimeRequest, LeaseTimesRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { WireWriter } from '../../rpc/wire.js';
 import {
   type CallContext,
@@ -18,11 +23,11 @@ import {
   type LeaseRenewed,
   type LeaseTimeToLive,
   promised,
+  type Propose,
 } from '../api.js';
 import { MemberError } from '../errors.js';
-import type { Member } from '../member.js';
 import type { Queries } from '../requests/reads.js';
-import { EXPIRING, Lessor } from './lessor.js';
+import { EXPIRING, type Lessor } from './lessor.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
 const LEASE_POLL_MS = 100;
@@ -38,28 +43,38 @@ interface Pending {
   readonly done: Done<number>;
 }
 
-/** Handles the lease requests of clients of this member. */
+export interface LeasesParts {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly electionTimeoutMs: number;
+  /** Of a request. */
+  readonly timeoutMs: number;
+  readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'isStopped'>;
+  readonly node: Pick<RaftNode, 'forwardRequest' | 'spawn'>;
+  readonly lessor: Pick<Lessor, 'answer' | 'step'>;
+  readonly queries: Pick<Queries, 'inSteps'>;
+  readonly kv: () => Pick<KvStateMachine, 'revision' | 'permissionsOf'>;
+  readonly propose: Propose;
+  readonly linearizableRead: () => Promise<void>;
+}
+
+/**
+ * Handles the lease requests of clients of this member. Grants and revocations go through the log.
+ * Renewals and questions about the remaining time go to the Lessor of the leader.
+ *
+ * Invariant: each request in `#pending` is in `#unsent` or in one batch that is under way, and ends
+ * exactly once: with the response of the leader, at its deadline, or when the member stops.
+ */
 export class Leases {
-  readonly #lessor: Lessor;
   readonly #pending = new Set<Pending>();
   /** Those that must be sent, at the end of this turn of the event loop or in the next step(). */
   #unsent: Pending[] = [];
   #isSendScheduled = false;
 
-  constructor(
-    private readonly member: Member,
-    private readonly queries: Pick<Queries, 'inSteps'>,
-  ) {
-    this.#lessor = new Lessor(member);
-    member.applier.kv.leases.onGranted = (lease) => this.#lessor.start(lease);
-  }
-
-  get counts(): Readonly<Lessor['counts']> {
-    return this.#lessor.counts;
-  }
+  constructor(private readonly parts: LeasesParts) {}
 
   async grant(ttlSeconds: number, id: LeaseId, call: CallContext = {}): Promise<LeaseGranted> {
-    const minimum = minLeaseTtlSeconds(this.member.electionTimeoutMs);
+    const minimum = minLeaseTtlSeconds(this.parts.electionTimeoutMs);
     // The state machine rejects a TTL that is too large, because it must check for alarms first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
@@ -76,7 +91,7 @@ export class Leases {
   }
 
   async keepAlive(id: LeaseId, call: CallContext = {}): Promise<LeaseRenewed> {
-    const { kv } = this.member.applier;
+    const kv = this.parts.kv();
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
@@ -90,9 +105,9 @@ export class Leases {
     call: CallContext = {},
   ): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
-    await this.member.linearizableRead(); // this member may lag behind the leader
+    await this.parts.linearizableRead(); // this member may lag behind the leader
     let grantedTtlSeconds = 0;
-    const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {
+    const { revision, body: keys } = await this.parts.queries.inSteps(call, function* (kv, budget) {
       while (withKeys && kv.isAttaching) yield;
       const permissions = kv.permissionsOf(call.caller ?? null);
       permissions?.checkUser();
@@ -114,7 +129,7 @@ export class Leases {
 
   /** Requires read permission for the keys of all leases, as in etcd. */
   list(call: CallContext = {}): Promise<KvResult> {
-    return this.queries.inSteps(call, function* (kv, budget) {
+    return this.parts.queries.inSteps(call, function* (kv, budget) {
       const permissions = kv.permissionsOf(call.caller ?? null);
       permissions?.checkUser();
       const { revision } = kv;
@@ -126,19 +141,14 @@ export class Leases {
     });
   }
 
-  /** Answers a request that a peer has forwarded to this member as leader. */
-  answer({ leases }: LeaseTimesRequest): Promise<number[] | undefined> {
-    return this.#lessor.answer(leases);
-  }
-
   /** Runs until the member stops. */
   async run(): Promise<void> {
-    const { member } = this;
-    while (!member.isStopped) {
-      await member.clock.sleep(LEASE_POLL_MS);
-      if (member.isStopped) return;
-      this.#lessor.step();
-      const now = member.clock.now();
+    const { clock, consensus, lessor } = this.parts;
+    while (!consensus.isStopped) {
+      await clock.sleep(LEASE_POLL_MS);
+      if (consensus.isStopped) return;
+      lessor.step();
+      const now = clock.now();
       for (const pending of this.#pending) {
         if (pending.deadline <= now) this.#end(pending, this.#timeout());
       }
@@ -151,7 +161,7 @@ export class Leases {
   }
 
   #propose(kind: CommandKind, request: Uint8Array, call: CallContext): Promise<KvResult> {
-    return promised((done) => this.member.propose(kind, request, call, done));
+    return promised((done) => this.parts.propose(kind, request, call, done));
   }
 
   /**
@@ -160,8 +170,8 @@ export class Leases {
    * until the deadline.
    */
   #askLeader(request: LeaseTimeRequest, { remainingMs = Infinity }: CallContext): Promise<number> {
-    const { clock, isStopped, timeoutMs } = this.member;
-    if (isStopped) throw stopped();
+    const { clock, consensus, timeoutMs } = this.parts;
+    if (consensus.isStopped) throw stopped();
     if (this.#pending.size >= MAX_WAITING_LEASE_REQUESTS) {
       throw new MemberError(
         'MEMBER_TOO_MANY_REQUESTS',
@@ -182,14 +192,14 @@ export class Leases {
   }
 
   #send(): void {
-    const { node, isLeader } = this.member;
+    const { node, consensus, lessor } = this.parts;
     // Without a leader, encoding all requests ten times per second would delay the election.
-    if (this.#unsent.length === 0 || node.raft.leaderId === null) return;
+    if (this.#unsent.length === 0 || consensus.leaderId === null) return;
     const batch = this.#unsent.filter((pending) => this.#pending.has(pending));
     this.#unsent = [];
     const leases = batch.map(({ request }) => request);
-    node.raft.spawn(async () => {
-      const answer = isLeader ? await this.#lessor.answer(leases) : await this.#forward(leases);
+    node.spawn(async () => {
+      const answer = consensus.isLeader ? await lessor.answer(leases) : await this.#forward(leases);
       for (const [place, pending] of batch.entries()) {
         const ttlSeconds = answer?.[place];
         if (ttlSeconds === undefined || ttlSeconds === EXPIRING) this.#unsent.push(pending);
@@ -199,7 +209,7 @@ export class Leases {
   }
 
   async #forward(leases: LeaseTimeRequest[]): Promise<readonly number[] | undefined> {
-    const response = await this.member.node.forwardRequest({
+    const response = await this.parts.node.forwardRequest({
       case: 'leaseTimes',
       value: { leases },
     });
@@ -211,7 +221,7 @@ export class Leases {
   }
 
   #timeout(): MemberError {
-    if (this.member.node.raft.leaderId === null) {
+    if (this.parts.consensus.leaderId === null) {
       return new MemberError('MEMBER_NO_LEADER', 'the cluster has no leader');
     }
     return new MemberError('MEMBER_TIMEOUT', 'the leader did not respond in time');
@@ -219,7 +229,7 @@ export class Leases {
 
   /** A positive random number, as in etcd. */
   #randomId(): LeaseId {
-    const { random } = this.member;
+    const { random } = this.parts;
     return (BigInt(random.below(2 ** 31)) << 32n) | BigInt(random.below(2 ** 32 - 1) + 1);
   }
 }

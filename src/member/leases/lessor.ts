@@ -1,8 +1,12 @@
 import { CommandKind } from '../../kv/commands.js';
-import type { StoredLease } from '../../kv/lease-table.js';
+import type { LeaseTable, StoredLease } from '../../kv/lease-table.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RaftStatus } from '../../raft/status.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
-import type { Member } from '../member.js';
+import type { Propose } from '../api.js';
+import type { ReadBarrier } from '../requests/reads.js';
 
 /** The response for a lease that cannot be renewed and is not removed yet. */
 export const EXPIRING = -2;
@@ -12,13 +16,28 @@ export const EXPIRING = -2;
  */
 const MAX_EXPIRING = 100;
 
+export interface LessorParts {
+  readonly clock: Pick<Clock, 'now'>;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  readonly consensus: Pick<RaftStatus, 'term' | 'isLeader' | 'isStopped'>;
+  readonly barrier: Pick<ReadBarrier, 'pass'>;
+  readonly leases: () => Pick<LeaseTable, 'find' | 'all'>;
+  /** The term of the last applied entry. */
+  readonly appliedTerm: () => number;
+  readonly propose: Propose;
+}
+
 /**
- * Measures the time of leases while this member leads, with its monotonic clock. Before it renews a
- * lease or returns its remaining time, a majority must confirm that this member still leads. A
- * former leader cannot end a lease, because the command has no effect in a later term.
+ * Measures the time of leases while this member leads, with its monotonic clock.
+ *
+ * Invariant: no lease ends before the TTL that its client last received. Three rules keep it.
+ * Before the lessor renews a lease or returns its remaining time, a majority must confirm that this
+ * member still leads. A new leader starts the time of all leases again. A former leader cannot end
+ * a lease, because the command has no effect in a later term.
  */
 export class Lessor {
-  /** Renewals and expiries by this member as leader, for the metrics. */
+  /** Renewals and expiries by this member as leader, for the metrics (status/meters.ts). */
   readonly counts = { renewed: 0, expired: 0 };
   /** The term in which this member has started the time of all leases. */
   #term = 0;
@@ -26,20 +45,20 @@ export class Lessor {
   #nextExpiryAt = 0;
   readonly #expiring = new Set<StoredLease>();
 
-  constructor(private readonly member: Member) {}
+  constructor(private readonly parts: LessorParts) {}
 
   /** Called when a lease was granted or renewed. */
   start(lease: StoredLease, extensionMs = 0): void {
-    lease.expiresAt = this.member.clock.now() + 1000 * lease.ttlSeconds + extensionMs;
+    lease.expiresAt = this.parts.clock.now() + 1000 * lease.ttlSeconds + extensionMs;
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
   /** Ends expired leases. Called periodically. */
   step(): void {
-    const now = this.member.clock.now();
+    const now = this.parts.clock.now();
     if (!this.#leads() || now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
-    for (const lease of this.member.applier.kv.leases.all()) {
+    for (const lease of this.parts.leases().all()) {
       this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
       if (lease.expiresAt > now || this.#expiring.has(lease)) continue;
       if (this.#expiring.size >= MAX_EXPIRING) return;
@@ -52,26 +71,26 @@ export class Lessor {
    * member is not the leader, or no majority confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
-    const { barrier, applier, node } = this.member;
-    const { currentTerm } = node.raft;
+    const { barrier, leases, consensus } = this.parts;
+    const { term } = consensus;
     // As in etcd, clients can renew their leases while a large command is applied. A lease that is
     // unknown may be granted by an entry that is still to be applied.
     const canSkipApply = (): boolean =>
       this.#leads() &&
-      requests.every(({ id, isRenewal }) => isRenewal && applier.kv.leases.find(id) !== undefined);
+      requests.every(({ id, isRenewal }) => isRenewal && leases().find(id) !== undefined);
     return new Promise((resolve) => {
       barrier.pass((error) => {
-        const isConfirmed = error === null && this.#leads() && this.#term === currentTerm;
+        const isConfirmed = error === null && this.#leads() && this.#term === term;
         resolve(isConfirmed ? this.#answer(requests) : undefined);
       }, canSkipApply);
     });
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
-    const { clock, applier } = this.member;
+    const { clock, leases } = this.parts;
     const now = clock.now();
     return requests.map(({ id, isRenewal }) => {
-      const lease = applier.kv.leases.find(id);
+      const lease = leases().find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
       // If this leader is replaced before the lease is removed, it continues to exist.
@@ -88,12 +107,12 @@ export class Lessor {
    * for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
-    const { node, applier, electionTimeoutMs } = this.member;
-    const { role, currentTerm, stopped } = node.raft;
-    if (role !== 'leader' || stopped || applier.kv.appliedTerm !== currentTerm) return false;
-    if (this.#term === currentTerm) return true;
-    this.#term = currentTerm;
-    for (const lease of applier.kv.leases.all()) this.start(lease, electionTimeoutMs);
+    const { consensus, leases, appliedTerm, electionTimeoutMs } = this.parts;
+    const { isLeader, term, isStopped } = consensus;
+    if (!isLeader || isStopped || appliedTerm() !== term) return false;
+    if (this.#term === term) return true;
+    this.#term = term;
+    for (const lease of leases().all()) this.start(lease, electionTimeoutMs);
     return true;
   }
 
@@ -104,9 +123,9 @@ export class Lessor {
       id: lease.id,
       grantIndex: lease.grantIndex,
     });
-    this.member.propose(CommandKind.leaseExpire, request, {}, (error) => {
+    this.parts.propose(CommandKind.leaseExpire, request, {}, (error) => {
       this.#expiring.delete(lease);
-      if (error) this.member.logger.debug({ err: error }, 'lease could not be ended, trying again');
+      if (error) this.parts.logger.debug({ err: error }, 'lease could not be ended, trying again');
       else this.counts.expired++;
     });
   }

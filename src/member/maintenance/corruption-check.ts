@@ -2,12 +2,18 @@ import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
+import type { MemberRecord } from '../../kv/members.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
 import type { MemberId } from '../../raft/messages.js';
 import type { PeerClient } from '../../raft/ports.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.js';
+import type { Propose } from '../api.js';
 import { InconsistentError } from '../errors.js';
-import type { Member } from '../member.js';
+import type { ComparisonOptions } from '../options.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */
 const RETRY_MS = 200;
@@ -15,6 +21,27 @@ const RETRY_MS = 200;
 const MAX_TRIES = 10;
 /** The member id of the alarm if members differ, but none of them from a majority. As in etcd. */
 const UNKNOWN_MEMBER = 0n;
+
+/** What a comparison with the peers needs. */
+export interface ComparisonParts {
+  readonly memberId: MemberId;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Of a request to a peer. */
+  readonly timeoutMs: number;
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly members: () => readonly MemberRecord[];
+  readonly hashKV: (revision: number) => Promise<KeySpaceHash>;
+}
+
+export interface CorruptionCheckerParts extends ComparisonParts {
+  /** Undefined: never. */
+  readonly intervals: ComparisonOptions | undefined;
+  readonly consensus: Pick<RaftStatus, 'isLeader' | 'isStopped'>;
+  readonly peerClient: PeerClient | null;
+  readonly kv: () => Pick<KvStateMachine, 'revision' | 'compactRevision' | 'alarms'>;
+  readonly propose: Propose;
+}
 
 /**
  * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT
@@ -29,11 +56,14 @@ export class CorruptionChecker {
   #equalThrough = 0;
   #isAnswering = false;
 
-  constructor(
-    private readonly member: Member,
-    private readonly peerClient: PeerClient | null,
-  ) {
-    this.#comparedAt = this.#compactionComparedAt = member.clock.now();
+  constructor(private readonly parts: CorruptionCheckerParts) {
+    this.#comparedAt = this.#compactionComparedAt = parts.clock.now();
+  }
+
+  /** See the function `checkBeforeStart`. */
+  async checkBeforeStart(): Promise<void> {
+    const { peerClient, kv } = this.parts;
+    if (peerClient) await checkBeforeStart(this.parts, peerClient, kv().revision);
   }
 
   /**
@@ -41,9 +71,10 @@ export class CorruptionChecker {
    * has kept.
    */
   step(): void {
-    const { clock, isLeader, revision, compactRevision, options } = this.member;
-    if (options.comparison === undefined || !isLeader || this.#isUnderWay) return;
-    const { intervalMs, compactionIntervalMs } = options.comparison;
+    const { clock, consensus, intervals, kv } = this.parts;
+    if (intervals === undefined || !consensus.isLeader || this.#isUnderWay) return;
+    const { revision, compactRevision } = kv();
+    const { intervalMs, compactionIntervalMs } = intervals;
     const now = clock.now();
     if (intervalMs !== null && now - this.#comparedAt >= intervalMs) {
       this.#comparedAt = now;
@@ -62,7 +93,7 @@ export class CorruptionChecker {
     if (this.#isAnswering) return { hash: undefined };
     this.#isAnswering = true;
     try {
-      return { hash: await this.member.hashKV(revision) };
+      return { hash: await this.parts.hashKV(revision) };
     } catch {
       // The revision is compacted or not applied yet, or a snapshot replaces the data.
       return { hash: undefined };
@@ -72,17 +103,13 @@ export class CorruptionChecker {
   }
 
   #compare(revision: number): void {
-    const { member, peerClient } = this;
+    const { memberId, members, peerClient, logger } = this.parts;
     if (peerClient === null) return;
-    const { logger } = member;
     this.#isUnderWay = true;
-    requestHashes(member, peerClient, revision, MAX_TRIES)
+    requestHashes(this.parts, peerClient, revision, MAX_TRIES)
       .then(({ own, peers }) => {
-        const clusterSize = member.members().length;
-        const corrupt = membersThatDiffer(
-          [{ memberId: member.memberId, hash: own }, ...peers],
-          clusterSize,
-        );
+        const clusterSize = members().length;
+        const corrupt = membersThatDiffer([{ memberId, hash: own }, ...peers], clusterSize);
         for (const id of corrupt) this.#raiseAlarm(id);
         if (corrupt.length > 0) return;
         logger.debug({ revision, peers: peers.length }, 'finished peer corruption check');
@@ -95,15 +122,14 @@ export class CorruptionChecker {
   }
 
   #raiseAlarm(memberId: MemberId): void {
-    const { member } = this;
-    const { logger } = member;
-    if (member.applier.kv.alarms.find(AlarmType.corrupt, memberId)) return;
+    const { kv, logger, propose } = this.parts;
+    if (kv().alarms.find(AlarmType.corrupt, memberId)) return;
     logger.error({ differing: memberId.toString(16) }, 'found data inconsistency between members');
     const command = encodeAlarmCommand(
       { action: AlarmAction.activate, memberId, type: AlarmType.corrupt },
       false,
     );
-    member.propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
+    propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
       if (error) {
         logger.warn({ err: error }, 'the alarm CORRUPT could not be raised, trying again later');
       }
@@ -136,12 +162,6 @@ export function membersThatDiffer(
   return hashes.filter(({ hash }) => hash.hash !== common).map(({ memberId }) => memberId);
 }
 
-/** The parts of a member that are there before its start. */
-export type ComparedMember = Pick<
-  Member,
-  'memberId' | 'revision' | 'clock' | 'logger' | 'isStopped' | 'timeoutMs' | 'members' | 'hashKV'
->;
-
 /**
  * Compares the data on disk of a starting member with its peers, before the member participates in
  * consensus. Ignores peers that cannot be reached, lag behind, or have another compact revision.
@@ -149,12 +169,13 @@ export type ComparedMember = Pick<
  * @throws InconsistentError when a peer has another hash
  */
 export async function checkBeforeStart(
-  member: ComparedMember,
+  parts: ComparisonParts,
   peerClient: PeerClient,
+  revision: number,
 ): Promise<void> {
-  const { logger, timeoutMs, memberId, revision } = member;
+  const { logger, timeoutMs, memberId } = parts;
   logger.info({ timeoutMs }, 'starting initial corruption check');
-  const { own, peers } = await requestHashes(member, peerClient, revision, 1);
+  const { own, peers } = await requestHashes(parts, peerClient, revision, 1);
   const differing = peers.filter(({ hash }) => hash.hash !== own.hash);
   for (const peer of differing) {
     const fields = {
@@ -173,30 +194,30 @@ export async function checkBeforeStart(
  * The hash of the member itself, and of all peers that have the same revision and compact revision.
  */
 async function requestHashes(
-  member: ComparedMember,
+  { memberId, clock, logger, timeoutMs, consensus, members, hashKV }: ComparisonParts,
   peerClient: PeerClient,
   revision: number,
   tries: number,
 ): Promise<{ readonly own: KeySpaceHash; readonly peers: readonly MemberHash[] }> {
-  const own = await member.hashKV(revision);
+  const own = await hashKV(revision);
   const ask = async (peer: MemberId): Promise<MemberHash | null> => {
-    for (let left = tries; left > 0 && !member.isStopped; left--) {
-      if (left < tries) await member.clock.sleep(RETRY_MS);
+    for (let left = tries; left > 0 && !consensus.isStopped; left--) {
+      if (left < tries) await clock.sleep(RETRY_MS);
       const call = {
-        originId: member.memberId,
+        originId: memberId,
         request: { case: 'hash', value: { revision } },
       } as const;
-      const reply = await peerClient.callPeer(peer, call, member.timeoutMs);
+      const reply = await peerClient.callPeer(peer, call, timeoutMs);
       const hash = reply?.response?.case === 'hash' ? reply.response.value.hash : undefined;
       if (hash?.compactRevision === own.compactRevision) return { memberId: peer, hash };
     }
-    member.logger.warn(
+    logger.warn(
       { peer: peer.toString(16), revision },
       'cannot fetch comparable hash from remote peer',
     );
     return null;
   };
-  const ids = member.members().map(({ id }) => id);
-  const answers = await Promise.all(ids.filter((id) => id !== member.memberId).map(ask));
+  const ids = members().map(({ id }) => id);
+  const answers = await Promise.all(ids.filter((id) => id !== memberId).map(ask));
   return { own, peers: answers.filter((answer) => answer !== null) };
 }

@@ -1,16 +1,35 @@
 import { publicationOf } from '../../kv/commands.js';
-import { isSuperseded } from '../../kv/members.js';
+import { isSuperseded, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
-import { HEARTBEATS_BEFORE_ELECTION } from '../../raft/raft.js';
+import type { LogView, RaftStatus } from '../../raft/status.js';
 import type { StartRecord } from '../../storage/raft-store.js';
 import { MemberError } from '../errors.js';
-import type { Member } from '../member.js';
+import type { KnownMembers } from './known-members.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
 export interface StartStore {
   readonly starts: StartRecord;
   saveStarts(starts: StartRecord): Promise<void>;
+}
+
+export interface MemberStartsParts {
+  readonly memberId: bigint;
+  readonly logger: Logger;
+  readonly random: Random;
+  readonly heartbeatIntervalMs: number;
+  readonly store: StartStore;
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>;
+  readonly log: Pick<LogView, 'firstIndex' | 'lastIndex' | 'at'>;
+  readonly knownMembers: Pick<KnownMembers, 'list'>;
+  /** The applied members. */
+  readonly members: () => readonly MemberRecord[];
+  readonly lastApplied: () => number;
+  /** Stops the member permanently. */
+  readonly leave: (reason: MemberError) => void;
 }
 
 /**
@@ -29,35 +48,36 @@ export interface StartStore {
 export class MemberStarts implements StartCheck {
   readonly own: Start;
 
-  constructor(
-    private readonly member: Member,
-    private readonly store: StartStore,
-    random: Random,
-  ) {
+  constructor(private readonly parts: MemberStartsParts) {
+    const { store, random } = parts;
     this.own = { number: store.starts.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
   get refusal(): MemberError | null {
-    const isLate = isSuperseded(this.own, this.latestOf(this.member.memberId));
-    return isLate || this.store.starts.isRefused ? refusalOf(this.store.starts) : null;
+    const { memberId, store } = this.parts;
+    const isLate = isSuperseded(this.own, this.latestOf(memberId));
+    return isLate || store.starts.isRefused ? refusalOf(store.starts) : null;
+  }
+
+  /** Whether this start is in the applied list of members. */
+  get isPublished(): boolean {
+    const { memberId, members } = this.parts;
+    return members().find(({ id }) => id === memberId)?.start?.id === this.own.id;
   }
 
   /**
    * Connects to the peers, which then compare the starts. The member takes part in consensus when
    * all have answered or cannot be reached. This does not delay its first election.
    */
-  async introduce(peerClient: PeerClient): Promise<void> {
-    const { memberId: originId, node } = this.member;
-    const { raft } = node;
-    const timeoutMs = HEARTBEATS_BEFORE_ELECTION * raft.options.heartbeatIntervalMs;
+  introduce(peerClient: PeerClient): Promise<void> {
+    const { memberId: originId, node, knownMembers, heartbeatIntervalMs } = this.parts;
+    const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = { case: 'status', value: {} } as const;
-    raft.isParticipating = false;
-    const peers = this.member.peersAndSelf().filter(({ id }) => id !== originId);
-    await Promise.all(
-      peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)),
+    const peers = knownMembers.list().filter(({ id }) => id !== originId);
+    return node.abstainDuring(() =>
+      Promise.all(peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs))),
     );
-    raft.participate();
   }
 
   /**
@@ -67,9 +87,9 @@ export class MemberStarts implements StartCheck {
    * published.
    */
   latestOf(peer: bigint): Start | undefined {
-    const { log } = this.member.node.raft;
-    let latest = this.member.peersAndSelf().find(({ id }) => id === peer)?.start;
-    const first = Math.max(log.firstIndex, this.member.applier.lastApplied + 1);
+    const { log, knownMembers, lastApplied } = this.parts;
+    let latest = knownMembers.list().find(({ id }) => id === peer)?.start;
+    const first = Math.max(log.firstIndex, lastApplied() + 1);
     for (let index = first; index <= log.lastIndex; index++) {
       const published = publicationOf(log.at(index).payload);
       if (published?.id === peer && published.start && !isSuperseded(published.start, latest)) {
@@ -81,9 +101,9 @@ export class MemberStarts implements StartCheck {
 
   onIntroduction(peer: bigint, start: Start, knownStart: Start | undefined): boolean {
     if (isSuperseded(this.own, knownStart)) this.#stop();
-    if (this.member.node.raft.stopped) return false;
+    if (this.parts.consensus.isStopped) return false;
     if (!isSuperseded(start, this.latestOf(peer))) return true;
-    this.member.logger.error(
+    this.parts.logger.error(
       { peer: peer.toString(16) },
       'refused a member, because a later start of it is known',
     );
@@ -97,9 +117,10 @@ export class MemberStarts implements StartCheck {
 
   /** Called before this start is published. */
   async record(): Promise<void> {
-    const { starts } = this.store;
+    const { store } = this.parts;
+    const { starts } = store;
     if (starts.published < this.own.number) {
-      await this.store.saveStarts({ ...starts, published: this.own.number });
+      await store.saveStarts({ ...starts, published: this.own.number });
     }
   }
 
@@ -108,12 +129,12 @@ export class MemberStarts implements StartCheck {
    * be down.
    */
   #stop(): void {
-    const { node, logger } = this.member;
-    if (node.raft.stopped) return;
-    node.raft.stop();
-    const { starts } = this.store;
-    const onRecorded = (): void => this.member.leave(refusalOf(starts));
-    this.store.saveStarts({ ...starts, isRefused: true }).then(onRecorded, (thrown: unknown) => {
+    const { node, consensus, store, logger, leave } = this.parts;
+    if (consensus.isStopped) return;
+    node.halt();
+    const { starts } = store;
+    const onRecorded = (): void => leave(refusalOf(starts));
+    store.saveStarts({ ...starts, isRefused: true }).then(onRecorded, (thrown: unknown) => {
       logger.error(
         { err: asError(thrown) },
         'the data directory does not record that it was refused',

@@ -1,26 +1,21 @@
-import { type Command, decodeCommand } from '../../kv/commands.js';
-import {
-  decodeMemberChange,
-  memberChangeMessage,
-  type MemberRecord,
-  membersText,
-} from '../../kv/members.js';
+import { type Command } from '../../kv/commands.js';
+import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { REMOVED_PEER_TIMEOUTS } from '../../raft/leader-state.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { PeerAddress } from '../../raft/ports.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
-import { type CallContext, type MemberChange, promised } from '../api.js';
+import { type CallContext, type MemberChange, type MembershipApi, promised } from '../api.js';
 import { MemberError } from '../errors.js';
-import type { Member } from '../member.js';
-import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
+import { type PendingProposals, writeRefusal, type WriteStatus } from '../requests/proposals.js';
+import type { ReadBarrier } from '../requests/reads.js';
 import { readChangeRequest } from './received-changes.js';
 import {
   CHANGE_REFUSALS,
   type ChangeAnswer,
   type ChangeRequest,
-  type ReconfigurationPolicy,
-  ReconfigurationQueue,
+  type ReconfigurationQueue,
 } from './reconfiguration.js';
 
 /** How often a membership change without a response is sent to the leader again, in ms. */
@@ -30,66 +25,66 @@ const LEADERLESS_TIMEOUTS = 2;
 
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
 
+export interface MembershipParts {
+  readonly memberId: bigint;
+  readonly clock: Clock;
+  readonly electionTimeoutMs: number;
+  /** Of a request. */
+  readonly timeoutMs: number;
+  /** See ReconfigurationPolicy. */
+  readonly isStrict: boolean;
+  readonly consensus: WriteStatus &
+    Pick<RaftStatus, 'term' | 'isLeader' | 'leaderId' | 'configuration'>;
+  readonly node: Pick<RaftNode, 'forwardRequest' | 'transferLeadership' | 'spawn'>;
+  readonly pending: Pick<
+    PendingProposals,
+    'bootId' | 'size' | 'add' | 'has' | 'settle' | 'onAppendResult'
+  >;
+  readonly barrier: Pick<ReadBarrier, 'pass'>;
+  readonly queue: Pick<ReconfigurationQueue, 'decide' | 'onApplied'>;
+  readonly kv: () => Pick<KvStateMachine, 'member' | 'members' | 'removedMembers'>;
+  /** Stops the member permanently. */
+  readonly leave: (reason: MemberError) => void;
+}
+
 /**
  * Handles membership changes: requests of clients, requests that followers forward to this leader,
  * and the removal of this member itself.
  */
-export class Membership {
-  readonly #queue: ReconfigurationQueue;
-  readonly #peerAddresses: PeerAddresses;
+export class Membership implements MembershipApi {
   #isLeaving = false;
 
-  constructor(
-    private readonly member: Member,
-    private readonly pending: PendingProposals,
-    private readonly policy: ReconfigurationPolicy,
-    onPeers: (peers: readonly PeerAddress[]) => void,
-  ) {
-    this.#queue = new ReconfigurationQueue(member, policy);
-    this.#peerAddresses = new PeerAddresses(member, onPeers);
-  }
+  constructor(private readonly parts: MembershipParts) {}
 
-  /** This member receives the log but does not vote. */
   get isLearner(): boolean {
-    const { memberId, applier } = this.member;
-    return applier.kv.member(memberId)?.isLearner === true;
+    const { memberId, kv } = this.parts;
+    return kv().member(memberId)?.isLearner === true;
   }
 
-  /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean {
-    const { kv } = this.member.applier;
+    const kv = this.parts.kv();
     return kv.removedMembers.has(id) || kv.member(id) !== undefined;
   }
 
-  /** Ids of removed members. They cannot be used again. */
-  get removed(): ReadonlySet<bigint> {
-    return this.member.applier.kv.removedMembers;
-  }
-
   isRemoved(id: bigint): boolean {
-    return this.removed.has(id);
+    return this.parts.kv().removedMembers.has(id);
   }
 
-  /**
-   * Changes the members of the cluster, and resolves to the new list. The leader checks first
-   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
-   * does.
-   */
   async change(
     change: MemberChange,
     { remainingMs = Infinity }: CallContext = {},
   ): Promise<readonly MemberRecord[]> {
-    const { clock, timeoutMs, node, term } = this.member;
-    const refusal = writeRefusal(node, 0, this.pending.size, Infinity);
+    const { clock, timeoutMs, node, consensus, pending } = this.parts;
+    const refusal = writeRefusal(consensus, 0, pending.size, Infinity);
     if (refusal) throw refusal;
     const now = clock.now();
     await promised((done) => {
-      const sequence = this.pending.add(done, now + timeoutMs, term);
-      node.raft.spawn(() =>
+      const sequence = pending.add(done, now + timeoutMs, consensus.term);
+      node.spawn(() =>
         this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)),
       );
     });
-    return this.member.members();
+    return this.parts.kv().members();
   }
 
   /**
@@ -97,7 +92,7 @@ export class Membership {
    * MalformedMessageError.
    */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
-    const answer = await this.#queue.decide(readChangeRequest(request));
+    const answer = await this.parts.queue.decide(readChangeRequest(request));
     return answer ? { result: answer } : null;
   }
 
@@ -106,38 +101,42 @@ export class Membership {
    * installed.
    */
   onApplied(command: Command | null): void {
-    if (command) this.#queue.onApplied(command);
-    this.#peerAddresses.refresh();
-    if (this.isRemoved(this.member.memberId)) this.onRemoved();
-  }
-
-  /** Called when the Raft configuration has changed. */
-  onConfiguration(): void {
-    this.#peerAddresses.refresh();
+    if (command) this.parts.queue.onApplied(command);
+    if (this.isRemoved(this.parts.memberId)) this.onRemoved();
   }
 
   /** This member was removed. Stops it after one election timeout. */
   onRemoved(): void {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
-    const { node, clock, electionTimeoutMs } = this.member;
+    const { node, consensus, clock, electionTimeoutMs, leave } = this.parts;
     // Until then, clients of this member get their responses, and its last messages reach the
     // peers.
-    node.raft.spawn(async () => {
+    node.spawn(async () => {
       await clock.sleep(electionTimeoutMs);
-      if (!this.member.isStopped) {
-        this.member.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
+      if (!consensus.isStopped) {
+        leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
       }
     });
   }
 
-  start(): void {
-    this.#peerAddresses.refresh();
-  }
-
-  /** Called by runRequestTimeouts. */
-  expire(now: number): void {
-    this.#peerAddresses.expire(now);
+  /**
+   * Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not
+   * become leader in time.
+   */
+  async transferLeadership(target?: bigint): Promise<void> {
+    const { node, consensus } = this.parts;
+    if (!consensus.isLeader) {
+      throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
+    }
+    if (target !== undefined && !consensus.configuration.voters.includes(target)) {
+      throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${target.toString(16)} cannot lead`);
+    }
+    try {
+      await node.transferLeadership(target);
+    } catch (error) {
+      throw new MemberError('MEMBER_TIMEOUT', asError(error).message, { cause: error });
+    }
   }
 
   /**
@@ -149,13 +148,13 @@ export class Membership {
     change: MemberChange,
     deadline: number,
   ): Promise<void> {
-    const { clock, node, electionTimeoutMs } = this.member;
+    const { clock, consensus, pending, isStrict, electionTimeoutMs } = this.parts;
     const leaderlessUntil = clock.now() + LEADERLESS_TIMEOUTS * electionTimeoutMs;
     let isRepeated = false;
-    while (!this.member.isStopped && this.pending.has(sequence) && clock.now() < deadline) {
-      if (node.raft.leaderId !== null) {
+    while (!consensus.isStopped && pending.has(sequence) && clock.now() < deadline) {
+      if (consensus.leaderId !== null) {
         const answer = await this.#requestChange({
-          bootId: this.pending.bootId,
+          bootId: pending.bootId,
           sequence,
           isRepeated,
           change,
@@ -168,13 +167,10 @@ export class Membership {
       } else if (
         !isRepeated &&
         change.kind === 'add' &&
-        this.policy.isStrict &&
+        isStrict &&
         clock.now() >= leaderlessUntil
       ) {
-        this.pending.settle(
-          sequence,
-          new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'),
-        );
+        pending.settle(sequence, new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'));
         return;
       }
       await clock.sleep(RETRY_MS);
@@ -182,8 +178,8 @@ export class Membership {
   }
 
   async #requestChange(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { node } = this.member;
-    if (node.raft.role === 'leader') return this.#queue.decide(request);
+    const { node, consensus, queue } = this.parts;
+    if (consensus.isLeader) return queue.decide(request);
     const value = { ...request, change: memberChangeMessage(request.change) };
     const response = await node.forwardRequest({ case: 'memberChange', value });
     const result = response?.case === 'memberChange' ? response.value.result : undefined;
@@ -193,96 +189,20 @@ export class Membership {
   }
 
   #onAnswer(sequence: number, answer: ChangeAnswer, isRepeated: boolean): void {
+    const { pending, barrier } = this.parts;
     if (answer.case === 'refusal') {
-      this.pending.settle(
+      pending.settle(
         sequence,
         new MemberError(answer.value, 'the leader rejected the membership change'),
       );
     } else if (answer.case === 'done') {
-      this.member.barrier.pass((error) => {
-        if (!error) this.pending.settle(sequence, null);
+      barrier.pass((error) => {
+        if (!error) pending.settle(sequence, null);
       });
     } else if (!isRepeated) {
       // If the request was repeated, another copy of the entry may be committed although this one
       // is lost.
-      this.pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
+      pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
-  }
-}
-
-/**
- * Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not
- * become leader in time.
- */
-export async function transferLeadership(node: RaftNode, target?: bigint): Promise<void> {
-  if (node.raft.role !== 'leader') {
-    throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
-  }
-  if (target !== undefined && !node.raft.configuration.voters.includes(target)) {
-    throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${target.toString(16)} cannot lead`);
-  }
-  try {
-    await node.transferLeadership(target);
-  } catch (error) {
-    throw new MemberError('MEMBER_TIMEOUT', asError(error).message, { cause: error });
-  }
-}
-
-/**
- * The peer URLs of all other members. Contains members whose addition is not committed yet, because
- * their votes may be needed for it. Removed members stay for some election timeouts, so that they
- * learn of their removal.
- */
-class PeerAddresses {
-  #current: readonly PeerAddress[] | null = null;
-  /** Removed members. They stay until the clock reads `until` (ms). */
-  readonly #removed = new Map<bigint, { readonly address: PeerAddress; readonly until: number }>();
-
-  /** @param onChange called with all addresses when one has changed */
-  constructor(
-    private readonly member: Member,
-    private readonly onChange: (peers: readonly PeerAddress[]) => void,
-  ) {}
-
-  /** Called when the members or the Raft configuration may have changed. */
-  refresh(): void {
-    const { clock, electionTimeoutMs } = this.member;
-    const members = this.#members();
-    for (const address of this.#current ?? []) {
-      if (members.has(address.id) || this.#removed.has(address.id)) continue;
-      this.#removed.set(address.id, {
-        address,
-        until: clock.now() + (REMOVED_PEER_TIMEOUTS + 1) * electionTimeoutMs,
-      });
-    }
-    for (const [id, { until }] of this.#removed) {
-      if (members.has(id) || until <= clock.now()) this.#removed.delete(id);
-    }
-    const peers = [
-      ...members.values(),
-      ...[...this.#removed.values()].map(({ address }) => address),
-    ];
-    if (this.#current && membersText(this.#current) === membersText(peers)) return;
-    this.#current = peers;
-    this.onChange(peers);
-  }
-
-  /** Called by runRequestTimeouts. */
-  expire(now: number): void {
-    for (const { until } of this.#removed.values()) if (until <= now) return this.refresh();
-  }
-
-  #members(): Map<bigint, PeerAddress> {
-    const { node, applier, memberId } = this.member;
-    const peers = new Map<bigint, PeerAddress>();
-    for (const { id, peerURLs } of this.member.peersAndSelf()) peers.set(id, { id, peerURLs });
-    for (const { payload } of node.raft.log.changesAfter(applier.lastApplied)) {
-      const change = decodeMemberChange(decodeCommand(payload).request);
-      // A member keeps its old URLs until the update is committed. Otherwise it could not receive
-      // the entry.
-      if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });
-    }
-    peers.delete(memberId);
-    return peers;
   }
 }

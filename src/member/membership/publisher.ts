@@ -1,12 +1,30 @@
 import { CommandKind } from '../../kv/commands.js';
+import type { MemberRecord } from '../../kv/members.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RaftStatus } from '../../raft/status.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
-import { commandVersionOf } from '../command-version.js';
-import type { Member } from '../member.js';
+import type { Propose } from '../api.js';
+import type { MemberStarts } from './member-starts.js';
 
 const RETRY_PAUSE_MS = 100;
 
 const STOP_POLL_MS = 50;
+
+export interface PublisherParts {
+  /** What is published besides the start. */
+  readonly self: Pick<MemberRecord, 'id' | 'name' | 'clientURLs'> & {
+    readonly commandVersion: number;
+  };
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly starts: Pick<MemberStarts, 'own' | 'isPublished' | 'record'>;
+  readonly members: () => readonly MemberRecord[];
+  readonly propose: Propose;
+  readonly linearizableRead: () => Promise<void>;
+}
 
 /**
  * Publishes this start to the cluster, with the member's name, client URLs and command version.
@@ -14,32 +32,28 @@ const STOP_POLL_MS = 50;
  * Before that it waits until this member has applied everything that is committed. So a member with
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  */
-export async function runPublisher(member: Member): Promise<void> {
-  const { memberId: id, name, clientURLs } = member.options;
-  const start = member.starts.own;
-  const request = MemberMessage.encode({
-    id,
-    name,
-    clientURLs,
-    commandVersion: commandVersionOf(member.options),
-    start,
-  });
-  while (!member.isStopped && !isPublished(member)) {
-    if (!member.members().some((known) => known.id === id)) {
-      await member.clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
+export async function runPublisher(parts: PublisherParts): Promise<void> {
+  const { self, clock, logger, consensus, starts, members } = parts;
+  const request = MemberMessage.encode({ ...self, start: starts.own });
+  while (!consensus.isStopped && !starts.isPublished) {
+    if (!members().some(({ id }) => id === self.id)) {
+      await clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
       continue;
     }
-    const error = (await catchUp(member)) ?? (await publish(member, request));
+    const error = (await catchUp(parts)) ?? (await publish(parts, request));
     if (error === null) return;
-    member.logger.debug({ err: error }, 'publication failed, trying again');
-    await member.clock.sleep(RETRY_PAUSE_MS);
+    logger.debug({ err: error }, 'publication failed, trying again');
+    await clock.sleep(RETRY_PAUSE_MS);
   }
 }
 
-async function publish(member: Member, request: Uint8Array): Promise<Error | null> {
-  if (member.isStopped) return null;
-  await member.starts.record();
-  return new Promise((resolve) => member.propose(CommandKind.publishMember, request, {}, resolve));
+async function publish(
+  { consensus, starts, propose }: PublisherParts,
+  request: Uint8Array,
+): Promise<Error | null> {
+  if (consensus.isStopped) return null;
+  await starts.record();
+  return new Promise((resolve) => propose(CommandKind.publishMember, request, {}, resolve));
 }
 
 /**
@@ -47,20 +61,18 @@ async function publish(member: Member, request: Uint8Array): Promise<Error | nul
  *
  * @returns the error of the read, or null
  */
-async function catchUp(member: Member): Promise<Error | null> {
+async function catchUp({
+  clock,
+  consensus,
+  linearizableRead,
+}: PublisherParts): Promise<Error | null> {
   let outcome: Error | null | undefined;
-  const read = member.linearizableRead().then(
+  const read = linearizableRead().then(
     () => (outcome = null),
     (thrown: unknown) => (outcome = asError(thrown)),
   );
-  while (outcome === undefined && !member.isStopped) {
-    await Promise.race([read, member.clock.sleep(STOP_POLL_MS)]);
+  while (outcome === undefined && !consensus.isStopped) {
+    await Promise.race([read, clock.sleep(STOP_POLL_MS)]);
   }
   return outcome ?? null;
-}
-
-/** Whether this start is in the applied list of members. */
-export function isPublished(member: Member): boolean {
-  const known = member.members().find(({ id }) => id === member.options.memberId);
-  return known?.start?.id === member.starts.own.id;
 }

@@ -8,13 +8,13 @@ import {
   type MemberRecord,
   problemOf,
 } from '../../kv/members.js';
-import { majorityOf } from '../../raft/configuration.js';
-import type { Progress } from '../../raft/leader-state.js';
-import { beginRound, changeConfiguration, changeRefusal } from '../../raft/membership.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
 import type { Configuration } from '../../raft/messages.js';
+import { majorityOf, type RaftNode } from '../../raft/node.js';
+import type { FollowerStatus, RaftStatus } from '../../raft/status.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberErrorCode } from '../errors.js';
-import type { Member } from '../member.js';
 
 export type ChangeRequest = Omit<MemberChangeRequest, 'change'> & { readonly change: MemberChange };
 
@@ -56,10 +56,27 @@ export interface ReconfigurationPolicy {
   readonly maxLearners: number;
 }
 
+export interface ReconfigurationParts {
+  readonly memberId: bigint;
+  readonly clock: Clock;
+  readonly electionTimeoutMs: number;
+  readonly policy: ReconfigurationPolicy;
+  readonly consensus: Pick<
+    RaftStatus,
+    'term' | 'isLeader' | 'isStopped' | 'canChangeConfiguration' | 'followers' | 'log'
+  >;
+  readonly node: Pick<RaftNode, 'probeFollowers' | 'changeConfiguration'>;
+  readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number };
+  readonly kv: () => Pick<KvStateMachine, 'members' | 'removedMembers'>;
+}
+
 /**
- * The leader's queue of membership changes. It appends one after the other, each after the one
- * before was applied here, so that the members it checks are the ones in force. A request that is
- * repeated in the same term gets the same answer.
+ * The leader's queue of membership changes.
+ *
+ * Invariant: a change is checked against the members that are in force. For this, the queue appends
+ * one change after the other, each after the one before was applied here, and checks and appends it
+ * in the same turn of the event loop. A request that is repeated in the same term gets the same
+ * answer.
  */
 export class ReconfigurationQueue {
   #term = 0;
@@ -70,19 +87,16 @@ export class ReconfigurationQueue {
   /** The names of changes that were applied here. */
   readonly #applied = new Set<string>();
 
-  constructor(
-    private readonly member: Member,
-    private readonly policy: ReconfigurationPolicy,
-  ) {}
+  constructor(private readonly parts: ReconfigurationParts) {}
 
   /**
    * Resolves to null when this member does not lead, or stops leading before there is an answer.
    */
   decide(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { raft } = this.member.node;
-    if (raft.role !== 'leader') return Promise.resolve(null);
-    if (this.#term !== raft.currentTerm) this.#outcomes.clear();
-    this.#term = raft.currentTerm;
+    const { isLeader, term } = this.parts.consensus;
+    if (!isLeader) return Promise.resolve(null);
+    if (this.#term !== term) this.#outcomes.clear();
+    this.#term = term;
     const name = nameOf(request);
     const known = this.#outcomes.get(name);
     if (known) return known;
@@ -90,7 +104,6 @@ export class ReconfigurationQueue {
       return Promise.resolve({ case: 'refusal', value: 'MEMBER_TOO_MANY_REQUESTS' });
     }
     this.#waiting++;
-    const term = raft.currentTerm;
     const outcome = this.#last
       .then(() => this.#decideNext(request, term))
       .finally(() => this.#waiting--);
@@ -107,12 +120,11 @@ export class ReconfigurationQueue {
   }
 
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
-    const { node, clock } = this.member;
-    const { raft } = node;
+    const { node, consensus, clock } = this.parts;
     let round: number | null = null;
-    while (!raft.stopped && raft.role === 'leader' && raft.currentTerm === term) {
+    while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
       if (this.#canAppend()) {
-        round ??= beginRound(raft);
+        round ??= node.probeFollowers();
         const answer = this.#attempt(request, round);
         if (answer) return answer;
       }
@@ -123,19 +135,18 @@ export class ReconfigurationQueue {
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
   #canAppend(): boolean {
-    const { node, applier } = this.member;
-    const { raft } = node;
+    const { consensus, applier } = this.parts;
     return (
-      changeRefusal(raft) === null &&
+      consensus.canChangeConfiguration &&
       !applier.isInstalling &&
-      raft.log.configurationIndex <= applier.lastApplied
+      consensus.log.configurationIndex <= applier.lastApplied
     );
   }
 
   /** Null while it depends on members that may still answer `round`. */
   #attempt(request: ChangeRequest, round: number): ChangeAnswer | null {
-    const { raft } = this.member.node;
-    const { kv } = this.member.applier;
+    const { node, clock, electionTimeoutMs, policy } = this.parts;
+    const kv = this.parts.kv();
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (
@@ -147,11 +158,11 @@ export class ReconfigurationQueue {
 
     const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
     if (refusal) {
-      const oldest = this.member.clock.now() - this.member.electionTimeoutMs;
+      const oldest = clock.now() - electionTimeoutMs;
       const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
       return mayPass ? null : { case: 'refusal', value: refusal };
     }
-    const problem = problemOf(change, membership, this.policy.maxLearners);
+    const problem = problemOf(change, membership, policy.maxLearners);
     if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
     const next = configurationOf(changedMembers(membership.members, change));
     // Without a voter nothing could be committed.
@@ -162,7 +173,7 @@ export class ReconfigurationQueue {
       sequence,
       encodeMemberChange(change),
     );
-    const entry = changeConfiguration(raft, next, payload);
+    const entry = node.changeConfiguration(next, payload);
     if (typeof entry === 'string') {
       throw new Error(`a change that was found possible was refused: ${entry}`);
     }
@@ -170,20 +181,20 @@ export class ReconfigurationQueue {
   }
 
   /** @param isAlive whether a peer that has the beginning of the log counts as healthy */
-  #check(change: MemberChange, isAlive: (peer: Progress) => boolean): RefusalCode | null {
-    const { node, applier, memberId } = this.member;
-    const { log, progress } = node.raft;
+  #check(change: MemberChange, isAlive: (peer: FollowerStatus) => boolean): RefusalCode | null {
+    const { consensus, kv, memberId, policy } = this.parts;
+    const { log, followers } = consensus;
     const view: ClusterView = {
-      members: applier.kv.members(),
+      members: kv().members(),
       lastIndex: log.lastIndex,
       matchIndexOf: (id) =>
-        id === memberId ? log.lastIndex : (progress.get(id)?.matchIndex ?? null),
+        id === memberId ? log.lastIndex : (followers.get(id)?.matchIndex ?? null),
       isHealthy: (id) => {
-        const peer = progress.get(id);
+        const peer = followers.get(id);
         return id === memberId || (peer !== undefined && peer.matchIndex > 0 && isAlive(peer));
       },
     };
-    return checkReconfiguration(change, view, this.policy.isStrict);
+    return checkReconfiguration(change, view, policy.isStrict);
   }
 }
 

@@ -2,8 +2,8 @@ import { CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../../kv/results.js';
 import { RequestMap } from '../../lib/request-map.js';
-import type { RaftNode } from '../../raft/node.js';
-import type { ProposalOutcome } from '../../raft/waiting-requests.js';
+import type { ProposalOutcome } from '../../raft/node.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { Done } from '../api.js';
 import { MemberError } from '../errors.js';
 
@@ -39,9 +39,9 @@ interface Kept {
  * Proposals of this member that wait for their outcome. When a command is applied, its boot id and
  * sequence identify the proposal.
  *
- * A proposal is applied at most once. The transport delivers it at most once, and a leader appends
- * it only in the term in which it was sent. Terms never decrease along a log, so it is lost for
- * good when an entry of a later term is applied first. Only then it is sent again.
+ * Invariant: a proposal is applied at most once. The transport delivers it at most once, and a
+ * leader appends it only in the term in which it was sent. Terms never decrease along a log, so it
+ * is lost for good when an entry of a later term is applied first. Only then it is sent again.
  */
 export class PendingProposals {
   /** Failed proposals: rejected, lost or timed out. */
@@ -202,15 +202,21 @@ const MAX_APPLY_GAP = 5000;
 /** The most writes of one member that may wait for their outcome. */
 export const MAX_PENDING_WRITES = 50_000;
 
+/** What decides whether consensus can take another write. */
+export type WriteStatus = Pick<
+  RaftStatus,
+  'isStopped' | 'needsSnapshot' | 'commitIndex' | 'lastApplied'
+>;
+
 /** Why a write is rejected before it is appended; null: it is not. */
 export function writeRefusal(
-  { raft }: RaftNode,
+  consensus: WriteStatus,
   requestBytes: number,
   pendingWrites: number,
   maxRequestBytes: number,
 ): MemberError | null {
-  if (raft.stopped) return new MemberError('MEMBER_STOPPED', 'the member has stopped');
-  if (raft.neededSnapshot !== null) {
+  if (consensus.isStopped) return new MemberError('MEMBER_STOPPED', 'the member has stopped');
+  if (consensus.needsSnapshot) {
     return new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
   }
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {
@@ -225,10 +231,10 @@ export function writeRefusal(
       `${pendingWrites} writes wait for their outcome already`,
     );
   }
-  if (raft.commitIndex - raft.lastApplied > MAX_APPLY_GAP) {
+  if (consensus.commitIndex - consensus.lastApplied > MAX_APPLY_GAP) {
     return new MemberError(
       'MEMBER_TOO_MANY_REQUESTS',
-      `${raft.commitIndex - raft.lastApplied} committed entries wait to be applied`,
+      `${consensus.commitIndex - consensus.lastApplied} committed entries wait to be applied`,
     );
   }
   return null;

@@ -25,14 +25,17 @@ const SLOW_READ_INDEX_MS = 500;
 /**
  * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
  * dissertation, 6.4).
+ *
+ * Invariant: a read that has passed sees every write that any member acknowledged before the read
+ * began. It relies on no clock: a majority confirms the leader after the read has begun.
  */
 export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
 
   constructor(
-    private readonly node: RaftNode,
-    private readonly applier: Applier,
+    private readonly node: Pick<RaftNode, 'readIndex' | 'status'>,
+    private readonly applier: Pick<Applier, 'lastApplied'>,
     private readonly waiters: AppliedWaiters,
     private readonly clock: Clock,
     private readonly timeoutMs: number,
@@ -60,7 +63,7 @@ export class ReadBarrier {
       if (readIndex === null) this.counts.failed++;
       if (this.clock.now() - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) {
-        done(errorOf(this.node.raft.stopped ? 'stopped' : 'late'));
+        done(errorOf(this.node.status.isStopped ? 'stopped' : 'late'));
       } else if (this.applier.lastApplied >= readIndex || canSkipApply?.() === true) {
         done(null);
       } else {
@@ -107,7 +110,7 @@ export class Queries {
   readonly #rangeTurns: ReadTurns;
 
   constructor(
-    private readonly applier: Applier,
+    private readonly applier: Pick<Applier, 'read'>,
     private readonly barrier: ReadBarrier,
     private readonly clock: Clock,
     private readonly durations: RequestDurations,

@@ -23,17 +23,24 @@ interface Progress {
   readonly lastApplied: number;
 }
 
-/** Limits what writes cost beyond the size of their requests, before they enter the log. */
+export type CostedKeys = Pick<KvStateMachine, 'costOf' | 'permissionsOf'>;
+
+/**
+ * Limits what writes cost beyond the size of their requests, before they enter the log.
+ *
+ * Invariant: `#pending` is the sum of the large costs of the writes that wait for their outcome and
+ * of those in `#unsettled`. Each cost is added once and subtracted once.
+ */
 export class WriteCosts {
   readonly #pending = { copiedBytes: 0, readBytes: 0, visitedKeys: 0 };
   /** Writes that have ended without an outcome, with the last index of the log at that time. */
   readonly #unsettled: { readonly cost: WriteCost; readonly index: number }[] = [];
 
-  constructor(private readonly progress: () => Progress) {}
+  constructor(private readonly progress: Progress) {}
 
   /** @returns what the write costs, or why it is refused */
   check(
-    kv: KvStateMachine,
+    kv: CostedKeys,
     write: Write,
     caller: Credentials | null,
   ): WriteCost | KvError | MemberError {
@@ -65,7 +72,7 @@ export class WriteCosts {
     this.#count(cost, 1);
     return (error, result) => {
       if (error instanceof MemberError) {
-        this.#unsettled.push({ cost, index: this.progress().log.lastIndex });
+        this.#unsettled.push({ cost, index: this.progress.log.lastIndex });
       } else {
         this.#count(cost, -1);
       }
@@ -74,7 +81,7 @@ export class WriteCosts {
   }
 
   #settle(): void {
-    const { log, lastApplied } = this.progress();
+    const { log, lastApplied } = this.progress;
     // A new leader may have shortened the log.
     const isApplied = (index: number) => Math.min(index, log.lastIndex) <= lastApplied;
     const first = this.#unsettled.findIndex(({ index }) => !isApplied(index));
@@ -92,7 +99,7 @@ function isSmall(cost: WriteCost): boolean {
   return LIMITS.every(({ of, small }) => cost[of] <= small);
 }
 
-function isPermitted(kv: KvStateMachine, write: Write, caller: Credentials | null): boolean {
+function isPermitted(kv: CostedKeys, write: Write, caller: Credentials | null): boolean {
   try {
     const permissions = kv.permissionsOf(caller);
     if ('compare' in write) permissions?.checkTxn(write);

@@ -1,11 +1,14 @@
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { majorityOf } from '../../raft/configuration.js';
+import type { Logger } from '../../lib/logger.js';
 import type { MemberId } from '../../raft/messages.js';
+import { majorityOf, type RaftNode } from '../../raft/node.js';
 import type { PeerClient } from '../../raft/ports.js';
-import { bestSuccessor } from '../../raft/rpc/timeout-now.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
+import type { DiskSpaceStatus } from '../api.js';
 import { MemberError } from '../errors.js';
-import type { Member } from '../member.js';
+import type { DiskUsage } from './disk-usage.js';
 
 /**
  * The disk has enough space again when this many times the reserve is free. A compaction of LevelDB
@@ -24,14 +27,39 @@ const STOP_PART = 0.5;
  */
 const TIMEOUTS_UNTIL_DOWN = 10;
 
+export interface DiskSpaceParts {
+  readonly memberId: MemberId;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  /**
+   * Free space for the log, for elections, and for requests that delete data. 0 disables the check.
+   */
+  readonly reserveBytes: number;
+  readonly consensus: Pick<
+    RaftStatus,
+    | 'isLeader'
+    | 'isStopped'
+    | 'isVoter'
+    | 'otherVoters'
+    | 'configuration'
+    | 'hasActiveLeader'
+    | 'bestSuccessor'
+  >;
+  readonly node: Pick<RaftNode, 'transferLeadership'>;
+  readonly peerClient: PeerClient | null;
+  readonly usage: Pick<DiskUsage, 'freeBytes' | 'measureFreeSpace'>;
+  /** Stops the member permanently. */
+  readonly leave: (reason: MemberError) => void;
+}
+
 /**
  * Checks the free space on the disk of this member. Below the reserve the member logs a warning,
  * and asks the other voters whether they have enough space. If they are a majority without this
  * member, it stops before a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm
  * rejects writes.
  */
-export class DiskSpace {
-  /** Less than the reserve is free, or was free and the disk has not recovered yet. */
+export class DiskSpace implements DiskSpaceStatus {
   isLow = false;
   #lacksMajority = false;
   /**
@@ -39,61 +67,49 @@ export class DiskSpace {
    * not matter.
    */
   #silentSince: number | null = null;
-  /**
-   * Free space for the log, for elections, and for requests that delete data. 0 disables the check.
-   */
-  readonly reserveBytes: number;
 
-  constructor(
-    private readonly member: Member,
-    private readonly peerClient: PeerClient | null,
-  ) {
-    this.reserveBytes = member.options.leastFreeBytes ?? 0;
-  }
+  constructor(private readonly parts: DiskSpaceParts) {}
 
-  /** The last measurement; Infinity: not measured yet. */
   get freeBytes(): number {
-    return this.member.freeBytes;
+    return this.parts.usage.freeBytes;
   }
 
-  /** Whether the voters with enough space are no majority without this member. */
   get isNeeded(): boolean {
-    const { isVoter, peers } = this.member.node.raft;
-    return isVoter && (this.#lacksMajority || peers.length === 0);
+    const { isVoter, otherVoters } = this.parts.consensus;
+    return isVoter && (this.#lacksMajority || otherVoters.length === 0);
   }
 
   /** Measures the free space and reacts. Called periodically. */
   async step(): Promise<void> {
-    if (this.reserveBytes === 0) return;
+    const { clock, consensus, electionTimeoutMs, reserveBytes, leave } = this.parts;
+    if (reserveBytes === 0) return;
     await this.#measure();
     if (!this.isLow) {
       this.#lacksMajority = false;
       this.#silentSince = null;
       return;
     }
-    const { member } = this;
-    const { raft } = member.node;
-    const isExhausted = this.freeBytes < STOP_PART * this.reserveBytes;
+
+    const isExhausted = this.freeBytes < STOP_PART * reserveBytes;
     const answers = await Promise.all(
-      raft.peers.map(async (voter) => ({ voter, hasSpace: await this.#ask(voter) })),
+      consensus.otherVoters.map(async (voter) => ({ voter, hasSpace: await this.#ask(voter) })),
     );
     const withSpace = answers.filter(({ hasSpace }) => hasSpace === true).map(({ voter }) => voter);
-    const majority = majorityOf(raft.configuration.voters.length);
-    const now = member.clock.now();
+    const majority = majorityOf(consensus.configuration.voters.length);
+    const now = clock.now();
     // Without a leader, this member may be partitioned itself.
-    const isSilent = isExhausted && withSpace.length < majority && raft.hasActiveLeader();
+    const isSilent = isExhausted && withSpace.length < majority && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
-    const areDown =
-      now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * member.electionTimeoutMs;
+    const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
     this.#lacksMajority =
       areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
-    if (!isExhausted || withSpace.length < majority || member.isStopped) return;
-    if (member.isLeader) await this.#transferLeadership(withSpace);
+    if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
+    if (consensus.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);
     const text =
       `only ${free} MiB of disk space are free; free more space and restart the member, ` +
       'it then catches up';
-    member.leave(new MemberError('MEMBER_DISK_FULL', text));
+    leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
   /** Responds to a peer whose disk is almost full. */
@@ -103,21 +119,21 @@ export class DiskSpace {
   }
 
   async #measure(): Promise<void> {
-    const { member, reserveBytes } = this;
-    await member.measureFreeSpace();
-    const { freeBytes } = member;
+    const { usage, logger, reserveBytes } = this.parts;
+    await usage.measureFreeSpace();
+    const { freeBytes } = usage;
     const wasLow = this.isLow;
     this.isLow = freeBytes < (wasLow ? RECOVERED * reserveBytes : reserveBytes);
     const fields = { freeBytes, reserveBytes };
-    if (this.isLow && !wasLow) member.logger.warn(fields, 'disk is almost full');
-    if (wasLow && !this.isLow) member.logger.info(fields, 'disk has enough free space again');
+    if (this.isLow && !wasLow) logger.warn(fields, 'disk is almost full');
+    if (wasLow && !this.isLow) logger.info(fields, 'disk has enough free space again');
   }
 
   /** Null: no response. */
   async #ask(voter: MemberId): Promise<boolean | null> {
-    const { memberId, electionTimeoutMs } = this.member;
+    const { memberId, electionTimeoutMs, peerClient } = this.parts;
     const request = { case: 'diskSpace', value: {} } as const;
-    const reply = await this.peerClient?.callPeer(
+    const reply = await peerClient?.callPeer(
       voter,
       { originId: memberId, request },
       electionTimeoutMs,
@@ -126,8 +142,8 @@ export class DiskSpace {
   }
 
   async #transferLeadership(withSpace: readonly MemberId[]): Promise<void> {
-    const { node, logger } = this.member;
-    const target = bestSuccessor(node.raft, (peer) => withSpace.includes(peer));
+    const { node, consensus, logger } = this.parts;
+    const target = consensus.bestSuccessor((peer) => withSpace.includes(peer));
     try {
       if (target !== null) await node.transferLeadership(target);
     } catch (thrown) {
@@ -135,5 +151,3 @@ export class DiskSpace {
     }
   }
 }
-
-export type DiskSpaceStatus = Pick<DiskSpace, 'freeBytes' | 'isLow' | 'isNeeded'>;

@@ -2,10 +2,14 @@ import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../../kv/al
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KvError } from '../../kv/errors.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
 import { hasPut } from '../../kv/txn.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RaftStatus } from '../../raft/status.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
-import type { Member } from '../member.js';
-import type { DiskSpace } from './disk-space.js';
+import type { DiskSpaceStatus, Propose } from '../api.js';
+import type { DiskUsage } from './disk-usage.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
@@ -20,11 +24,32 @@ const TIMEOUTS_UNTIL_DOWN = 10;
 /** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
 const MAX_WAITING_WRITES = 16;
 
+export interface NoSpaceAlarmParts {
+  readonly memberId: bigint;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  /** Undefined: no limit. */
+  readonly quotaBytes: number | undefined;
+  /** Undefined: no limit. */
+  readonly maxMemoryBytes: number | undefined;
+  /** See DiskSpaceParts. */
+  readonly reserveBytes: number;
+  readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'followers'>;
+  readonly disk: DiskSpaceStatus;
+  readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
+  readonly kv: () => Pick<KvStateMachine, 'alarms' | 'bytes' | 'memoryBytes'>;
+  readonly propose: Propose;
+}
+
 /**
  * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory
  * than permitted, or when its disk is almost full and the cluster needs this member. Clears it
  * afterwards. While the alarm is active, the cluster rejects writes that need space. The alarm is
  * replicated, so that all members reject the same writes.
+ *
+ * Invariant: a member has at most one change of an alarm under way. It clears only alarms that were
+ * raised automatically, never those of a user.
  */
 export class NoSpaceAlarm {
   /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
@@ -32,21 +57,18 @@ export class NoSpaceAlarm {
   /** Size of the writes that were accepted since the free space was measured. */
   #acceptedBytes = 0;
 
-  constructor(
-    private readonly member: Member,
-    private readonly disk: DiskSpace,
-  ) {}
+  constructor(private readonly parts: NoSpaceAlarmParts) {}
 
   /**
    * Reserves space for a write before it is appended to the log. Returns the error if there is too
    * little, and may raise the alarm.
    */
   reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
-    const { disk } = this;
+    const { disk, reserveBytes } = this.parts;
     const cost = request.length + copiedBytes + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;
     const fitsDisk =
-      disk.freeBytes - COPIES * this.#acceptedBytes >= disk.reserveBytes || !disk.isNeeded;
+      disk.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes || !disk.isNeeded;
     if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
     // A single write that does not fit is no reason for an alarm.
@@ -59,7 +81,7 @@ export class NoSpaceAlarm {
    * there is no change, no leader to apply it, or too many callbacks wait already.
    */
   afterChange(callback: () => void): void {
-    const hasLeader = this.member.node.raft.leaderId !== null;
+    const hasLeader = this.parts.consensus.leaderId !== null;
     if (hasLeader && this.#waiting !== null && this.#waiting.length < MAX_WAITING_WRITES) {
       this.#waiting.push(callback);
     } else {
@@ -69,8 +91,7 @@ export class NoSpaceAlarm {
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */
   step(): void {
-    const { member } = this;
-    if (member.isLeader) this.#clearForMembersDown();
+    if (this.parts.consensus.isLeader) this.#clearForMembersDown();
     const isRaised = this.#alarm?.isAutomatic === true;
     this.#acceptedBytes = 0;
     this.#raiseAbove(1);
@@ -78,17 +99,17 @@ export class NoSpaceAlarm {
   }
 
   get #alarm() {
-    return this.member.applier.kv.alarms.find(AlarmType.noSpace, this.member.memberId);
+    const { kv, memberId } = this.parts;
+    return kv().alarms.find(AlarmType.noSpace, memberId);
   }
 
   /** What the member lacks if it may use this part of each limit; null: nothing. */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
-    const { applier, options } = this.member;
-    const { quotaBytes = Infinity, maxMemoryBytes = Infinity } = options;
+    const { kv, disk, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.parts;
     // Compacted history does not count: SpaceReclaimer removes it from the files.
-    if (applier.kv.bytes + moreBytes >= part * quotaBytes) return 'quota';
-    if (applier.kv.memoryBytes >= part * maxMemoryBytes) return 'memory';
-    return this.disk.isLow && this.disk.isNeeded ? 'disk' : null;
+    if (kv().bytes + moreBytes >= part * quotaBytes) return 'quota';
+    if (kv().memoryBytes >= part * maxMemoryBytes) return 'memory';
+    return disk.isLow && disk.isNeeded ? 'disk' : null;
   }
 
   #raiseAbove(part: number): void {
@@ -101,11 +122,11 @@ export class NoSpaceAlarm {
    * and the other members raise their own alarms.
    */
   #clearForMembersDown(): void {
-    const { applier, node, clock, memberId, electionTimeoutMs } = this.member;
+    const { kv, consensus, clock, memberId, electionTimeoutMs } = this.parts;
     const downSince = clock.now() - TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
-    for (const alarm of applier.kv.alarms.list(AlarmType.noSpace)) {
+    for (const alarm of kv().alarms.list(AlarmType.noSpace)) {
       if (!alarm.isAutomatic || alarm.memberId === memberId) continue;
-      const lastAckAt = node.raft.progress.get(alarm.memberId)?.lastAckAt ?? -Infinity;
+      const lastAckAt = consensus.followers.get(alarm.memberId)?.lastAckAt ?? -Infinity;
       if (lastAckAt < downSince) this.#set(AlarmAction.deactivate, {}, alarm.memberId);
     }
   }
@@ -117,19 +138,19 @@ export class NoSpaceAlarm {
   #set(
     action: number,
     why: { readonly reason?: string } = {},
-    memberId = this.member.memberId,
+    memberId = this.parts.memberId,
   ): void {
     if (this.#waiting !== null) return;
     const waiting: (() => void)[] = (this.#waiting = []);
-    const { member } = this;
-    const { logger, dbSizeBytes, freeBytes, options, applier } = member;
-    const { quotaBytes, maxMemoryBytes } = options;
-    const { bytes: inUseBytes, memoryBytes } = applier.kv;
+    const { logger, usage, kv, quotaBytes, maxMemoryBytes, electionTimeoutMs, propose } =
+      this.parts;
+    const { dbSizeBytes, freeBytes } = usage;
+    const { bytes: inUseBytes, memoryBytes } = kv();
     const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: memberId.toString(16), ...why, ...sizes };
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
-    const call = { caller: TRUSTED, remainingMs: member.electionTimeoutMs };
-    member.propose(CommandKind.alarm, command, call, (error) => {
+    const call = { caller: TRUSTED, remainingMs: electionTimeoutMs };
+    propose(CommandKind.alarm, command, call, (error) => {
       this.#waiting = null;
       if (error) {
         logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');

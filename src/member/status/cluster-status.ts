@@ -1,75 +1,87 @@
 import { etcdClusterVersion } from '../../kv/commands.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
 import { VERSION } from '../../lib/version.js';
 import type { PeerClient } from '../../raft/ports.js';
-import type { PeerRequest, PeerResponse } from '../../rpc/generated/raftkv.raft.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type * as api from '../api.js';
-import type { Member } from '../member.js';
+import type { DiskUsage } from '../space/disk-usage.js';
 
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
 
-export function memberStatus({
-  node,
-  applier,
-  membership,
-  memberId,
-  clusterId,
-  dbSizeBytes,
-}: Member): api.MemberStatus {
-  const { raft } = node;
-  return {
-    memberId,
-    clusterId,
-    term: raft.currentTerm,
-    role: raft.stopped ? 'follower' : raft.role,
-    leaderId: raft.stopped ? null : raft.leaderId,
-    isLearner: membership.isLearner,
-    commitIndex: raft.commitIndex,
-    lastApplied: raft.lastApplied,
-    revision: applier.kv.revision,
-    dbSizeBytes,
-    dbSizeInUseBytes: Math.min(dbSizeBytes, applier.kv.bytes + BESIDE_RECORDS_BYTES),
-    clusterVersion: etcdClusterVersion(applier.kv.commandVersion),
-  };
+export interface StatusReporterParts {
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly electionTimeoutMs: number;
+  /** Undefined: no limit. */
+  readonly quotaBytes: number | undefined;
+  readonly consensus: Pick<
+    RaftStatus,
+    'term' | 'role' | 'leaderId' | 'commitIndex' | 'lastApplied' | 'isStopped' | 'counts'
+  >;
+  readonly peerClient: PeerClient | null;
+  readonly membership: Pick<api.MembershipApi, 'isLearner'>;
+  readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
+  readonly kv: () => Pick<
+    KvStateMachine,
+    'revision' | 'compactRevision' | 'bytes' | 'liveKeys' | 'commandVersion' | 'members'
+  >;
 }
 
 /** Describes this member to its peers, and all members to clients. */
 export class StatusReporter {
   readonly #startedAt: number;
 
-  constructor(
-    private readonly member: Member,
-    private readonly peerClient: PeerClient | null,
-  ) {
-    this.#startedAt = member.clock.now();
+  constructor(private readonly parts: StatusReporterParts) {
+    this.#startedAt = parts.clock.now();
   }
 
-  /** Answers the request of a peer for the status of this member. */
-  answer({ request }: PeerRequest): PeerResponse['response'] {
-    return request?.case === 'status' ? { case: 'status', value: this.#status() } : undefined;
+  status(): api.MemberStatus {
+    const { memberId, clusterId, consensus, membership, usage } = this.parts;
+    const { revision, bytes, commandVersion } = this.parts.kv();
+    const { dbSizeBytes } = usage;
+    return {
+      memberId,
+      clusterId,
+      term: consensus.term,
+      role: consensus.isStopped ? 'follower' : consensus.role,
+      leaderId: consensus.isStopped ? null : consensus.leaderId,
+      isLearner: membership.isLearner,
+      commitIndex: consensus.commitIndex,
+      lastApplied: consensus.lastApplied,
+      revision,
+      dbSizeBytes,
+      dbSizeInUseBytes: Math.min(dbSizeBytes, bytes + BESIDE_RECORDS_BYTES),
+      clusterVersion: etcdClusterVersion(commandVersion),
+    };
   }
 
   async describeMembers(): Promise<readonly DescribedMember[]> {
+    const { memberId, kv } = this.parts;
     return Promise.all(
-      this.member.members().map(async ({ id, name, peerURLs, clientURLs, isLearner }) => {
-        const status = id === this.member.memberId ? this.#status() : await this.#ask(id);
-        return {
-          id,
-          name,
-          peerUrls: [...peerURLs],
-          clientUrls: [...clientURLs],
-          isLearner,
-          status,
-        };
-      }),
+      kv()
+        .members()
+        .map(async ({ id, name, peerURLs, clientURLs, isLearner }) => {
+          const status = id === memberId ? this.describe() : await this.#ask(id);
+          return {
+            id,
+            name,
+            peerUrls: [...peerURLs],
+            clientUrls: [...clientURLs],
+            isLearner,
+            status,
+          };
+        }),
     );
   }
 
   async #ask(peer: bigint): Promise<MemberStatus | undefined> {
-    const { memberId, electionTimeoutMs } = this.member;
+    const { memberId, electionTimeoutMs, peerClient } = this.parts;
     const request = { case: 'status', value: {} } as const;
-    const reply = await this.peerClient?.callPeer(
+    const reply = await peerClient?.callPeer(
       peer,
       { originId: memberId, request },
       electionTimeoutMs,
@@ -77,23 +89,23 @@ export class StatusReporter {
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
   }
 
-  #status(): MemberStatus {
-    const { member } = this;
-    const { maintenance, node, applier } = member;
-    const status = memberStatus(member);
-    const now = member.clock.now();
-    const { freeBytes } = maintenance.disk;
+  /** The status of this member with the details that the web console shows. */
+  describe(): MemberStatus {
+    const { clock, consensus, usage, kv, quotaBytes = 0 } = this.parts;
+    const status = this.status();
+    const now = clock.now();
+    const { freeBytes } = usage;
     return {
       ...status,
       version: VERSION,
       leaderId: status.leaderId ?? 0n,
       appliedIndex: status.lastApplied,
-      quotaBytes: maintenance.quotaBytes ?? 0,
+      quotaBytes,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
-      keys: applier.kv.liveKeys,
-      compactRevision: applier.kv.compactRevision,
-      leaderChanges: node.raft.counts.recentLeaders.map(({ leaderId, term, at }) => ({
+      keys: kv().liveKeys,
+      compactRevision: kv().compactRevision,
+      leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({
         leaderId,
         term,
         secondsAgo: seconds(now - at),

@@ -1,7 +1,13 @@
+import type { KvStateMachine } from '../../kv/state-machine.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
+import type { RaftStatus } from '../../raft/status.js';
+import type { MaintenanceApi, MembershipApi } from '../api.js';
+import type { Applier } from '../apply/applier.js';
+import type { SlowApplies } from '../apply/slow-applies.js';
 import type { Lessor } from '../leases/lessor.js';
-import type { Member } from '../member.js';
-import type { DiskSpaceStatus } from '../space/disk-space.js';
+import type { Proposer } from '../requests/proposer.js';
+import type { ReadBarrier } from '../requests/reads.js';
+import type { WatchHub } from '../watches/hub.js';
 
 /** Durations of maintenance work, with the buckets of etcd's metrics. */
 export class MaintenanceMeters {
@@ -20,30 +26,43 @@ export class MaintenanceMeters {
   }
 }
 
+/** The parts that count something. */
+export interface MeterParts {
+  readonly consensus: Pick<RaftStatus, 'counts' | 'followers' | 'log'>;
+  readonly applier: Pick<Applier, 'isDamaged'>;
+  readonly slowApplies: Pick<SlowApplies, 'count' | 'durations'>;
+  readonly durations: OutcomeHistograms;
+  readonly proposer: Pick<Proposer, 'pendingCount' | 'failedCount'>;
+  readonly barrier: Pick<ReadBarrier, 'counts'>;
+  readonly lessor: Pick<Lessor, 'counts'>;
+  readonly watches: Pick<WatchHub, 'size' | 'slowCount' | 'sentEvents'>;
+  readonly maintenance: Pick<MaintenanceApi, 'quotaBytes' | 'disk'>;
+  readonly maintenanceMeters: MaintenanceMeters;
+  readonly membership: Pick<MembershipApi, 'isLearner'>;
+  readonly kv: () => Pick<
+    KvStateMachine,
+    'liveKeys' | 'compactRevision' | 'counts' | 'leases' | 'commandVersion' | 'members'
+  >;
+}
+
 /** What the metrics show of a member. Counters start at zero when the member starts. */
 export type MemberMeters = ReturnType<typeof metersOf>;
 
-export function metersOf(
-  { node, applier, barrier, watches, maintenance, membership }: Member,
-  own: {
-    readonly pending: number;
-    readonly failed: number;
-    readonly durations: OutcomeHistograms;
-    readonly leases: Readonly<Lessor['counts']>;
-  },
-) {
-  const { raft } = node;
-  const { kv } = applier;
+/** src/metrics/metrics.ts gives these values their names. */
+export function metersOf(parts: MeterParts) {
+  const { consensus, applier, slowApplies, proposer, barrier, lessor, watches } = parts;
+  const { durations, maintenance, maintenanceMeters, membership } = parts;
+  const kv = parts.kv();
   return {
-    ...raft.counts,
+    ...consensus.counts,
     /** The key space is damaged, and no snapshot has replaced it yet. */
     isDamaged: applier.isDamaged,
-    slowApplies: applier.slowApplies.count,
-    applies: applier.slowApplies.durations,
-    durations: own.durations,
-    pendingProposals: own.pending,
+    slowApplies: slowApplies.count,
+    applies: slowApplies.durations,
+    durations,
+    pendingProposals: proposer.pendingCount,
     /** Writes that were rejected, lost or timed out. */
-    failedProposals: own.failed,
+    failedProposals: proposer.failedCount,
     readIndexes: barrier.counts,
     keys: kv.liveKeys,
     /** -1 before the first compaction. */
@@ -55,20 +74,20 @@ export function metersOf(
       granted: kv.leases.granted,
       /** Revoked or expired. */
       removed: kv.leases.removed,
-      ...own.leases,
+      ...lessor.counts,
     },
     watches: { open: watches.size, slow: watches.slowCount, sentEvents: watches.sentEvents },
     quotaBytes: maintenance.quotaBytes,
-    disk: maintenance.disk as DiskSpaceStatus,
-    maintenance: maintenance.meters,
+    disk: maintenance.disk,
+    maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,
     isLearner: membership.isLearner,
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
-    followers: [...raft.progress].map(([id, { matchIndex }]) => ({
+    followers: [...consensus.followers].map(([id, { matchIndex }]) => ({
       id,
-      lag: raft.log.lastIndex - matchIndex,
+      lag: consensus.log.lastIndex - matchIndex,
     })),
   };
 }

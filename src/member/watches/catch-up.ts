@@ -1,5 +1,7 @@
 import type { ChangeLog } from '../../kv/change-log.js';
-import type { Member } from '../member.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Condition } from '../../lib/condition.js';
+import type { RaftStatus } from '../../raft/status.js';
 import {
   hasLargePrevKvs,
   type HubWatch,
@@ -105,13 +107,23 @@ function readRange(
   }
 }
 
+export interface CatchUpParts {
+  readonly clock: Pick<Clock, 'defer'>;
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  /** The WatchHub. */
+  readonly watches: {
+    readonly hasWork: boolean;
+    readonly mayHaveWork: Pick<Condition, 'wait'>;
+    catchUp(): void;
+  };
+}
+
 /**
  * Runs as long as the member: sends events from history to unsynced watches, a few in each turn of
  * the event loop.
  */
-export async function runWatchCatchUp(member: Member): Promise<void> {
-  const { clock, watches } = member;
-  while (!member.isStopped) {
+export async function runWatchCatchUp({ clock, consensus, watches }: CatchUpParts): Promise<void> {
+  while (!consensus.isStopped) {
     if (!watches.hasWork) {
       await watches.mayHaveWork.wait();
       continue;

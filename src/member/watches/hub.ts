@@ -10,8 +10,14 @@ import { MemberError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
 import { HeldHistory } from './held-history.js';
 import { LargeRevisions } from './large-revisions.js';
-import { hasLargePrevKvs, HubWatch, RecentEvents, type SharedEvent } from './watch.js';
-import { type WatchGroup, WatchIndex } from './watch-index.js';
+import {
+  hasLargePrevKvs,
+  HubWatch,
+  RecentEvents,
+  type SharedEvent,
+  type WatchGroup,
+} from './watch.js';
+import { WatchIndex } from './watch-index.js';
 
 /** The limit on the memory of all watches of a member. */
 const MAX_WATCH_BYTES = 512 * 1024 * 1024;

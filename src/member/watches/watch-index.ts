@@ -1,17 +1,7 @@
 import { endOf, type KeyString, laterEnd } from '../../kv/key.js';
 import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
-import type { HubWatch } from './watch.js';
-
-/** Watches with the same range and filters. They receive the same events. */
-export interface WatchGroup extends Interval {
-  /** Unique among all groups. */
-  readonly name: string;
-  readonly isRange: boolean;
-  readonly noPut: boolean;
-  readonly noDelete: boolean;
-  readonly watches: Set<HubWatch>;
-}
+import type { HubWatch, WatchGroup } from './watch.js';
 
 /** Finds the watches of a key. The time does not depend on the number of watches of other keys. */
 export class WatchIndex {

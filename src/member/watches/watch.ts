@@ -2,8 +2,6 @@ import type { Change, ChangeLog } from '../../kv/change-log.js';
 import { endOf, type KeyString } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
-import type { WatchHub } from './hub.js';
-import type { WatchGroup } from './watch-index.js';
 
 /** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
 const WATCH_BYTES = 2000;
@@ -18,6 +16,27 @@ const WATCH_BYTES = 2000;
  * - over: cancelled, compacted, or the member has stopped
  */
 export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
+
+/** Watches with the same range and filters. They receive the same events. */
+export interface WatchGroup {
+  readonly from: KeyString;
+  /** Exclusive. Null: all keys from `from` on. */
+  readonly end: KeyString | null;
+  /** Unique among all groups. */
+  readonly name: string;
+  readonly isRange: boolean;
+  readonly noPut: boolean;
+  readonly noDelete: boolean;
+  readonly watches: Set<HubWatch>;
+}
+
+/** What a watch needs of its WatchHub. */
+interface WatchOwner {
+  readonly revision: number;
+  readonly notifiedRevision: number;
+  resume(watch: HubWatch): void;
+  cancel(watch: HubWatch): void;
+}
 
 /** A watch with its state. Only the WatchHub changes it. */
 export class HubWatch implements Watch {
@@ -34,7 +53,7 @@ export class HubWatch implements Watch {
    *   is synced
    */
   constructor(
-    private readonly hub: WatchHub,
+    private readonly hub: WatchOwner,
     readonly request: WatchRequest,
     readonly listener: WatchListener,
     public next: number,

@@ -4,6 +4,7 @@ import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { clientServices } from '../../../src/api/services.js';
 import { keyOf } from '../../../src/kv/key.js';
 import { silentLogger } from '../../../src/lib/logger.js';
+import { Member } from '../../../src/member/member.js';
 import type { AppendEntriesArgs, AppendEntriesReply } from '../../../src/raft/messages.js';
 import { DeleteRangeRequest, KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
@@ -45,7 +46,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
     () => (isOwner = true),
     () => undefined,
   );
-  await until('the second call waits', () => member.watches.size > 0);
+  await until('the second call waits', () => Member.inspect(member).watches.size > 0);
 
   const arrived: (() => void)[] = (late = []);
   const request = DeleteRangeRequest.encode({ key });

@@ -3,6 +3,7 @@ import { type ClientHttp2Session, connect, constants } from 'node:http2';
 import { test, type TestContext } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
 import { silentLogger } from '../../../src/lib/logger.js';
+import { Member } from '../../../src/member/member.js';
 import { put, startLeader } from '../../member/support.js';
 import { until } from '../../until.js';
 import { framed } from '../../wire/grpc-connection.js';
@@ -64,16 +65,19 @@ test(
     stream.pause();
     for (let i = 0; i < 10; i++) create({});
     stream.end(); // the watches continue on a half-closed stream
-    await until('ten watches are open', () => member.watches.size === 10);
+    await until('ten watches are open', () => Member.inspect(member).watches.size === 10);
     const values = 200;
     for (let i = 0; i < values; i++) await put(member, 'a', Buffer.alloc(20_000));
     // Ten watches with events of 4 MB each exceed the limit of the stream.
-    assert.equal(member.watches.slowCount, 10);
+    assert.equal(Member.inspect(member).watches.slowCount, 10);
     stream.resume();
     const told = () => responses.reduce((sum, { events = [] }) => sum + events.length, 0);
     await until(
       'all events have arrived',
-      () => member.watches.slowCount === 0 && !member.watches.hasWork && told() >= 10 * values,
+      () =>
+        Member.inspect(member).watches.slowCount === 0 &&
+        !Member.inspect(member).watches.hasWork &&
+        told() >= 10 * values,
     );
     for (let id = 0; id < 10; id++) {
       const own = responses
@@ -101,10 +105,10 @@ test(
         await until('all watches are confirmed', () =>
           streams.every(({ responses }) => responses.length > 0),
         );
-        assert.equal(member.watches.size, 100);
+        assert.equal(Member.inspect(member).watches.size, 100);
         if (round < 9) for (const { stream } of streams) stream.close(constants.NGHTTP2_CANCEL);
         else session.destroy();
-        await until('no watch is left', () => member.watches.size === 0);
+        await until('no watch is left', () => Member.inspect(member).watches.size === 0);
       }
     };
     await cycle();

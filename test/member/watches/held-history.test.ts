@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
 import type { KeyChange } from '../../../src/member/api.js';
+import { Member } from '../../../src/member/member.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -40,7 +41,7 @@ async function compactedDuringDeletion(t: TestContext, laterPuts: number) {
   reader.responses = 1;
   const watch = member.watch(watchOf({ ...ALL, prevKv: true }), reader);
   await write(member, CommandKind.deleteRange, DeleteRangeRequest.encode(ALL));
-  await until('the watch is slow', () => member.watches.slowCount === 1);
+  await until('the watch is slow', () => Member.inspect(member).watches.slowCount === 1);
   for (let i = 0; i < laterPuts; i++) await put(member, 'k', VALUE);
   const { revision } = member;
   await member.compact(CompactionRequest.encode({ revision }));
@@ -48,14 +49,14 @@ async function compactedDuringDeletion(t: TestContext, laterPuts: number) {
     reader.responses = responses;
     watch.resume();
   };
-  const isRemoved = () => member.applier.kv.compaction.finished === revision;
+  const isRemoved = () => Member.inspect(member).applier.kv.compaction.finished === revision;
   return { member, clock, reader, watch, read, isRemoved };
 }
 
 for (const puts of [0, 3]) {
   test(`a watch that was up to date misses nothing of a compaction ${puts} puts later`, async (t) => {
     const { member, reader, watch, read, isRemoved } = await compactedDuringDeletion(t, puts);
-    member.applier.kv.compactionStep(Infinity);
+    Member.inspect(member).applier.kv.compactionStep(Infinity);
     read(Infinity);
     await until('the watch is done', () => watch.isCaughtUp || reader.compactRevision !== null);
     assert.deepEqual(
@@ -76,7 +77,7 @@ test('a watch that is not read, or cancelled, does not keep the history', async 
 
   const cancelled = await compactedDuringDeletion(t, 1);
   cancelled.watch.cancel();
-  cancelled.member.applier.kv.compactionStep(Infinity);
+  Member.inspect(cancelled.member).applier.kv.compactionStep(Infinity);
   assert.ok(cancelled.isRemoved());
 });
 
@@ -84,10 +85,10 @@ test('a watch that is read, but never catches up, keeps the history for five min
   const { member, clock, read, isRemoved } = await compactedDuringDeletion(t, 1);
   const begunAt = clock.now();
   const readAfter = (seconds: number): boolean => {
-    member.watches.expire(begunAt + seconds * 1000);
-    member.applier.kv.compactionStep(Infinity);
+    Member.inspect(member).watches.expire(begunAt + seconds * 1000);
+    Member.inspect(member).applier.kv.compactionStep(Infinity);
     read(1);
-    while (member.watches.hasWork) member.watches.catchUp();
+    while (Member.inspect(member).watches.hasWork) Member.inspect(member).watches.catchUp();
     return isRemoved();
   };
   assert.deepEqual([100, 200, 290, 310].map(readAfter), [false, false, false, true]);

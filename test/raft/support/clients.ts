@@ -1,4 +1,5 @@
 import type { LogIndex } from '../../../src/raft/messages.js';
+import { RaftNode } from '../../../src/raft/node.js';
 import type { ProposalOutcome } from '../../../src/raft/waiting-requests.js';
 import type { Member } from './member.js';
 
@@ -61,7 +62,7 @@ export class ReadClient implements Client {
     timeoutMs: number,
     onIndex: (index: LogIndex) => void,
   ) {
-    const { raft } = member.up;
+    const raft = RaftNode.inspect(member.up);
     member.up.readIndex(member.now() + timeoutMs, (index) => {
       if (index === null) {
         this.#state = 'failed';

@@ -1,6 +1,7 @@
 import { compactIfDue } from '../../../src/raft/compaction.js';
 import { makeEntry } from '../../../src/raft/entry-codec.js';
 import type { LogIndex, MemberId, SnapshotMarker, Term } from '../../../src/raft/messages.js';
+import { RaftNode } from '../../../src/raft/node.js';
 import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
 import { Invariants } from '../../simulation/invariants.js';
 import type { Client } from './clients.js';
@@ -41,7 +42,7 @@ export class Cluster {
       const configuration = { voters: isJoiner ? [] : voters, learners: [] };
       const member = new Member(BigInt(position + 1), name, { ...merged }, configuration);
       member.onApply = (entry) =>
-        this.invariants.onApply(member, member.up.raft, entry.index - 1, [entry]);
+        this.invariants.onApply(member, RaftNode.inspect(member.up), entry.index - 1, [entry]);
       this.members.set(member.id, member);
     }
     this.network = new Network(this.members);
@@ -63,7 +64,7 @@ export class Cluster {
   }
 
   raft(name: string) {
-    return this.member(name).up.raft;
+    return RaftNode.inspect(this.member(name).up);
   }
 
   /** The same names and ids as in the configuration. */
@@ -122,7 +123,7 @@ export class Cluster {
       // All promise continuations run before it.
       await new Promise((resume) => setImmediate(resume));
       for (const member of this.all) {
-        if (member.handler) this.invariants.check(member, member.up.raft);
+        if (member.handler) this.invariants.check(member, RaftNode.inspect(member.up));
       }
       if (this.#violation && !this.isForgiving) throw this.#violation;
       if (this.isTurnHeld) return;
@@ -202,7 +203,7 @@ export class Cluster {
 
   /** Advances the clock of `member` alone until it starts an election. */
   async campaign(member: Member): Promise<void> {
-    const { raft } = member.up;
+    const raft = RaftNode.inspect(member.up);
     const before = raft.lastHeardFromLeader;
     for (let passed = 0; passed < 3 * raft.options.electionTimeoutMs; passed += STEP_MS) {
       await this.advance(STEP_MS, [member]);
@@ -251,7 +252,7 @@ export class Cluster {
    */
   async compact(member: Member): Promise<void> {
     const options = this.optionsOf(member);
-    const { raft } = member.up;
+    const raft = RaftNode.inspect(member.up);
     const { snapshotCount, snapshotCatchupEntries, maxLogBytes } = options;
     // With this limit, entries that other peers need are not kept.
     const limit = raft.outgoingSnapshots.size > 0 ? maxLogBytes : 0;

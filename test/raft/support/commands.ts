@@ -1,5 +1,6 @@
 import { changeConfiguration } from '../../../src/raft/membership.js';
 import type { Configuration, MemberId, Term } from '../../../src/raft/messages.js';
+import { RaftNode } from '../../../src/raft/node.js';
 import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
 import type { Raft } from '../../../src/raft/raft.js';
 import { ProposalClient, ReadClient, TransferClient } from './clients.js';
@@ -272,7 +273,7 @@ const looks: { readonly [name: string]: Command } = {
         see(`${member.name}: down`);
         continue;
       }
-      const { log } = member.up.raft;
+      const { log } = RaftNode.inspect(member.up);
       const terms = log.between(log.firstIndex, log.lastIndex).map((entry) => entry.term);
       see(`${member.name}: ${drawLog({ marker: log.marker, terms })}`);
     }
@@ -344,7 +345,7 @@ export async function change(
   see: (line: string) => void,
 ): Promise<void> {
   const [name = '', what = '', subject = ''] = words;
-  const { raft } = cluster.member(name).up;
+  const raft = RaftNode.inspect(cluster.member(name).up);
   const outcome = requestChange(raft, what, cluster.member(subject));
   if (typeof outcome === 'string') see(`${name}: does not ${what} ${subject}, ${outcome}`);
   await cluster.drain();

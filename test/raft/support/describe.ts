@@ -12,6 +12,7 @@ import type {
   ReadIndexReply,
   RequestVoteReply,
 } from '../../../src/raft/messages.js';
+import { RaftNode } from '../../../src/raft/node.js';
 import { decodeArgs, decodeReply } from '../../../src/transport/messages.js';
 import type { Cluster } from './cluster.js';
 import type { Member } from './member.js';
@@ -156,7 +157,7 @@ export function drawLog(log: {
 
 /** Describes the peers of a leader, one per line: `n2 probe match=0 next=4 inflight=1`. */
 export function describeProgress(cluster: Cluster, member: Member): string[] {
-  return [...member.up.raft.progress].map(
+  return [...RaftNode.inspect(member.up).progress].map(
     ([peer, { mode, matchIndex, nextIndex, inflight, leftAt }]) => {
       const numbers = `match=${matchIndex} next=${nextIndex} inflight=${inflight}`;
       return `${member.name} of ${cluster.nameOf(peer)}: ${mode} ${numbers}${leftAt === null ? '' : ' left'}`;

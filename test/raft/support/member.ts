@@ -40,7 +40,7 @@ export class Member implements Endpoint {
   }
 
   get raft(): Raft | null {
-    return this.node?.raft ?? null;
+    return this.node ? RaftNode.inspect(this.node) : null;
   }
 
   /** @throws Error if it is down */
@@ -50,7 +50,7 @@ export class Member implements Endpoint {
   }
 
   get handler(): PeerHandler | null {
-    return this.node && !this.node.raft.stopped ? this.node.peerHandler : null;
+    return this.node && !this.node.status.isStopped ? this.node.peerHandler : null;
   }
 
   get applied(): readonly string[] {

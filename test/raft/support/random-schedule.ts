@@ -1,3 +1,4 @@
+import { RaftNode } from '../../../src/raft/node.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ProposalClient, ReadClient } from './clients.js';
 import { Cluster } from './cluster.js';
@@ -247,7 +248,7 @@ function checkAgreement(cluster: Cluster): void {
   const { voters = [], learners = [] } = leaders[0]?.raft?.configuration ?? {};
   for (const { id, name, node, applied } of cluster.all) {
     if (!node || ![...voters, ...learners].includes(id)) continue; // it was removed, or never added
-    const { log, commitIndex, lastApplied } = node.raft;
+    const { log, commitIndex, lastApplied } = RaftNode.inspect(node);
     if (commitIndex !== log.lastIndex || lastApplied !== commitIndex) {
       throw new Error(
         `${name} stays at commit ${commitIndex} and applied ${lastApplied} of ${log.lastIndex}`,

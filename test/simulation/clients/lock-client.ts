@@ -6,7 +6,7 @@ import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { CoordinationError } from '../../../src/coordination/errors.js';
 import type { Coordinator, Lock } from '../../../src/coordination/index.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { Member } from '../../../src/member/member.js';
+import { Member } from '../../../src/member/member.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
@@ -130,11 +130,8 @@ function servicesOn(machine: Machine): LocalChannel | null {
   const member = (machine as Host).serving;
   if (member === null) return null;
   if (!channels.has(member)) {
-    const {
-      clock,
-      random,
-      options: { maxRequestBytes },
-    } = member;
+    const { clock, random } = Member.inspect(member).environment;
+    const { maxRequestBytes } = member.options;
     const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock, random });
     const services = new LocalServices(tables, maxRequestBytes, silentLogger);
     channels.set(

@@ -1,5 +1,5 @@
 import type { KeyChange, Watch, WatchRequest } from '../../../src/member/api.js';
-import type { Member } from '../../../src/member/member.js';
+import { Member } from '../../../src/member/member.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Host } from '../cluster.js';
 import { isEncoded } from '../oracle.js';
@@ -34,7 +34,13 @@ export class Watcher {
     for (;;) {
       await sim.sleep(random.exponential(POLL_MS));
       const host = random.pick(sim.cluster.hosts);
-      if (host.status !== 'up' || !host.serving || host.serving.applier.isInstalling) continue;
+      if (
+        host.status !== 'up' ||
+        !host.serving ||
+        Member.inspect(host.serving).applier.isInstalling
+      ) {
+        continue;
+      }
       await this.#follow(host, this.#open(host.serving));
       if (this.#state !== 'compacted' && random.chance(0.5)) continue;
       this.#request = this.#draw();

@@ -1,9 +1,8 @@
 import type { Clock, Logger, PeerAddress, PeerClient, Random, Transport } from '../raft/ports.js';
 import type { Disk } from '../storage/disk.js';
-import type { Member } from './member.js';
 
 /** The environment of a member: clock, disk, network, and callbacks of its owner. */
-export interface MemberPorts {
+export interface Environment {
   readonly clock: Clock;
   readonly random: Random;
   readonly disk: Disk;
@@ -18,9 +17,4 @@ export interface MemberPorts {
    * was removed from the cluster.
    */
   readonly onFailure: (error: Error) => void;
-  /**
-   * Called after the data were loaded, before the member participates in the cluster. If it
-   * rejects, the member does not start.
-   */
-  readonly beforeStart?: (member: Member) => Promise<void>;
 }

@@ -1,0 +1,92 @@
+import { TRUSTED } from '../../kv/auth/permissions.js';
+import { CommandKind } from '../../kv/commands.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RaftStatus } from '../../raft/status.js';
+import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
+import type { Propose } from '../api.js';
+import type { AutoCompaction } from '../options.js';
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 3_600_000;
+/** How often history is compacted by revision, in ms. As in etcd. */
+const REVISION_INTERVAL_MS = 5 * MINUTE_MS;
+/** Maximum number of samples of the revision. */
+const MAX_SAMPLES = 1000;
+
+/** The revision at one point in time. */
+interface RevisionSample {
+  /** Clock reading (ms). */
+  readonly at: number;
+  readonly revision: number;
+}
+
+export interface AutoCompactorParts {
+  readonly policy: AutoCompaction;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly logger: Logger;
+  readonly consensus: Pick<RaftStatus, 'isLeader'>;
+  readonly kv: () => Pick<KvStateMachine, 'revision' | 'compactRevision'>;
+  readonly propose: Propose;
+}
+
+/**
+ * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
+ * their times, so that a new leader knows the age of each revision. Only the leader compacts. After
+ * a start, a member does not know the age of older revisions, and waits.
+ */
+export class AutoCompactor {
+  readonly #samples: RevisionSample[] = [];
+  readonly #intervalMs: number;
+  #checkedAt = -Infinity;
+  #isUnderWay = false;
+
+  constructor(private readonly parts: AutoCompactorParts) {
+    const { policy } = parts;
+    this.#intervalMs =
+      policy.mode === 'periodic' ? intervalMs(policy.retentionMs) : REVISION_INTERVAL_MS;
+  }
+
+  /** Compacts history if it is time. Called every MAINTENANCE_POLL_MS. */
+  step(): void {
+    const { clock, logger, consensus, kv, propose } = this.parts;
+    const now = clock.now();
+    if (now - this.#checkedAt < this.#intervalMs) return;
+    this.#checkedAt = now;
+    const { revision, compactRevision } = kv();
+    const target = this.#target(now, revision);
+    if (target <= Math.max(compactRevision, 0) || !consensus.isLeader || this.#isUnderWay) return;
+    this.#isUnderWay = true;
+    const request = CompactionRequest.encode({ revision: target });
+    propose(CommandKind.compact, request, { caller: TRUSTED }, (error) => {
+      this.#isUnderWay = false;
+      if (error) {
+        logger.debug(
+          { err: error, revision: target },
+          'auto compaction failed; it will be repeated',
+        );
+      } else {
+        logger.info({ revision: target }, 'compacted history automatically');
+      }
+    });
+  }
+
+  #target(now: number, revision: number): number {
+    const { policy } = this.parts;
+    if (policy.mode === 'revision') return revision - policy.retainedRevisions;
+    this.#samples.push({ at: now, revision });
+    const since = now - policy.retentionMs;
+    // Keeps the latest sample that is older than the retention.
+    while ((this.#samples[1]?.at ?? Infinity) <= since) this.#samples.shift();
+    const [first] = this.#samples;
+    return first !== undefined && first.at <= since ? first.revision : 0;
+  }
+}
+
+/**
+ * A tenth of the retention and at most six minutes. Longer if there would be more than MAX_SAMPLES.
+ */
+function intervalMs(retentionMs: number): number {
+  return Math.max(Math.min(retentionMs, HOUR_MS) / 10, retentionMs / MAX_SAMPLES);
+}

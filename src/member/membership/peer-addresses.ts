@@ -1,0 +1,73 @@
+import { decodeCommand } from '../../kv/commands.js';
+import { decodeMemberChange, membersText } from '../../kv/members.js';
+import type { Clock } from '../../lib/clock.js';
+import { REMOVED_PEER_TIMEOUTS } from '../../raft/node.js';
+import type { PeerAddress } from '../../raft/ports.js';
+import type { LogView } from '../../raft/status.js';
+import type { KnownMembers } from './known-members.js';
+
+export interface PeerAddressesParts {
+  readonly memberId: bigint;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly electionTimeoutMs: number;
+  readonly log: Pick<LogView, 'changesAfter'>;
+  readonly knownMembers: Pick<KnownMembers, 'list'>;
+  readonly lastApplied: () => number;
+  /** Called with all addresses when one has changed. */
+  readonly onChange: (peers: readonly PeerAddress[]) => void;
+}
+
+/**
+ * The peer URLs of all other members. Contains members whose addition is not committed yet, because
+ * their votes may be needed for it. Removed members stay for some election timeouts, so that they
+ * learn of their removal.
+ */
+export class PeerAddresses {
+  #current: readonly PeerAddress[] | null = null;
+  /** Removed members. They stay until the clock reads `until` (ms). */
+  readonly #removed = new Map<bigint, { readonly address: PeerAddress; readonly until: number }>();
+
+  constructor(private readonly parts: PeerAddressesParts) {}
+
+  /** Called when the members or the Raft configuration may have changed. */
+  refresh(): void {
+    const { clock, electionTimeoutMs } = this.parts;
+    const members = this.#members();
+    for (const address of this.#current ?? []) {
+      if (members.has(address.id) || this.#removed.has(address.id)) continue;
+      this.#removed.set(address.id, {
+        address,
+        until: clock.now() + (REMOVED_PEER_TIMEOUTS + 1) * electionTimeoutMs,
+      });
+    }
+    for (const [id, { until }] of this.#removed) {
+      if (members.has(id) || until <= clock.now()) this.#removed.delete(id);
+    }
+    const peers = [
+      ...members.values(),
+      ...[...this.#removed.values()].map(({ address }) => address),
+    ];
+    if (this.#current && membersText(this.#current) === membersText(peers)) return;
+    this.#current = peers;
+    this.parts.onChange(peers);
+  }
+
+  /** Called by runRequestTimeouts. */
+  expire(now: number): void {
+    for (const { until } of this.#removed.values()) if (until <= now) return this.refresh();
+  }
+
+  #members(): Map<bigint, PeerAddress> {
+    const { log, knownMembers, lastApplied, memberId } = this.parts;
+    const peers = new Map<bigint, PeerAddress>();
+    for (const { id, peerURLs } of knownMembers.list()) peers.set(id, { id, peerURLs });
+    for (const { payload } of log.changesAfter(lastApplied())) {
+      const change = decodeMemberChange(decodeCommand(payload).request);
+      // A member keeps its old URLs until the update is committed. Otherwise it could not receive
+      // the entry.
+      if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });
+    }
+    peers.delete(memberId);
+    return peers;
+  }
+}
