@@ -51,8 +51,8 @@ export interface MemberPorts extends Environment {
  * simulator all use this class.
  *
  * It starts and stops the parts that wiring.ts creates, and passes each call to one of them.
- * Invariant: however the member ends, consensus stops first, and then all pending requests fail. So
- * no client waits for a member that has stopped.
+ * Invariant: however the member ends, consensus stops first, and then all pending requests fail.
+ * The disk is closed last, when the long-running tasks have ended.
  */
 export class Member implements MemberApi {
   readonly options: MemberOptions;

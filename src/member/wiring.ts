@@ -93,9 +93,15 @@ export function wire(
   });
   const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
   keySpace.kv.auth.listener = tokens;
-  const applier = new Applier(keySpace, pending, watches, options, environment, {
-    onMembers,
-    onCommandVersion,
+  const applier = new Applier({
+    clock,
+    logger,
+    tuning,
+    slowApplyMs: options.slowApplyMs,
+    keySpace,
+    pending,
+    watches,
+    events: { onMembers, onCommandVersion },
   });
   const node: RaftNode = new RaftNode(memberId, loaded, options.raft, {
     clock,

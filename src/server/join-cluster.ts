@@ -7,7 +7,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { majorityOf } from '../raft/configuration.js';
+import { majorityOf } from '../raft/node.js';
 import type {
   ClusterDescription,
   ClusterDescription_Member,

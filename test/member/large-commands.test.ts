@@ -32,17 +32,16 @@ async function start() {
   const clock = new SystemClock();
   const database = new FailingStore();
   const kv = await KvStateMachine.open(database, { cacheBytes: 1 });
-  const options = { tuning: { applyStepKeys: 1 } };
-  const ports = { clock, logger: silentLogger };
-  const events = { onMembers() {}, onCommandVersion() {} };
-  const state = new Applier(
-    { kv } as KeySpace,
-    new PendingProposals(1),
-    new WatchHub(kv),
-    options,
-    ports,
-    events,
-  );
+  const state = new Applier({
+    clock,
+    logger: silentLogger,
+    tuning: { applyStepKeys: 1 },
+    slowApplyMs: undefined,
+    keySpace: { kv } as KeySpace,
+    pending: new PendingProposals(1),
+    watches: new WatchHub(kv),
+    events: { onMembers() {}, onCommandVersion() {} },
+  });
   const { waiters } = state;
   let index = 0;
   const entry = (kind: CommandKind, request: Buffer): LogEntry => ({

@@ -8,7 +8,11 @@ interface Waiter {
   readonly resume: (end: WaitEnd) => void;
 }
 
-/** Reads that wait until the state machine has applied their read index. */
+/**
+ * Reads that wait until the state machine has applied their read index.
+ *
+ * Invariant: each waiter is resumed exactly once, also one that is added after the member stopped.
+ */
 export class AppliedWaiters {
   #waiting: Waiter[] = [];
   #isClosed = false;

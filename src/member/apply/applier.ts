@@ -19,7 +19,7 @@ import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '..
 import type { Backup } from '../api.js';
 import type { KeySpace } from '../member-disk.js';
 import { checkChangeEntry } from '../membership/received-changes.js';
-import type { MemberOptions } from '../options.js';
+import type { Tuning } from '../options.js';
 import type { PendingProposals } from '../requests/proposals.js';
 import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
@@ -45,6 +45,24 @@ export const MAX_TURN_MS = 20;
  */
 export const APPLY_STEP_KEYS = 5000;
 
+export interface ApplierParts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly tuning: Pick<Tuning, 'maxUnflushedBytes' | 'applyStepKeys'>;
+  /** See MemberOptions. */
+  readonly slowApplyMs: number | undefined;
+  readonly keySpace: Pick<
+    KeySpace,
+    'kv' | 'damage' | 'openSnapshot' | 'openBackup' | 'receiveSnapshot' | 'loadSnapshot'
+  >;
+  readonly pending: Pick<PendingProposals, 'onApplied' | 'onSnapshot'>;
+  readonly watches: Pick<
+    WatchHub,
+    'isNotifying' | 'continueNotifying' | 'onApplied' | 'onInstalling' | 'onInstalled'
+  >;
+  readonly events: ApplierEvents;
+}
+
 /** The applier calls these only after consensus has started. If one throws, the member stops. */
 export interface ApplierEvents {
   /**
@@ -59,10 +77,19 @@ export interface ApplierEvents {
 /**
  * Connects consensus with the state machine: applies committed entries, and returns their results
  * to the pending proposals.
+ *
+ * Invariant: the store on disk has the state after a whole entry, together with the index of that
+ * entry. For this, flushes, backups and the installation of a snapshot run one at a time, and a
+ * flush waits for the end of a command that is applied in steps. Synced watches receive the events
+ * of an entry before the next one is applied.
  */
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
+  private readonly keySpace: ApplierParts['keySpace'];
+  private readonly pending: ApplierParts['pending'];
+  private readonly watches: ApplierParts['watches'];
+  private readonly events: ApplierEvents;
   private readonly clock: Clock;
   private readonly maxUnflushedBytes: number;
   private readonly applyStepKeys: number;
@@ -74,17 +101,15 @@ export class Applier implements StateMachine {
   /** Flushes and installations, one at a time. */
   #lastStep: Promise<unknown> = Promise.resolve();
 
-  constructor(
-    private readonly keySpace: KeySpace,
-    private readonly pending: PendingProposals,
-    private readonly watches: WatchHub,
-    { tuning, slowApplyMs }: Pick<MemberOptions, 'tuning' | 'slowApplyMs'>,
-    { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
-    private readonly events: ApplierEvents,
-  ) {
+  constructor(parts: ApplierParts) {
+    const { clock, logger, tuning, slowApplyMs, keySpace } = parts;
+    this.keySpace = keySpace;
+    this.pending = parts.pending;
+    this.watches = parts.watches;
+    this.events = parts.events;
     this.clock = clock;
-    this.maxUnflushedBytes = tuning?.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
-    this.applyStepKeys = tuning?.applyStepKeys ?? APPLY_STEP_KEYS;
+    this.maxUnflushedBytes = tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
+    this.applyStepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
     this.slowApplies = new SlowApplies(clock, logger, slowApplyMs);
     this.#ignoredCommands = new LimitedLog(logger, () => clock.now());
     this.#commandVersion = keySpace.kv.commandVersion;

@@ -35,7 +35,8 @@ export interface MemberStartsParts {
 /**
  * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
  * and entries that it has acknowledged. With a copy of a directory that is in use, the same member
- * votes twice. Such a member must not take part in consensus.
+ * votes twice. Invariant: such a member takes no part in consensus with a peer that knows a later
+ * start of it.
  *
  * Therefore each start of a member has a number and a random id, which the member publishes to the
  * cluster (runPublisher). When two members connect, each names its start, and the latest start of

@@ -41,6 +41,9 @@ export interface HubOptions {
  * Watches that start in the past, or whose reader was slow, are unsynced: runWatchCatchUp sends
  * them events from history until they have received all, and in the same turn they become synced.
  * The memory of a watch depends neither on how far it lags behind, nor on the size of a revision.
+ *
+ * Invariant: a listener takes each matching event once, in the order of the revisions and without a
+ * gap, or its watch ends with the reason.
  */
 export class WatchHub {
   /** Null while a snapshot is being installed. */
