@@ -1,15 +1,23 @@
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
+import { Revocable } from '../lib/revocable.js';
 import type { Share } from '../net/account.js';
 import type { CallMeter } from '../rpc/call-meters.js';
-import { type CallContext, type CallStatus, DEADLINE_PASSED } from '../rpc/handlers.js';
+import {
+  type CallContext,
+  type CallStatus,
+  DEADLINE_PASSED,
+  type UnaryContext,
+} from '../rpc/handlers.js';
 import type { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
 import { ErrorCode, StreamError } from './frames.js';
 import { decompressed, MessageReader } from './incoming-messages.js';
-import type { RequestHead } from './request-headers.js';
+import { RequestHead } from './request-headers.js';
 import type { Outgoing, Sender, SendingCall } from './sender.js';
 import type { ServerContext } from './server-options.js';
+
+const NO_HEADERS = new RequestHead([]);
 
 /** What a call needs of its connection. `ServerConnection` describes the members. */
 export interface Connection {
@@ -24,6 +32,7 @@ export interface Connection {
   readonly isSlow: boolean;
   hasRoom(bytes: number): boolean;
   onAuthenticated(): void;
+  authenticateEarly(call: UnaryContext): void;
   onSent(): void;
   onFinished(call: Call): void;
   reset(call: Call, code: ErrorCode): void;
@@ -51,12 +60,13 @@ export abstract class Call implements CallContext, SendingCall {
   #chargedBytes: number | null = 0;
   /** The part of it that `hold` has charged. */
   #heldBytes = 0;
+  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
   readonly #begunAt: number;
 
   constructor(
     protected readonly connection: Connection,
     readonly id: number,
-    readonly head: RequestHead,
+    private head: RequestHead,
     protected readonly meter: CallMeter,
   ) {
     this.#begunAt = meter.begin();
@@ -89,6 +99,12 @@ export abstract class Call implements CallContext, SendingCall {
     if (this.#chargedBytes === null) return;
     this.#chargedBytes += bytes;
     this.connection.share.add(bytes);
+  }
+
+  untilCancelled<T>(callback: (value: T) => void): (value: T) => void {
+    const revocable = new Revocable(callback);
+    this.#revocable = revocable;
+    return revocable.call;
   }
 
   get mayGrow(): boolean {
@@ -210,6 +226,7 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   #notify(): void {
+    this.#revocable?.revoke();
     try {
       this.notifyCancelled();
     } catch (thrown) {
@@ -218,6 +235,8 @@ export abstract class Call implements CallContext, SendingCall {
         'cancelling a call failed unexpectedly',
       );
     }
+    // The handler may keep the call for a while, and it is not charged any more.
+    this.head = NO_HEADERS;
   }
 
   /** Ignores further input. */

@@ -4,7 +4,7 @@ import { asError } from '../lib/errors.js';
 import { RequestMap } from '../lib/request-map.js';
 import { CALL_BYTES, type Holder, type Share, STREAM_BYTES } from '../net/account.js';
 import { addressOf } from '../net/peer-address.js';
-import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
+import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
 import type { Call, Connection } from './call.js';
@@ -74,6 +74,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * it many times.
    */
   #initialWindow = DEFAULT_WINDOW;
+  #hasTriedEarly = false;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
   /** The part of the share that does not belong to calls. */
@@ -212,6 +213,16 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   #isSlow(unreadBytes: number): boolean {
     return unreadBytes > UNREAD_PART * this.share.account.limitBytes;
+  }
+
+  /**
+   * Called for a request that arrives in parts. A client may interleave many large ones before the
+   * first is complete, and needs more memory for that than callers without credentials get.
+   */
+  authenticateEarly(call: UnaryContext): void {
+    if (this.#hasTriedEarly || this.share.isAuthenticated) return;
+    this.#hasTriedEarly = true;
+    this.server.authenticate?.(call);
   }
 
   onAuthenticated(): void {

@@ -47,6 +47,7 @@ export interface ServerContext extends Required<
   readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
   /** How a call of a path without a handler is answered. */
   readonly unknownMethod: (path: string) => CallStatus;
+  readonly authenticate: ServiceTable['authenticate'];
   readonly limit: ReceiveLimit;
   readonly outputs: OutputPool;
 }

@@ -64,6 +64,7 @@ export class GrpcServer {
       unary,
       streams,
       unknownMethod: unknownMethodStatuses([...unary.keys(), ...streams.keys()]),
+      authenticate: tables.find((table) => table.authenticate)?.authenticate,
       limit: new ReceiveLimit(maxRequestBytes),
       outputs: new OutputPool(),
     };

@@ -42,6 +42,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
     const isWhole =
       isLast && length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length;
     if (!isWhole || !this.isUntouched || this.connection.limit.refusalOfLength(length)) {
+      if (!isLast) this.connection.authenticateEarly(this);
       super.receive(bytes, start, end, isLast);
       return;
     }

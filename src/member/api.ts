@@ -151,6 +151,10 @@ export interface CallContext {
   readonly remainingMs?: number;
   /** The connection of the caller. Connections take turns when reads have to wait. */
   readonly peerAddress?: string;
+  /** The caller has gone away. */
+  readonly isCancelled?: boolean;
+  /** See the CallContext of handlers. */
+  untilCancelled?<T>(callback: (value: T) => void): (value: T) => void;
   /** Slows down large reads. Without it they return as fast as possible. */
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */

@@ -11,15 +11,18 @@ export const SMALL_RESPONSE_BYTES = 64 * 1024;
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
-/** A connection that asks for more than these parts of the account gets errors, and stays open. */
+/**
+ * While this part of the account is held, only shares below `SMALL_SHARE_PART` get more watches.
+ */
 const MAX_LASTING_PART = 1 / 2;
+const SMALL_SHARE_PART = 1 / 256;
+/** A connection that holds more than this part gets errors for its requests, and stays open. */
 const MAX_SHARE_PART = 5 / 8;
 
 /** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
-/** Then it must read at this rate, and fast enough to read everything within `MAX_READ_MS`. */
-const MIN_READ_BYTES_PER_MS = MIB / 1000;
-const MAX_READ_MS = 60_000;
+/** Then it must read at a rate at which it would have read them in this time. */
+const MAX_READ_MS = 30_000;
 /** How often the clients are checked while responses wait. */
 const CHECK_INTERVAL_MS = 100;
 
@@ -96,6 +99,11 @@ export class Account {
   /** All that is charged. */
   get bytes(): number {
     return this.#heldBytes + this.#reservedBytes;
+  }
+
+  /** The same without the reserve for large responses. */
+  get heldBytes(): number {
+    return this.#heldBytes;
   }
 
   /** Whether another large response may be built. */
@@ -266,10 +274,14 @@ export class Share {
   }
 
   /**
-   * Whether it may add something that lasts, such as a watch. That leaves room for its requests.
+   * Whether it may add something that lasts, such as a watch. A refusal is better than an eviction,
+   * but a small share is never refused.
    */
   get mayGrow(): boolean {
-    return this.heldBytes <= MAX_LASTING_PART * this.account.limitBytes;
+    const { heldBytes, limitBytes } = this.account;
+    return (
+      heldBytes <= MAX_LASTING_PART * limitBytes || this.heldBytes <= SMALL_SHARE_PART * limitBytes
+    );
   }
 
   /** Whether a request that is charged may be executed. That leaves room for other clients. */
@@ -307,7 +319,7 @@ export class Share {
   /** Records that the client has read `bytes`. */
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
-    this.allowTime(bytes / Math.max(MIN_READ_BYTES_PER_MS, this.reservedBytes / MAX_READ_MS));
+    this.allowTime((MAX_READ_MS * bytes) / this.reservedBytes);
   }
 
   /** Gives the client more time to read, for example because the member has kept it waiting. */

@@ -75,6 +75,11 @@ export interface CallContext {
    * Reports that the caller has valid credentials. Until then its connection gets little memory.
    */
   onAuthenticated?(): void;
+  /**
+   * Returns a callback that passes its argument on until the call is cancelled. From then on it
+   * keeps nothing in memory. For one wait at a time.
+   */
+  untilCancelled?<T>(callback: (value: T) => void): (value: T) => void;
   /** Slows down large reads. Without it they return as fast as possible. */
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */
@@ -143,4 +148,9 @@ export type StreamHandler = (stream: ServerStream, context: CallContext) => Stre
 export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly streams: ReadonlyMap<string, StreamHandler>;
+  /**
+   * Checks the credentials of a call whose request is not complete yet, and calls its
+   * `onAuthenticated` if they are valid.
+   */
+  readonly authenticate?: (context: UnaryContext) => void;
 }

@@ -8,7 +8,7 @@ import { verifyBackup } from '../member/backups/etcd-backup.js';
 import { backUpStopped, type SavedDirectory } from '../member/backups/stopped-backup.js';
 import { lockDirectory } from '../storage/directory-lock.js';
 import { type Disk, KV_DATABASES, RAFT_DATABASE } from '../storage/disk.js';
-import { DamageError } from '../storage/errors.js';
+import { DamageError, DirectoryLockedError } from '../storage/errors.js';
 import { errorCode } from '../storage/files.js';
 import { LevelDisk } from '../storage/level-disk.js';
 import { LogRemains } from '../storage/log-remains.js';
@@ -19,7 +19,7 @@ import { hasData } from './data-directory.js';
  * Writes a backup of a stopped member. Works on a copy beside `backup`, because LevelDB deletes
  * what it cannot read.
  *
- * @throws ConfigError, DirectoryLockedError, LogElsewhereError, and DamageError for the key space
+ * @throws ConfigError, LogElsewhereError, and DamageError for the key space
  */
 export async function saveDirectory(
   dataDir: string,
@@ -61,7 +61,14 @@ export async function saveDirectory(
 /** Linux often mounts a damaged file system read-only. No member can run there. */
 async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>> {
   const failure = await access(dataDir, constants.W_OK).catch((thrown: unknown) => thrown);
-  return errorCode(failure) === 'EROFS' ? () => Promise.resolve() : lockDirectory(dataDir);
+  if (errorCode(failure) === 'EROFS') return () => Promise.resolve();
+  return lockDirectory(dataDir).catch((thrown: unknown) => {
+    if (!(thrown instanceof DirectoryLockedError)) throw thrown;
+    throw new ConfigError(
+      `data directory ${dataDir} is in use; ` +
+        'save a running member with --endpoints instead of --data-dir',
+    );
+  });
 }
 
 function copyPart(original: Disk, copy: Disk, name: string): Promise<void> {

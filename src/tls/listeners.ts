@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
@@ -13,6 +14,9 @@ import type { RevocationList } from './revocation-list.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;
+/** Type, version and length of a record, and the largest length (RFC 8446, 5.1). */
+const RECORD_HEADER_BYTES = 5;
+const MAX_RECORD_BYTES = 2 ** 14;
 
 /** Listeners for all URLs of a port, with or without TLS. */
 export interface OpenListeners {
@@ -113,6 +117,8 @@ export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
   readonly #server: Server;
   readonly #limited: LimitedLog;
+  /** The turn of the latest handshake. */
+  #lastTurn = Promise.resolve();
 
   constructor(options: TlsAcceptorOptions) {
     this.#options = options;
@@ -129,18 +135,33 @@ export class TlsAcceptor {
     this.#server.on('tlsClientError', (error, socket) => this.#reject(socket, causeOf(error)));
   }
 
+  /**
+   * Node answers a ClientHello as soon as it is complete, which takes milliseconds. So it gets one
+   * complete ClientHello in each turn of the event loop, and heartbeats go on.
+   */
   accept(socket: Socket): void {
+    peek(socket, RECORD_HEADER_BYTES, (header) => {
+      const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
+      const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
+      peek(socket, RECORD_HEADER_BYTES + bytes, () => this.#handshake(socket));
+    });
+  }
+
+  #handshake(socket: Socket): void {
     const onError = (): unknown => socket.destroy();
     socket.on('error', onError);
-    this.#options.source.current().then(
-      (material) => {
-        socket.off('error', onError);
-        if (socket.destroyed) return;
-        setServerContext(this.#server, material.context);
-        this.#server.emit('connection', socket);
-      },
-      (thrown: unknown) => this.#reject(socket, asError(thrown).message),
-    );
+    this.#lastTurn = this.#lastTurn.then(() => nextTurn());
+    this.#lastTurn
+      .then(() => this.#options.source.current())
+      .then(
+        (material) => {
+          socket.off('error', onError);
+          if (socket.destroyed) return;
+          setServerContext(this.#server, material.context);
+          this.#server.emit('connection', socket);
+        },
+        (thrown: unknown) => this.#reject(socket, asError(thrown).message),
+      );
   }
 
   async #onSecure(socket: TLSSocket): Promise<void> {

@@ -82,7 +82,7 @@ test(
 
     member.start();
     await cluster.ready();
-    assert.match((await save()).stderr, /is in use by another process/);
+    assert.match((await save()).stderr, /is in use; save a running member with --endpoints/);
     await member.terminate();
     changeInTable(log, valueOf(3));
     member.start();

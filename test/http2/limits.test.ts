@@ -8,8 +8,10 @@ import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { Account } from '../../src/net/account.js';
+import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { UnaryHandler } from '../../src/rpc/handlers.js';
 import { heapBytes } from '../api/heap.js';
+import { intercepting } from '../api/interceptors/support.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import {
@@ -107,6 +109,30 @@ test('calls with large headers and no message do not keep a newcomer out', async
       frame(DATA, END_STREAM, 1),
     );
     assert.equal((await newcomer.outcome(1)).status, 0);
+  }
+});
+
+test('a client with credentials may send large requests before the first one is complete', async (t) => {
+  stopTime(t);
+  const account = new Account({ limitBytes: 400 * KIB, isAuthEnabled: () => true });
+  const { interceptors } = intercepting();
+  const { path } = KVService.Put;
+  const table = interceptors.wrap({
+    unary: new Map([[path, () => undefined]]),
+    streams: new Map(),
+  });
+  const { dial } = await serveTest({ account, tables: [table] });
+  const start = Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(10_000)]);
+  for (const [token, evictions] of [
+    ['root', 0],
+    ['void', 1],
+  ] as const) {
+    const client = await dial();
+    const call = (id: number) =>
+      Buffer.concat([openCall(id, path, ['token', token]), frame(DATA, 0, id, start)]);
+    client.send(opening, ...[1, 3, 5, 7, 9].map(call), callOf(11, '/no/Such'));
+    await client.outcome(11);
+    assert.equal(account.evictions, evictions);
   }
 });
 

@@ -1,4 +1,5 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
+import { Revocable } from '../../lib/revocable.js';
 import { type Share, SMALL_RESPONSE_BYTES } from '../../net/account.js';
 import type { CallMeter } from '../../rpc/call-meters.js';
 import {
@@ -31,6 +32,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
   /** The size of the response for which the handler has asked for room. */
   #wantedBytes = 0;
   #stopWaiting: (() => void) | null = null;
+  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
 
   constructor(
     readonly request: IncomingMessage,
@@ -67,6 +69,12 @@ export class GatewayCall implements UnaryContext, FlowControl {
 
   charge(bytes: number): void {
     if (!this.isOver) this.share.add(bytes);
+  }
+
+  untilCancelled<T>(callback: (value: T) => void): (value: T) => void {
+    const revocable = new Revocable(callback);
+    this.#revocable = revocable;
+    return revocable.call;
   }
 
   get mayGrow(): boolean {
@@ -148,6 +156,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
     this.isOver = true;
     this.setRejectable(false);
     this.#stopWaiting?.();
+    this.#revocable?.revoke();
     this.meter.end(status, this.#begunAt);
     return true;
   }

@@ -21,6 +21,10 @@ const MAX_HEADER_BYTES = 64 * 1024;
 /** What a string needs besides its characters. */
 const STRING_BYTES = 32;
 
+const END_OF_HEADERS = Buffer.from('\r\n\r\n');
+/** A slice has few requests, and a body with many empty lines has few slices. */
+const MIN_SLICE_BYTES = 128;
+
 const connections = new WeakMap<Socket, HttpConnection>();
 
 /** The connection of a request that an HttpServer has received. */
@@ -66,7 +70,10 @@ export class HttpServer {
   ) {
     // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
-    this.#server = createServer(limits, (request, response) => this.#onRequest(request, response));
+    // Node must not answer any request by itself: only #onRequest notices pipelining.
+    const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
+    this.#server = createServer({ ...limits, requireHostHeader: false }, onRequest);
+    this.#server.on('checkExpectation', onRequest);
     // Node enforces the timeout for headers only after this event. The server itself does not
     // listen.
     this.#server.emit('listening');
@@ -83,10 +90,20 @@ export class HttpServer {
       connection.share.close();
     });
     this.#server.emit('connection', socket);
-    // Node's parser has seen these bytes. They are the incomplete headers of the next request.
+    // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
+    // the chunk in slices. Adding a listener makes Node pass the data through its own.
+    const [parse] = socket.listeners('data') as [(bytes: Buffer) => void];
     socket.on('data', (chunk: Buffer) => {
+      for (let start = 0; start < chunk.length && !socket.destroyed;) {
+        const found = chunk.indexOf(END_OF_HEADERS, start + MIN_SLICE_BYTES);
+        const end = found < 0 ? chunk.length : found + END_OF_HEADERS.length;
+        parse(chunk.subarray(start, end));
+        start = end;
+      }
+      // These are the incomplete headers of the next request.
       if (this.#idle.has(socket)) connection.share.add(chunk.length);
     });
+    socket.off('data', parse);
   }
 
   /**
@@ -129,7 +146,9 @@ export class HttpServer {
     share.releaseAll();
     this.account.turns.run(() => {
       if (socket.destroyed) return false;
-      this.listener(request, response);
+      const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
+      if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
+      else this.listener(request, response);
       return false;
     });
     // After the handler has begun, so that /metrics does not count its own request.

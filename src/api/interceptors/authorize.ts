@@ -52,6 +52,22 @@ export class Authorizer {
     return this.check(needed, call, call.caller, call);
   }
 
+  /**
+   * Only reports valid credentials to the connection. The request is checked when it is complete.
+   */
+  authenticate(call: CallContext): void {
+    const { peerAddress, peerCommonName, remainingMs } = call;
+    const copy: CallContext & WaitingCall = {
+      peerAddress,
+      peerCommonName,
+      remainingMs,
+      metadata: (key) => call.metadata(key),
+      onAuthenticated: () => call.onAuthenticated?.(),
+      onCancel() {},
+    };
+    void this.check('ANYBODY', copy, undefined, copy);
+  }
+
   /** @param known the caller, if it is known from the start: inside the process */
   check(
     access: Access,

@@ -81,6 +81,7 @@ export class Interceptors {
       streams: new Map(
         [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
       ),
+      authenticate: (call) => this.parts.authorizer.authenticate(call),
     };
   }
 

@@ -46,6 +46,15 @@ export function unary<Request>(
  */
 export type SendResponse = (response: Uint8Array) => Promise<boolean>;
 
+/**
+ * Resolves to the result of `read` when a response of its size may be sent, and to null when the
+ * client has gone away. A result for which there is no room is discarded, and read again later.
+ */
+export type ReadWithRoom = <T>(
+  read: () => Promise<T>,
+  bytesOf: (result: T) => number,
+) => Promise<T | null>;
+
 const NO_REQUEST: CallStatus = {
   code: Status.INTERNAL,
   message: 'expected one request, found none',
@@ -63,6 +72,7 @@ export function responseStream<Request>(
     send: SendResponse,
     context: CallContext,
     cancelled: AbortSignal,
+    withRoom: ReadWithRoom,
   ) => Promise<void>,
 ): StreamHandler {
   return (stream, context) => {
@@ -71,11 +81,19 @@ export function responseStream<Request>(
     const cancelled = new AbortController();
     let resume: () => void = () => undefined;
     stream.onDrain(() => resume());
+    const drained = () => new Promise<void>((resolve) => (resume = resolve));
+    const withRoom: ReadWithRoom = async (read, bytesOf) => {
+      while (!isOver) {
+        const result = await read().then((one) =>
+          stream.hasRoom?.(bytesOf(one)) === false ? null : one,
+        );
+        if (result !== null) return result;
+        if (!isOver) await drained();
+      }
+      return null;
+    };
     const send: SendResponse = async (response) => {
-      // The next response probably has the same size.
-      const mustWait =
-        !isOver && (!stream.send(response) || stream.hasRoom?.(response.length) === false);
-      if (mustWait) await new Promise<void>((resolve) => (resume = resolve));
+      if (!isOver && !stream.send(response)) await drained();
       return !isOver;
     };
     const end = (status: CallStatus | null): void => {
@@ -84,7 +102,7 @@ export function responseStream<Request>(
       stream.end(status);
     };
     const run = async (message: Buffer) =>
-      handle(method.request.decode(message), send, context, cancelled.signal);
+      handle(method.request.decode(message), send, context, cancelled.signal, withRoom);
     return {
       onMessage(message) {
         if (hasBegun) return;

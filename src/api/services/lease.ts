@@ -89,6 +89,16 @@ export function keepAliveStream(
   let hasClientEnded = false;
   let isBlocked = false;
 
+  // The stream's deadline does not limit how long the member may wait for the leader.
+  const call = {
+    get caller() {
+      return context.caller ?? null;
+    },
+    get isCancelled() {
+      return isOver;
+    },
+  };
+
   const end = (status: CallStatus | null) => {
     if (isOver) return;
     isOver = true;
@@ -105,8 +115,7 @@ export function keepAliveStream(
     const renewal: Renewal = { response: null };
     renewals.push(renewal);
     context.charge?.(RENEWAL_BYTES);
-    // The stream's deadline does not limit how long the member may wait for the leader.
-    member.leaseKeepAlive(id, { caller: context.caller ?? null }).then(
+    member.leaseKeepAlive(id, call).then(
       ({ ttlSeconds, revision }) => {
         if (isOver) return;
         renewal.response = encoder.encode(
@@ -115,7 +124,9 @@ export function keepAliveStream(
         );
         sendReady();
       },
-      (thrown: unknown) => end(statusOf(asError(thrown), logger)),
+      (thrown: unknown) => {
+        if (!isOver) end(statusOf(asError(thrown), logger));
+      },
     );
   };
 

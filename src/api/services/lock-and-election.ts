@@ -17,7 +17,12 @@ import {
 } from '../../rpc/generated/v3electionpb.js';
 import { LockResponse, LockService, UnlockResponse } from '../../rpc/generated/v3lockpb.js';
 import type { ServiceTable } from '../../rpc/handlers.js';
-import { type ResponseEncoder, responseStream, type SendResponse } from './handler.js';
+import {
+  type ReadWithRoom,
+  type ResponseEncoder,
+  responseStream,
+  type SendResponse,
+} from './handler.js';
 import {
   deleteOp,
   putOp,
@@ -125,22 +130,34 @@ function observe(recipes: Recipes) {
     store: RecipeStore,
     send: SendResponse,
     signal: AbortSignal,
+    withRoom: ReadWithRoom,
   ): Promise<void> => {
-    for (let sent = 0; !signal.aborted;) {
-      const { header, kvs } = await readLeader(store, name);
-      const [kv] = kvs;
+    let sent = 0;
+    // A function of its own, so that the value does not stay in memory while the call waits.
+    const sendLeader = async () => {
+      const leader = await withRoom(
+        () => readLeader(store, name),
+        ({ kvs }) => kvs[0]?.value.length ?? 0,
+      );
+      const [kv] = leader?.kvs ?? [];
+      const header = leader?.header;
       if (kv && kv.modRevision !== sent) await send(LeaderResponse.encode({ header, kv }));
       sent = kv?.modRevision ?? 0;
-      const range = kv ? { key: kv.key } : candidatesOf(name);
-      await store.untilEvent(range, (header?.revision ?? 0) + 1, () => true);
+      return { range: kv ? { key: kv.key } : candidatesOf(name), revision: header?.revision ?? 0 };
+    };
+    while (!signal.aborted) {
+      const { range, revision } = await sendLeader();
+      if (!signal.aborted) await store.untilEvent(range, revision + 1, () => true);
     }
   };
   return responseStream(
     ElectionService.Observe,
     parts.logger,
-    ({ name }, send, context, signal) => {
+    ({ name }, send, context, signal, withRoom) => {
       context.charge?.(recipeBytes(name.length));
-      return recipes.withStatus(run(name, new RecipeStore(parts, context, signal), send, signal));
+      return recipes.withStatus(
+        run(name, new RecipeStore(parts, context, signal), send, signal, withRoom),
+      );
     },
   );
 }

@@ -26,40 +26,51 @@ export function rangeStreamHandler(
   encoder: ResponseEncoder,
   logger: Logger,
 ): StreamHandler {
-  return responseStream(KVService.RangeStream, logger, async (request, send, call) => {
-    checkRangeStream(request);
-    // Only a part in key order says where the next one begins. Another order needs the whole range,
-    // as for Range.
-    if (request.countOnly || request.sortTarget !== SortTarget.KEY) {
-      const { revision, body } = await range(member, request, call);
-      await send(encodeResponse(encoder.encode(revision, body)));
-      return;
-    }
-    let revision = 0;
-    let count = 0;
-    let next: RangeRequest = request;
-    for (;;) {
-      const part = await member.rangePart(next, call);
-      revision ||= part.revision;
-      const at = request.revision > 0 ? request.revision : revision;
-      count += part.count;
-      const { nextKey } = part;
-      const isLast = nextKey === null || (request.limit > 0 && count === request.limit);
-      if (!isLast) {
-        const limit = request.limit > 0 ? request.limit - count : 0;
-        next = { ...request, key: nextKey, limit, serializable: true, revision: at };
-        if (part.count > 0 && !(await send(encodeResponse(part.kvs)))) return;
-        continue;
+  return responseStream(
+    KVService.RangeStream,
+    logger,
+    async (request, send, call, _cancelled, withRoom) => {
+      checkRangeStream(request);
+      // Only a part in key order says where the next one begins. Another order needs the whole
+      // range, as for Range.
+      if (request.countOnly || request.sortTarget !== SortTarget.KEY) {
+        const whole = await withRoom(
+          () => range(member, request, call),
+          ({ body }) => body.length,
+        );
+        if (whole) await send(encodeResponse(encoder.encode(whole.revision, whole.body)));
+        return;
       }
-      const left =
-        nextKey === null
-          ? 0
-          : await countFrom(member, { ...next, key: nextKey, revision: at }, call);
-      const end = encodeRangeBody([], left > 0, count + left);
-      await send(encodeResponse(encoder.encode(revision, Buffer.concat([part.kvs, end]))));
-      return;
-    }
-  });
+      let revision = 0;
+      let count = 0;
+      let next: RangeRequest = request;
+      for (;;) {
+        const part = await withRoom(
+          () => member.rangePart(next, call),
+          ({ kvs }) => kvs.length,
+        );
+        if (part === null) return;
+        revision ||= part.revision;
+        const at = request.revision > 0 ? request.revision : revision;
+        count += part.count;
+        const { nextKey } = part;
+        const isLast = nextKey === null || (request.limit > 0 && count === request.limit);
+        if (!isLast) {
+          const limit = request.limit > 0 ? request.limit - count : 0;
+          next = { ...request, key: nextKey, limit, serializable: true, revision: at };
+          if (part.count > 0 && !(await send(encodeResponse(part.kvs)))) return;
+          continue;
+        }
+        const left =
+          nextKey === null
+            ? 0
+            : await countFrom(member, { ...next, key: nextKey, revision: at }, call);
+        const end = encodeRangeBody([], left > 0, count + left);
+        await send(encodeResponse(encoder.encode(revision, Buffer.concat([part.kvs, end]))));
+        return;
+      }
+    },
+  );
 }
 
 /**

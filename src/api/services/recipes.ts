@@ -22,7 +22,12 @@ import {
   type RequestOp,
   type TxnResponse as WireTxnResponse,
 } from '../../rpc/generated/etcdserverpb.js';
-import type { CallContext, CallStatus, UnaryHandler } from '../../rpc/handlers.js';
+import {
+  type CallContext,
+  type CallStatus,
+  TOO_MANY_REQUESTS,
+  type UnaryHandler,
+} from '../../rpc/handlers.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
@@ -195,6 +200,8 @@ export class Recipes {
     return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
+      // Only calls that wait are refused. The others, such as Unlock, release memory.
+      if (method.blocking && context.mayGrow === false) throw new StatusError(TOO_MANY_REQUESTS);
       context.charge?.(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);
       return this.withStatus(run(request, store, cancelled.signal));

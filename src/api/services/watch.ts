@@ -86,7 +86,7 @@ const REFUSALS = {
   emptyRange: 'mvcc: watcher range is empty',
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
-  memory: 'etcdserver: the watches and requests of this connection take too much memory',
+  memory: 'etcdserver: too many watches, the memory for clients is short',
   tooMany: `etcdserver: too many watches on this stream, at most ${MAX_WATCHES_PER_STREAM}`,
   tooLarge: (revision: number) =>
     `etcdserver: the events of revision ${revision} have more than ${MAX_WHOLE_RESPONSE_BYTES} ` +

@@ -40,6 +40,7 @@ interface Pending {
   readonly request: LeaseTimeRequest;
   /** Clock reading (ms). */
   readonly deadline: number;
+  readonly call: Pick<CallContext, 'isCancelled'>;
   readonly done: Done<number>;
 }
 
@@ -148,16 +149,23 @@ export class Leases {
       await clock.sleep(LEASE_POLL_MS);
       if (consensus.isStopped) return;
       lessor.step();
-      const now = clock.now();
-      for (const pending of this.#pending) {
-        if (pending.deadline <= now) this.#end(pending, this.#timeout());
-      }
+      this.#endUnwanted(clock.now());
       this.#send();
     }
   }
 
   failAll(): void {
     for (const pending of this.#pending) this.#end(pending, stopped());
+  }
+
+  /** Ends the requests for which nobody waits any more. */
+  #endUnwanted(now: number): void {
+    let error: MemberError | undefined;
+    for (const pending of this.#pending) {
+      if (pending.deadline > now && pending.call.isCancelled !== true) continue;
+      this.#end(pending, (error ??= this.#timeout()));
+    }
+    if (error) this.#unsent = this.#unsent.filter((pending) => this.#pending.has(pending));
   }
 
   #propose(kind: CommandKind, request: Uint8Array, call: CallContext): Promise<KvResult> {
@@ -169,7 +177,8 @@ export class Leases {
    * the event loop share a message. They are idempotent, so those without a response are repeated
    * until the deadline.
    */
-  #askLeader(request: LeaseTimeRequest, { remainingMs = Infinity }: CallContext): Promise<number> {
+  #askLeader(request: LeaseTimeRequest, call: CallContext): Promise<number> {
+    const { remainingMs = Infinity } = call;
     const { clock, consensus, timeoutMs } = this.parts;
     if (consensus.isStopped) throw stopped();
     if (this.#pending.size >= MAX_WAITING_LEASE_REQUESTS) {
@@ -179,7 +188,12 @@ export class Leases {
       );
     }
     return promised((done) => {
-      const pending = { request, deadline: clock.now() + Math.min(timeoutMs, remainingMs), done };
+      const pending = {
+        request,
+        deadline: clock.now() + Math.min(timeoutMs, remainingMs),
+        call,
+        done,
+      };
       this.#pending.add(pending);
       this.#unsent.push(pending);
       if (this.#isSendScheduled) return;

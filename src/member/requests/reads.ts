@@ -142,7 +142,7 @@ export class Queries {
     };
     const begin = (): void => this.#rangeTurns.run(call, () => this.applier.read(read));
     if (request.serializable) this.clock.defer(begin);
-    else this.barrier.pass((error) => (error ? done(error) : begin()));
+    else this.#confirm(call, (error) => (error ? done(error) : begin()));
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */
@@ -192,7 +192,12 @@ export class Queries {
       if (error) done(error);
       else this.#begin(call, turns, done, open);
     };
-    this.barrier.pass(onConfirmed);
+    this.#confirm(call, onConfirmed);
+  }
+
+  /** Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory. */
+  #confirm(call: CallContext, done: (error: Error | null) => void): void {
+    this.barrier.pass(call.untilCancelled?.(done) ?? done);
   }
 
   #begin(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http';
 import { connect } from 'node:net';
@@ -190,6 +191,23 @@ test('a call is cancelled when its client disconnects, also one that has sent se
     if (count === 1) socket.destroy();
     await until('the handler is notified', () => events.includes('cancel'));
     assert.deepEqual(events, ['call', 'cancel']);
+  }
+});
+
+test('stops parsing the requests of a client that sends many at once', async (t) => {
+  const { port } = await open({});
+  let parsed = 0;
+  const count = (): number => parsed++;
+  subscribe('http.server.request.start', count);
+  t.after(() => unsubscribe('http.server.request.start', count));
+  for (const headers of ['host: 127.0.0.1\r\n', '', 'host: 127.0.0.1\r\nexpect: x\r\n']) {
+    parsed = 0;
+    const socket = connect(port, '127.0.0.1')
+      .on('error', () => undefined)
+      .resume();
+    socket.write(`GET /version HTTP/1.1\r\n${headers}\r\n`.repeat(1000));
+    await until('the connection is closed', () => socket.closed);
+    assert.ok(parsed > 0 && parsed < 20, `${parsed} requests`);
   }
 });
 

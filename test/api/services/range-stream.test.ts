@@ -18,7 +18,9 @@ import {
 import type { CallStatus, StreamListener } from '../../../src/rpc/handlers.js';
 import { rangeOf } from '../../kv/support.js';
 import { put, startLeader, write } from '../../member/support.js';
+import { until } from '../../until.js';
 import { TestCall } from '../auth/support.js';
+import { FakeStream } from './watch-support.js';
 
 // KV.RangeStream on a real member. The parts must add up to the response of KV.Range.
 
@@ -171,4 +173,21 @@ test('rejects what etcd rejects: other orders, filters and an empty key', async 
     message: 'RangeStream does not support revision filters',
   });
   assert.equal((await statusOf({ key: '' }))?.message, 'etcdserver: key is not provided');
+});
+
+test('sends no part while the account has no room for it', async (t) => {
+  const { member, services } = await start(t);
+  await fill(member);
+  const { path } = KVService.RangeStream;
+  const handler = services.find(({ streams }) => streams.has(path))?.streams.get(path);
+  const client = new FakeStream();
+  let asked = 0;
+  client.hasRoom = () => asked++ > 0;
+  handler?.(client, new TestCall()).onMessage(RangeRequest.encode(ALL));
+  await until('the handler has asked for room', () => asked > 0);
+  assert.equal(client.sent.length, 0);
+  client.drain();
+  await until('the stream has ended', () => client.ended === null);
+  const parts = client.sent.map((part) => RangeStreamResponse.decode(part).rangeResponse);
+  assert.equal(parts.flatMap((part) => part?.kvs ?? []).length, KEYS);
 });

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import { clientServices } from '../../src/api/services.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  callOf,
+  DATA,
+  frame,
+  message,
+  openCall,
+  opening,
+  RST_STREAM,
+  uint32,
+} from '../http2/raw-client.js';
+import { serveTest } from '../http2/served.js';
+import { memberHome } from '../member/support.js';
+import { until } from '../until.js';
+import { heapBytes } from './heap.js';
+
+/* Without a leader, requests wait for seconds. The account releases a cancelled one at once. */
+
+const MAX_GROWTH_BYTES = 4_000_000;
+const reset = (stream: number): Buffer => frame(RST_STREAM, 0, stream, uint32(8));
+
+/** Sends the frames of each call to a member without a leader, and cancels the call. */
+async function cancelCalls(t: TestContext, count: number, framesOf: (stream: number) => Buffer[]) {
+  const { member, clock } = await (await memberHome(t, [1n, 2n, 3n])).start();
+  const { dial } = await serveTest({ tables: clientServices(member, silentLogger).tables });
+  const client = await dial();
+  const before = heapBytes();
+  client.send(opening);
+  for (let call = 0; call < count; call++) {
+    client.send(...framesOf(2 * call + 1), reset(2 * call + 1));
+  }
+  client.send(callOf(2 * count + 1, '/no/Such'));
+  await client.outcome(2 * count + 1);
+  return { clock, growthBytes: () => heapBytes() - before };
+}
+
+test('cancelled reads do not stay in memory', async (t) => {
+  const request = KVService.Range.request.encode({ key: 'k'.repeat(16_000) });
+  const { growthBytes } = await cancelCalls(t, 1000, (stream) => [
+    callOf(stream, KVService.Range.path, request),
+  ]);
+  const bytes = growthBytes();
+  assert.ok(bytes < MAX_GROWTH_BYTES, `${bytes} bytes`);
+});
+
+test('the renewals of cancelled streams do not stay in memory', async (t) => {
+  const { path, request } = LeaseService.LeaseKeepAlive;
+  const renewals = Buffer.concat(Array<Buffer>(2000).fill(message(request.encode({ ID: 1n }))));
+  const { clock, growthBytes } = await cancelCalls(t, 10, (stream) => [
+    openCall(stream, path),
+    frame(DATA, 0, stream, renewals),
+  ]);
+  await clock.run(200);
+  await until('the renewals are released', () => growthBytes() < MAX_GROWTH_BYTES);
+});
