@@ -13,6 +13,12 @@ const worldly = [
   { name: 'process', message: 'the core knows no process' },
 ];
 
+const inspections = ['Member', 'RaftNode'].map((object) => ({
+  object,
+  property: 'inspect',
+  message: 'only tests may look inside',
+}));
+
 const MAX_COLUMNS = 100;
 
 export default tseslint.config(
@@ -34,7 +40,9 @@ export default tseslint.config(
     plugins: { '@stylistic': stylistic, 'import-sort': importSort },
     languageOptions: {
       parserOptions: {
-        projectService: { allowDefaultProject: ['*.config.js', 'test/*.js', 'proto/*.js'] },
+        projectService: {
+          allowDefaultProject: ['*.config.js', '.*.js', 'test/*.js', 'proto/*.js'],
+        },
       },
     },
     rules: {
@@ -90,12 +98,14 @@ export default tseslint.config(
       ],
     },
   },
+  { files: ['src/**'], rules: { 'no-restricted-properties': ['error', ...inspections] } },
   {
     files: ['src/raft/**', 'src/kv/**', 'src/member/**', 'src/coordination/**'],
     rules: {
       'no-restricted-globals': ['error', ...worldly],
       'no-restricted-properties': [
         'error',
+        ...inspections,
         {
           object: 'Math',
           property: 'random',

@@ -1,5 +1,7 @@
-// Compiles and runs test/NAME/main.ts: node test/tool.js simulation --seeds 60 Compilers like tsx,
-// which work while a program runs, wrap every function. That would slow the simulator by a tenth.
+// Compiles and runs test/NAME/main.ts: node test/tool.js simulation --seeds 60
+//
+// Compilers like tsx, which work while a program runs, wrap every function. That would slow the
+// simulator by a tenth.
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import process from 'node:process';

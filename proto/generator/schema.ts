@@ -61,7 +61,7 @@ export interface Method {
 }
 
 /** MethodRules of options.proto. The loader gives a repeated field with one value as that value. */
-export interface MethodRules {
+interface MethodRules {
   readonly access?: string;
   readonly audit?: string;
   readonly log?: string | readonly string[];

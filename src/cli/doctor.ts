@@ -7,6 +7,7 @@ import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import { type AlarmMember, AlarmType, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { identityAtStart, requireLogDirectory } from '../server/data-directory.js';
 import type { Globals, Invocation } from './command.js';
@@ -15,7 +16,7 @@ import { withClient } from './connect.js';
 import { explainEndpoint } from './failure.js';
 import { globalFlags } from './globals.js';
 import { checkKeyFiles, readConfig } from './installation.js';
-import { humanBytes, shortHexId } from './print.js';
+import { humanBytes } from './print.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -68,10 +69,7 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
     const { memberId } = await identityAtStart(read.config);
     found = { config: read.config, memberId };
     const warnings = read.warnings.map((found) => warning('configuration', found, ''));
-    return [
-      ok('configuration', `member ${read.config.name} (${shortHexId(memberId)})`),
-      ...warnings,
-    ];
+    return [ok('configuration', `member ${read.config.name} (${formatId(memberId)})`), ...warnings];
   });
   findings.push(...checked);
   return found === null ? findings : [...findings, ...(await checkMember(found, globals))];
@@ -379,7 +377,7 @@ export function judgeCluster(
         warning(
           'member',
           `${name} is a learner`,
-          `\`raftkv member promote ${shortHexId(member.ID)}\` once it has caught up`,
+          `\`raftkv member promote ${formatId(member.ID)}\` once it has caught up`,
         ),
       );
     } else {
@@ -402,7 +400,7 @@ export function judgeCluster(
   }
   return [
     ...findings,
-    ...alarms.map(({ memberID, alarm }) => judgeAlarm(shortHexId(memberID), alarm)),
+    ...alarms.map(({ memberID, alarm }) => judgeAlarm(formatId(memberID), alarm)),
   ];
 }
 

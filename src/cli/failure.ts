@@ -88,7 +88,7 @@ export function explainEndpoint(thrown: unknown): string {
 }
 
 /** The message of a failed request, with advice. */
-export function explainCall(failure: ClientError, globals?: ClientGlobals): string {
+function explainCall(failure: ClientError, globals?: ClientGlobals): string {
   const outcome = failure.maybeApplied
     ? '; the request may have been applied: check before you repeat it'
     : '';

@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import type { Field, MessageType } from '../rpc/message.js';
 import type { Globals } from './command.js';
 
@@ -25,7 +26,7 @@ export function plainMessage(
     const plainValue = (one: unknown): unknown => {
       if (field.message !== undefined) return plainMessage(field.message, one as object, hex);
       if (field.kind === 'bytes') return Buffer.from(one as string, 'latin1');
-      return hex && field.isBig === true ? shortHexId(one as bigint) : one;
+      return hex && field.isBig === true ? formatId(one as bigint) : one;
     };
     const converted =
       isRepeated === true ? (value as unknown[]).map(plainValue) : plainValue(value);
@@ -86,13 +87,13 @@ export function fieldLines(
 function fieldText({ kind, enumType, isBig }: Field, value: unknown, hex: boolean): string {
   if (kind === 'bytes') return quote(Buffer.from(value as string, 'latin1'));
   if (kind === 'string') return quote(value as string);
-  if (hex && isBig === true) return shortHexId(value as bigint);
+  if (hex && isBig === true) return formatId(value as bigint);
   const names = Object.entries(enumType?.values ?? {});
   return names.find(([, number]) => number === value)?.[0] ?? String(value);
 }
 
 /** Draws a table like etcdctl: centered headings, right-aligned cells, no lines between rows. */
-export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = head.map((title, column) =>
     Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
   );
@@ -132,15 +133,6 @@ export function quote(value: Buffer | string): string {
 /** The format of --hex: `\x61\x62` for `ab`. */
 export function hexEscaped(bytes: Buffer): string {
   return bytes.toString('hex').replaceAll(/../g, '\\x$&');
-}
-
-/** The ID of a member or a cluster, as etcd prints it. */
-export function shortHexId(id: bigint): string {
-  return id.toString(16);
-}
-
-export function leaseHex(id: bigint): string {
-  return BigInt.asUintN(64, id).toString(16).padStart(16, '0');
 }
 
 /** `20 kB` or `1.5 MB`, as in etcdctl. */

@@ -7,6 +7,7 @@ import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { asError, RaftkvError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import { hasData, identityAtStart, isExposed, prepareDataDir } from '../server/data-directory.js';
@@ -144,7 +145,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
         clientUrls: server.clientUrls,
         ...(server.httpUrls.length > 0 ? { httpUrls: server.httpUrls } : {}),
         term,
-        leaderId: leaderId?.toString(16),
+        leaderId: leaderId === null ? undefined : formatId(leaderId),
       },
       'ready to serve client requests',
     );

@@ -252,7 +252,7 @@ function optionsOf(call: ChannelCall): grpc.CallOptions {
 }
 
 /** A parsed endpoint. */
-export interface Target {
+interface Target {
   /** The target in gRPC's syntax. */
   readonly target: string;
   /** Host name or address, without brackets. Empty for a Unix socket. */

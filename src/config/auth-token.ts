@@ -12,7 +12,7 @@ const SIGN_METHODS = [
   ...(['ES256', 'ES384', 'ES512', 'EdDSA', 'HS256', 'HS384', 'HS512'] as const),
 ] as const;
 
-export type SignMethod = (typeof SIGN_METHODS)[number];
+type SignMethod = (typeof SIGN_METHODS)[number];
 
 /** Settings for JSON Web Tokens. */
 export interface JwtPlan {

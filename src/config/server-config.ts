@@ -54,7 +54,7 @@ type ResolvedKey =
   | 'backupIntervalMs'
   | 'backupRetention';
 
-export type AutoCompaction =
+type AutoCompaction =
   | { readonly mode: 'periodic'; readonly retentionMs: number }
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 

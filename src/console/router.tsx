@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 /**
  * The address of the page. Each state that a user may want to share or to return to is part of it.
  */
-export const address = signal(new URL(location.href));
+const address = signal(new URL(location.href));
 
 window.addEventListener('popstate', () => (address.value = new URL(location.href)));
 

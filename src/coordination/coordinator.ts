@@ -1,7 +1,7 @@
 import type { Client } from '../client/client.js';
 import { BootClock, type Clock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { onAbort } from '../lib/on-abort.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import { type Context, run } from './context.js';
@@ -220,12 +220,12 @@ export class Coordinator implements AsyncDisposable {
         raftTerm,
       } = await this.#context.client.status(operation.request);
       return {
-        clusterId: hexId(header.clusterId),
-        leader: leaderId === 0n ? null : hexId(leaderId),
+        clusterId: formatPaddedId(header.clusterId),
+        leader: leaderId === 0n ? null : formatPaddedId(leaderId),
         term: raftTerm,
         revision: header.revision,
         members: members.map(({ ID, name, clientURLs, isLearner }) => ({
-          id: hexId(ID),
+          id: formatPaddedId(ID),
           name,
           clientUrls: clientURLs,
           isLearner,

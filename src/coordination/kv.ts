@@ -2,7 +2,7 @@ import { ClientError } from '../client/errors.js';
 import { compare, kvsOf, opGet, opPut } from '../client/messages.js';
 import { pagesOf } from '../client/ranges.js';
 import type { Bytes } from '../client/types.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { type Context, Operation, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import { grantOnce, type Lease, revoke } from './lease.js';
@@ -186,7 +186,8 @@ export function update<T>(
         revision,
         createRevision: old?.createRevision ?? revision,
       };
-      const lease = old === undefined || old.lease === 0n ? {} : { lease: hexId(old.lease) };
+      const lease =
+        old === undefined || old.lease === 0n ? {} : { lease: formatPaddedId(old.lease) };
       return { ...entry, version: (old?.version ?? 0) + 1, ...lease };
     }
   });

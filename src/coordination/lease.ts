@@ -1,5 +1,5 @@
 import type { Bounded } from '../lib/deadlines.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { type Context, isLeaseNotFound, type Operation } from './context.js';
 import { leaseLost } from './errors.js';
 
@@ -36,7 +36,7 @@ export class Lease implements Bounded, AsyncDisposable {
     grantedAt: number,
   ) {
     this.#context = context;
-    this.id = hexId(leaseId);
+    this.id = formatPaddedId(leaseId);
     this.#ttlMs = ttlSeconds * 1_000;
     this.#renewedAt = grantedAt;
     context.open.add(this);

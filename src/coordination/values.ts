@@ -2,7 +2,7 @@ import { compare } from '../client/messages.js';
 import { prefixRange } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { asError } from '../lib/errors.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { CoordinationError } from './errors.js';
 import type { Encoding, Entry, Key } from './types.js';
 
@@ -60,7 +60,7 @@ export function toEntry<T>(kv: KeyValue, encoding: Encoding, keysOnly = false): 
     createRevision: kv.createRevision,
     version: kv.version,
   };
-  return kv.lease === 0n ? entry : { ...entry, lease: hexId(kv.lease) };
+  return kv.lease === 0n ? entry : { ...entry, lease: formatPaddedId(kv.lease) };
 }
 
 function emptyValue<T>(kv: KeyValue, encoding: Encoding): T {

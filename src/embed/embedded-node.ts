@@ -9,7 +9,7 @@ import {
 } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { MemberError } from '../member/errors.js';
@@ -69,8 +69,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const { server, name, logger, maxRequestBytes } = parts;
     this.#parts = parts;
     this.name = name;
-    this.id = hexId(server.member.memberId);
-    this.clusterId = hexId(server.member.clusterId);
+    this.id = formatPaddedId(server.member.memberId);
+    this.clusterId = formatPaddedId(server.member.clusterId);
     this.clientUrls = server.clientUrls;
     this.#services = new LocalServices(server.tables, maxRequestBytes, logger);
     this.#leaderless = new Leaderless(server, this.#clock);
@@ -167,7 +167,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       dbSizeBytes,
       /** A member has no name until its first start. */
       members: member.members().map(({ id, name, peerURLs, clientURLs }) => ({
-        id: hexId(id),
+        id: formatPaddedId(id),
         name,
         peerUrls: peerURLs,
         clientUrls: clientURLs,
@@ -183,11 +183,13 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   async transferLeadership(target?: string): Promise<void> {
     const { member } = this.#parts.server;
     if (target === undefined) return member.transferLeadership();
-    const record = member.members().find(({ id, name }) => name === target || hexId(id) === target);
+    const record = member
+      .members()
+      .find(({ id, name }) => name === target || formatPaddedId(id) === target);
     if (record !== undefined || !member.isLeader) {
       return member.transferLeadership(record?.id ?? 0n);
     }
-    const names = member.members().map(({ name, id }) => name || hexId(id));
+    const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
     throw new MemberError(
       'MEMBER_BAD_TRANSFEREE',
       `there is no member ${target}; there are ${names.join(', ')}`,

@@ -1,5 +1,5 @@
 import type { Clock } from '../lib/clock.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import type { Member } from '../member/member.js';
 import type { Server } from '../server/server.js';
 
@@ -74,5 +74,9 @@ export async function watchLeader(
 
 export function leaderOf(member: Member): LeaderChange {
   const { leaderId, memberId, term } = member.status();
-  return { id: leaderId === null ? null : hexId(leaderId), isSelf: leaderId === memberId, term };
+  return {
+    id: leaderId === null ? null : formatPaddedId(leaderId),
+    isSelf: leaderId === memberId,
+    term,
+  };
 }

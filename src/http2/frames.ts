@@ -49,13 +49,13 @@ export const Setting = {
 
 export const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
 export const FRAME_HEADER_BYTES = 9;
-export const SETTING_BYTES = 6;
+const SETTING_BYTES = 6;
 export const PING_BYTES = 8;
 export const PRIORITY_BYTES = 5;
 /** The largest payload that is sent and accepted: the default of SETTINGS_MAX_FRAME_SIZE. */
 export const MAX_FRAME_BYTES = 16_384;
 /** The largest permitted SETTINGS_MAX_FRAME_SIZE (RFC 9113, 6.5.2). */
-export const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
+const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
 /** The initial and the largest size of a flow control window. */
 export const DEFAULT_WINDOW = 65_535;
 export const MAX_WINDOW = 2 ** 31 - 1;

@@ -212,7 +212,7 @@ export function integer(pattern: number, prefixBits: number, value: number): Buf
 }
 
 /** The dynamic table of RFC 7541, 2.3.2. */
-export class DynamicTable {
+class DynamicTable {
   /** The newest is last. There are at most 128, since each counts at least 32 bytes. */
   readonly #fields: HeaderField[] = [];
   #sizeBytes = 0;

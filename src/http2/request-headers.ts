@@ -130,7 +130,7 @@ export class RequestHead implements Head {
 }
 
 /** Parses a `grpc-timeout`. NaN if it is malformed. */
-export function timeoutMsOf(value: string): number {
+function timeoutMsOf(value: string): number {
   const [, digits, unit = ''] = TIMEOUT.exec(value) ?? [];
   return Number(digits) * (MS_PER_UNIT[unit] ?? NaN);
 }

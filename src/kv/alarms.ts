@@ -41,7 +41,7 @@ export function encodeAlarms(alarms: readonly Alarm[]): Buffer {
   });
 }
 
-export function isAlarmType(type: number): type is AlarmType {
+function isAlarmType(type: number): type is AlarmType {
   return type === AlarmType.noSpace || type === AlarmType.corrupt;
 }
 
@@ -77,7 +77,7 @@ export function noSpace(): KvError {
   );
 }
 
-export function corrupt(): KvError {
+function corrupt(): KvError {
   return new KvError(
     'KV_CORRUPT',
     'the data of the members differs; writes are rejected until the alarm CORRUPT is disarmed',

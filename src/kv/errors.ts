@@ -1,5 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
 /**
@@ -77,14 +77,16 @@ export function keyNotFound(): KvError {
 export function leaseNotFound(lease: bigint): KvError {
   return new KvError(
     'KV_LEASE_NOT_FOUND',
-    `lease ${hexId(lease)} does not exist; it was revoked, has expired, or was never granted`,
+    `lease ${formatPaddedId(lease)} does not exist; it was revoked, has expired, ` +
+      'or was never granted',
   );
 }
 
 export function leaseExists(lease: bigint): KvError {
   return new KvError(
     'KV_LEASE_EXISTS',
-    `lease ${hexId(lease)} already exists; use another id, or 0 to let the member choose one`,
+    `lease ${formatPaddedId(lease)} already exists; use another id, ` +
+      'or 0 to let the member choose one',
   );
 }
 

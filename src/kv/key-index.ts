@@ -314,7 +314,7 @@ export class KeyHistory {
 
 /** Numbers per chunk, as a power of two. */
 const CHUNK_BITS = 13;
-export const CHUNK = 2 ** CHUNK_BITS;
+const CHUNK = 2 ** CHUNK_BITS;
 
 /**
  * A list for millions of numbers, with additions at its end and removals at its start. An array

@@ -8,7 +8,7 @@ import type { StepBudget, Steps } from './steps.js';
  * Identifies a lease. The index of the entry that granted it is needed because the same id can be
  * granted again later.
  */
-export interface LeaseIdentity {
+interface LeaseIdentity {
   readonly id: bigint;
   readonly grantIndex: number;
 }
@@ -51,7 +51,7 @@ export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
   };
 }
 
-export function damagedLease(key: Buffer, problem: string): DamagedStoreError {
+function damagedLease(key: Buffer, problem: string): DamagedStoreError {
   return new DamagedStoreError('lease', key.toString('hex'), problem);
 }
 

@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import {
   MemberChange as MemberChangeCommand,
   MemberChange_Kind as Kind,
@@ -50,7 +51,7 @@ export function membersText(
 }
 
 /* In the table `member`: under the id (8 bytes, big-endian) a raftkv.store.Member. */
-export const MEMBER_KEY_BYTES = 8;
+const MEMBER_KEY_BYTES = 8;
 
 export function encodeMemberKey(id: bigint): Buffer {
   const key = Buffer.allocUnsafe(MEMBER_KEY_BYTES);
@@ -63,7 +64,7 @@ export function encodeMemberRecord(member: MemberRecord): Buffer {
 }
 
 /** The record of a removed member. */
-export function encodeTombstone(id: bigint): Buffer {
+function encodeTombstone(id: bigint): Buffer {
   return Member.encode({ id, isRemoved: true });
 }
 
@@ -259,7 +260,7 @@ export class MemberTable {
     const problem = problemOf(change, this.#membership(), Infinity);
     if (problem !== null && problem !== 'urlExists') {
       throw new Error(
-        `member ${change.id.toString(16)} cannot be changed (${change.kind}): ${problem}`,
+        `member ${formatId(change.id)} cannot be changed (${change.kind}): ${problem}`,
       );
     }
     this.#changed.add(change.id);

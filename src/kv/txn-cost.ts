@@ -24,11 +24,11 @@ import type { StepBudget, Steps } from './steps.js';
 /** The command version from which on the limits apply when a transaction is applied. */
 export const TXN_COST_VERSION = 3;
 /** Existing values that puts with `ignore_value` write again. More than any single value. */
-export const MAX_COPIED_BYTES = 64 * 1024 * 1024;
+const MAX_COPIED_BYTES = 64 * 1024 * 1024;
 /** Keys in the ranges of all conditions and operations. In a larger store, twice its keys. */
-export const MAX_VISITED_KEYS = 5_000_000;
+const MAX_VISITED_KEYS = 5_000_000;
 /** All that a transaction reads and writes. This is known only while it is applied. */
-export const MAX_TXN_BYTES = 512 * 1024 * 1024;
+const MAX_TXN_BYTES = 512 * 1024 * 1024;
 
 export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 

@@ -1,4 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 
 /**
  * A request to a member has failed, or the member must stop. api/errors.ts maps each code to the
@@ -20,7 +21,7 @@ export class InconsistentError extends RaftkvError {
 
   constructor(memberId: bigint) {
     super(
-      `${memberId.toString(16)} found data inconsistency with peers; see docs/operating.md, ` +
+      `${formatId(memberId)} found data inconsistency with peers; see docs/operating.md, ` +
         '"Members that differ"',
     );
   }

@@ -3,7 +3,7 @@ import { loadState } from '../kv/load.js';
 import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { SnapshotExpiredError } from '../raft/errors.js';
 import { RaftLog } from '../raft/log.js';
@@ -54,9 +54,10 @@ export async function openMemberDisk(
     await createMember(identity, disk);
   } else if (marker.clusterId !== clusterId || marker.memberId !== memberId) {
     throw new OtherMemberError(
-      `data directory ${disk.path} belongs to member ${hexId(marker.memberId)} of cluster ` +
-        `${hexId(marker.clusterId)}, ` +
-        `expected member ${hexId(memberId)} of cluster ${hexId(clusterId)}`,
+      `data directory ${disk.path} belongs to member ` +
+        `${formatPaddedId(marker.memberId)} of cluster ` +
+        `${formatPaddedId(marker.clusterId)}, ` +
+        `expected member ${formatPaddedId(memberId)} of cluster ${formatPaddedId(clusterId)}`,
     );
   }
   const raftStore = await RaftStoreOnDisk.open(disk, logger);

@@ -7,6 +7,7 @@ import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import type { PeerCallHandler, PeerHandler, StartCheck } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
@@ -320,7 +321,7 @@ export class Member implements MemberApi {
   /** Stops permanently, for example because the member was removed from the cluster. */
   leave(reason: RaftkvError): void {
     this.#ports.logger.warn(
-      { memberId: this.memberId.toString(16), code: reason.code },
+      { memberId: formatId(this.memberId), code: reason.code },
       reason.message,
     );
     this.#parts.node.halt();

@@ -4,6 +4,7 @@ import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
+import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
@@ -15,7 +16,7 @@ import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
 
 /** The backups that a member writes to `--backup-dir`. */
-export interface BackupFigures {
+interface BackupFigures {
   readonly completed: number;
   readonly failed: number;
   /** Start of the latest backup, in milliseconds since 1970; null: there is none. */
@@ -60,7 +61,7 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
 }
 
 /** The metrics without those of the process. */
-export function memberMetrics({
+function memberMetrics({
   member,
   disk,
   peers,
@@ -84,7 +85,7 @@ export function memberMetrics({
 function addVersions(out: MetricsText, { memberId, clusterVersion }: MemberStatus): void {
   const info = (name: string, help: string, labels: Labels) => out.gauge(name, help, [[labels, 1]]);
   info('etcd_server_id', 'The id of this member, in hexadecimal.', {
-    server_id: memberId.toString(16),
+    server_id: formatId(memberId),
   });
   info('etcd_server_version', 'The etcd release whose behaviour this member has.', {
     server_version: ETCD_VERSION,
@@ -170,7 +171,7 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   out.gauge(
     'raftkv_follower_lag_entries',
     'Log entries that a follower has not acknowledged to this leader.',
-    meters.followers.map(({ id, lag }) => [{ To: id.toString(16) }, lag]),
+    meters.followers.map(({ id, lag }) => [{ To: formatId(id) }, lag]),
   );
   out.gauge(
     'raftkv_command_version',
@@ -300,12 +301,9 @@ function addPeers(
 ): void {
   const all = [...peers.all()];
   const each = <T>(label: 'To' | 'From', read: (meter: PeerMeter) => T) =>
-    all.map(([id, meter]): Series<T> => [{ [label]: id.toString(16) }, read(meter)]);
-  const Local = memberId.toString(16);
-  const remote = <T>(id: bigint, value: T): Series<T> => [
-    { Local, Remote: id.toString(16) },
-    value,
-  ];
+    all.map(([id, meter]): Series<T> => [{ [label]: formatId(id) }, read(meter)]);
+  const Local = formatId(memberId);
+  const remote = <T>(id: bigint, value: T): Series<T> => [{ Local, Remote: formatId(id) }, value];
 
   out.gauge(
     'etcd_network_known_peers',
@@ -354,7 +352,7 @@ function addPeers(
 }
 
 /** The metrics of Go's gRPC servers. */
-export function addCalls(out: MetricsText, calls: CallMeters): void {
+function addCalls(out: MetricsText, calls: CallMeters): void {
   const all = [...calls.all()].map((meter): Series<CallMeter> => {
     const { kind, service, method } = meter;
     return [{ grpc_method: method, grpc_service: service, grpc_type: kind }, meter];

@@ -30,7 +30,7 @@ export function connectionLimitsOfProcess(descriptors = descriptorLimit()): Conn
 }
 
 /** File descriptor limit of this process. Infinity if the system does not report it. */
-export function descriptorLimit(): number {
+function descriptorLimit(): number {
   try {
     const [, soft] =
       /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];

@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import { TransferError } from './errors.js';
 import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 
@@ -269,6 +270,6 @@ export class LeadershipTransfer {
     const late = this.underWay;
     if (!late || late.deadline > now) return;
     this.underWay = null;
-    late.settle(new TransferError(`member ${late.target.toString(16)} did not take over in time`));
+    late.settle(new TransferError(`member ${formatId(late.target)} did not take over in time`));
   }
 }

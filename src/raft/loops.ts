@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
 import { dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
@@ -66,7 +67,7 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
   const isDown = await raft.ports.transport.isDown(leader);
   if (!isDown || raft.stopped) return;
   if (raft.leaderId !== leader || raft.lastHeardFromLeader !== lastHeardFromLeader) return;
-  raft.ports.logger.info({ leaderId: leader.toString(16) }, 'the leader refuses connections');
+  raft.ports.logger.info({ leaderId: formatId(leader) }, 'the leader refuses connections');
   raft.lastHeardFromLeader = raft.ports.clock.now() - options.electionTimeoutMs;
   raft.drawElectionTimeout(2 * options.heartbeatIntervalMs);
 }

@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { isOneStep } from './configuration.js';
 import type { RaftLog } from './log.js';
@@ -34,8 +35,8 @@ export function checkLeader(
 ): void {
   if (term !== currentTerm || leaderId === null || leaderId === sender) return;
   throw new MalformedMessageError(
-    `member ${sender.toString(16)} claims to lead term ${term}, ` +
-      `whose leader is ${leaderId.toString(16)}`,
+    `member ${formatId(sender)} claims to lead term ${term}, ` +
+      `whose leader is ${formatId(leaderId)}`,
   );
 }
 

@@ -1,4 +1,5 @@
 import { Condition } from '../lib/condition.js';
+import { formatId } from '../lib/ids.js';
 import { commitsAlone, committedAlone, hasQuorum, quorumReached } from './configuration.js';
 import { RaftCounts } from './counts.js';
 import { makeEntry } from './entry-codec.js';
@@ -563,5 +564,5 @@ function headStartMs(
 }
 
 function hexOrNull(id: MemberId | null): string | null {
-  return id === null ? null : id.toString(16);
+  return id === null ? null : formatId(id);
 }

@@ -5,7 +5,7 @@
 
 /** The wire types of protobuf. Groups (3 and 4) are obsolete, but unknown ones must be skipped. */
 export const VARINT = 0;
-export const FIXED64 = 1;
+const FIXED64 = 1;
 export const DELIMITED = 2;
 const START_GROUP = 3;
 const END_GROUP = 4;

@@ -5,7 +5,7 @@ import { asError, RaftkvError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 
 /** The file of `--audit-log` cannot be opened. The message is one line for the operator. */
-export class AuditFileError extends RaftkvError {
+class AuditFileError extends RaftkvError {
   readonly code = 'AUDIT_BAD_FILE';
 }
 

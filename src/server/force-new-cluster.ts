@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { forceNewCluster } from '../member/membership/force-new-cluster.js';
 import type { Disk } from '../storage/disk.js';
@@ -26,14 +26,17 @@ export async function applyForceNewCluster(
       bootId,
       logger,
     });
-    const ids = { clusterId: hexId(clusterId), formerClusterId: hexId(formerClusterId) };
+    const ids = {
+      clusterId: formatPaddedId(clusterId),
+      formerClusterId: formatPaddedId(formerClusterId),
+    };
     if (kind === 'already') {
       logger.warn(
         ids,
         '--force-new-cluster was already executed at an earlier start and has no effect; remove it',
       );
     } else {
-      const fields = { ...ids, left: left.map(hexId) };
+      const fields = { ...ids, left: left.map(formatPaddedId) };
       logger.warn(
         fields,
         'created a new cluster with this member only; remove --force-new-cluster and add members',

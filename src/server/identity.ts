@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../config/errors.js';
 import { initialClusterText, memberIdOf } from '../config/initial-cluster.js';
 import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
@@ -127,10 +127,10 @@ export async function otherClusterError(
     if (other === null) continue;
     // A leader may have connected from another address in the meantime.
     if (member.isStopped || member.status().leaderId !== null) return null;
-    const otherId = hexId(other.description.clusterId);
+    const otherId = formatPaddedId(other.description.clusterId);
     return new OtherMemberError(
-      `data directory ${dataDir} belongs to member ${hexId(memberId)} of cluster ` +
-        `${hexId(clusterId)}, but the other members' ` +
+      `data directory ${dataDir} belongs to member ${formatPaddedId(memberId)} of cluster ` +
+        `${formatPaddedId(clusterId)}, but the other members' ` +
         `addresses, such as ${other.url}, belong to cluster ${otherId}; ` +
         `start this member with its data directory of cluster ${otherId}, ` +
         'or add a new member with `raftkv member add` and start it with an empty data directory',

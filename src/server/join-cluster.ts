@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
-import { hexId } from '../lib/ids.js';
+import { formatId, formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
@@ -98,7 +98,8 @@ export async function requireNewCluster(
     if (own?.name === '' && !(isSame && own.id === memberId)) {
       throw new MemberError(
         'MEMBER_CANNOT_JOIN',
-        `member ${hexId(own.id)} was added to cluster ${hexId(description.clusterId)}, ` +
+        `member ${formatPaddedId(own.id)} was added to cluster ` +
+          `${formatPaddedId(description.clusterId)}, ` +
           'which is already running; ' +
           'start it with --initial-cluster-state existing',
       );
@@ -110,7 +111,8 @@ export async function requireNewCluster(
     } else if (description.removedIds.includes(memberId)) {
       throw new MemberError(
         'MEMBER_REMOVED',
-        `member ${hexId(memberId)} was removed from cluster ${hexId(description.clusterId)}; ` +
+        `member ${formatPaddedId(memberId)} was removed from cluster ` +
+          `${formatPaddedId(description.clusterId)}; ` +
           `${HOW_TO_JOIN}`,
       );
     }
@@ -120,7 +122,7 @@ export async function requireNewCluster(
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
     'the members in --initial-cluster already run in cluster ' +
-      `${hexId(other.description.clusterId)}; ${HOW_TO_JOIN}`,
+      `${formatPaddedId(other.description.clusterId)}; ${HOW_TO_JOIN}`,
   );
 }
 
@@ -177,7 +179,7 @@ function requireUnstarted({ id, name }: ClusterDescription_Member): void {
   if (name === '') return;
   throw new MemberError(
     'MEMBER_DATA_LOST',
-    `member ${id.toString(16)} (${name}) has already been bootstrapped, ` +
+    `member ${formatId(id)} (${name}) has already been bootstrapped, ` +
       'but its data directory is empty. ' +
       'Restore its data directory, or remove the member and add a new one',
   );
@@ -234,7 +236,7 @@ async function askMembers(
         const { memberId, members, clusterId } = description;
         if (members.some(({ id }) => id === memberId)) return { url, description };
         logger.warn(
-          { url, clusterId: clusterId.toString(16) },
+          { url, clusterId: formatId(clusterId) },
           'ignoring a peer that does not belong to its cluster',
         );
       } catch (thrown) {
@@ -283,8 +285,7 @@ function ownMemberIn(
   for (const { id, peerURLs } of sorted) {
     if (named.some((local) => hasSameUrls(local.peerURLs, peerURLs))) continue;
     return (
-      `PeerURLs: no match found for existing member (${id.toString(16)}, ` +
-      `[${peerURLs.join(' ')}])`
+      `PeerURLs: no match found for existing member (${formatId(id)}, ` + `[${peerURLs.join(' ')}])`
     );
   }
   const own = named.find((local) => local.name === name)?.peerURLs ?? [];
@@ -300,7 +301,7 @@ function ownMemberIn(
 function textOf({ members }: ClusterDescription): string {
   return members
     .flatMap(({ id, name, peerURLs }) =>
-      peerURLs.map((url) => `${name === '' ? id.toString(16) : name}=${url}`),
+      peerURLs.map((url) => `${name === '' ? formatId(id) : name}=${url}`),
     )
     .join(',');
 }

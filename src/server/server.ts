@@ -8,6 +8,7 @@ import { readPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { SystemClock, TICK_MS, TickClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
@@ -195,8 +196,8 @@ async function openData({ config, logger, resources, signal }: Startup, { peerTl
   const security = { tls: peerTls?.client ?? null, secret };
   const identity = await ownIdentity(config, directory.disk, security, logger.child(TRANSPORT));
   const ids = {
-    memberId: identity.memberId.toString(16),
-    clusterId: identity.clusterId.toString(16),
+    memberId: formatId(identity.memberId),
+    clusterId: formatId(identity.clusterId),
   };
   logger.info(ids, 'starting as member of a cluster');
   signal?.throwIfAborted();

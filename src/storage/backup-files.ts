@@ -4,7 +4,7 @@ import { open, readdir, rename, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import { NoRoomError, SnapshotStreamError } from './errors.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from './files.js';
 
@@ -40,7 +40,7 @@ export class BackupDirectory {
     member: string,
     clusterId: bigint,
   ) {
-    this.#owner = { member, cluster: hexId(clusterId) };
+    this.#owner = { member, cluster: formatPaddedId(clusterId) };
     this.#part = join(path, `${member}-c${this.#owner.cluster}${PARTIAL}`);
   }
 

@@ -1,5 +1,5 @@
 import { crc32 } from '../lib/crc32.js';
-import { hexId } from '../lib/ids.js';
+import { formatPaddedId } from '../lib/ids.js';
 import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';
 
@@ -31,7 +31,7 @@ export function unseal(sealed: Buffer, keyChecksum = 0): Buffer | null {
  */
 export function writeJsonFile(disk: Disk, name: string, fields: object): Promise<void> {
   const json = JSON.stringify(fields, (_field, value: unknown) =>
-    typeof value === 'bigint' ? hexId(value) : value,
+    typeof value === 'bigint' ? formatPaddedId(value) : value,
   );
   const text = json.slice(0, -1);
   return disk.writeFile(name, Buffer.from(`${text},"crc32":${crc32(Buffer.from(text))}}\n`));

@@ -33,7 +33,7 @@ export function errorCode(thrown: unknown): string | undefined {
 }
 
 /** Opening the databases writes and merges LevelDB tables. This can fail with less free space. */
-export const MIN_FREE_BYTES_TO_START = 64 * 1024 * 1024;
+const MIN_FREE_BYTES_TO_START = 64 * 1024 * 1024;
 const POLL_MS = 1_000;
 const POLLS_PER_LOG_LINE = 60;
 

@@ -26,7 +26,7 @@ const OID = {
 } as const;
 
 /** The signer of a certificate. */
-export interface Issuer {
+interface Issuer {
   readonly name: DistinguishedName;
   readonly key: KeyObject;
 }

@@ -1,6 +1,7 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { formatId } from '../lib/ids.js';
 
 /*
  * Members that share a secret prove it to each other on every new connection, before its first
@@ -97,14 +98,16 @@ export function verifyCaller(
       return { isDescribeOnly: false };
     }
     const rest = await read(socket, HELLO_REST_BYTES);
-    const [clusterId, , to] = [0, 1, 2].map((place) => rest.readBigUInt64BE(place * ID_BYTES));
+    const [clusterId = 0n, , to = 0n] = [0, 1, 2].map((place) =>
+      rest.readBigUInt64BE(place * ID_BYTES),
+    );
     const isDescribeOnly = clusterId === 0n && to === 0n;
     if (secret === null) {
       await send(socket, NO_SECRET);
       return { isDescribeOnly };
     }
     if (!isDescribeOnly && (clusterId !== own.clusterId || to !== own.memberId)) {
-      throw new Error(`it calls member ${to?.toString(16)} of cluster ${clusterId?.toString(16)}`);
+      throw new Error(`it calls member ${formatId(to)} of cluster ${formatId(clusterId)}`);
     }
     const nonce = randomBytes(NONCE_BYTES);
     await send(socket, nonce);

@@ -1,3 +1,4 @@
+import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { StartCheck } from '../raft/ports.js';
@@ -42,11 +43,13 @@ export function mismatchOf(
   if (fromId === memberId && toId === memberId) {
     return {
       code: Status.FAILED_PRECONDITION,
-      message: `both ends claim to be member ${hex(memberId)}`,
+      message: `both ends claim to be member ${formatId(memberId)}`,
     };
   }
   if (toId === memberId) return null;
-  const message = `this is member ${hex(memberId)}, member ${hex(fromId)} looks for ${hex(toId)}`;
+  const message =
+    `this is member ${formatId(memberId)}, ` +
+    `member ${formatId(fromId)} looks for ${formatId(toId)}`;
   return { code: Status.FAILED_PRECONDITION, message };
 }
 
@@ -63,9 +66,4 @@ export function staleStartOf(
     code: Status.PERMISSION_DENIED,
     message: 'a later start of one of the members is known',
   };
-}
-
-/** Ids as etcd's tools print them. */
-export function hex(id: bigint): string {
-  return id.toString(16);
 }

@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import { decodeRecords } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
 import {
@@ -216,13 +217,13 @@ function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   checkAscending('learners', learners);
   const isVoter = new Set(voters);
   const both = learners.find((learner) => isVoter.has(learner));
-  if (both !== undefined) throw malformed(`member ${both.toString(16)} is both voter and learner`);
+  if (both !== undefined) throw malformed(`member ${formatId(both)} is both voter and learner`);
 }
 
 function checkAscending(what: string, ids: readonly raft.MemberId[]): void {
   let previous = 0n;
   for (const id of ids) {
-    if (id <= previous) throw malformed(`${what} are not ascending at ${id.toString(16)}`);
+    if (id <= previous) throw malformed(`${what} are not ascending at ${formatId(id)}`);
     previous = id;
   }
 }

@@ -2,6 +2,7 @@ import { GrpcClient } from '../http2/client.js';
 import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
@@ -11,13 +12,7 @@ import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
-import {
-  hex,
-  type IntroducedMember,
-  introductionTo,
-  mismatchOf,
-  staleStartOf,
-} from './introduction.js';
+import { type IntroducedMember, introductionTo, mismatchOf, staleStartOf } from './introduction.js';
 import {
   MAX_MESSAGE_BYTES,
   receivedArgs,
@@ -105,7 +100,7 @@ export class Peer {
     private readonly options: PeerOptions,
     private readonly requests: () => RequestHandler | null,
   ) {
-    this.#logger = options.logger.child({ peer: hex(id) });
+    this.#logger = options.logger.child({ peer: formatId(id) });
     this.#limitedLog = new LimitedLog(this.#logger);
     if (urls.length > 0) {
       for (const line of [this.#messages, this.#entries]) void this.#keepConnected(line);
@@ -209,7 +204,9 @@ export class Peer {
       const args = receivedArgs(name, value);
       const sender = senderOf(name, args);
       if (sender !== this.id) {
-        throw new MalformedMessageError(`member ${hex(this.id)} sends a request of ${hex(sender)}`);
+        throw new MalformedMessageError(
+          `member ${formatId(this.id)} sends a request of ${formatId(sender)}`,
+        );
       }
       const reply = await handle(requests.handler, name, args);
       return reply ? responseOf(name, reply) : failure('the member does not reply');

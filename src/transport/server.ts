@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { type PeerCertificate, TLSSocket } from 'node:tls';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
 import { Account } from '../net/account.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
@@ -16,7 +17,7 @@ import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import { hex, introductionTo, mismatchOf, staleStartOf } from './introduction.js';
+import { introductionTo, mismatchOf, staleStartOf } from './introduction.js';
 import { MAX_MESSAGE_BYTES } from './messages.js';
 import { REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
@@ -206,10 +207,10 @@ function callerCheck({ members, currentMembers, isRemoved, tls }: PeerServerOpti
   ): string | null => {
     if (isRemoved(id)) return REMOVED;
     const urls = known.get(id);
-    if (!urls) return `member ${hex(id)} does not belong to this cluster`;
+    if (!urls) return `member ${formatId(id)} does not belong to this cluster`;
     const hosts = urls.filter((url) => PEER_URL.test(url)).map(hostOf);
     const reason = certificate && tls ? tls.checkMember(certificate, hosts) : null;
-    return reason && `not member ${hex(id)}: ${reason}; ${CERTIFICATE_REMEDY}`;
+    return reason && `not member ${formatId(id)}: ${reason}; ${CERTIFICATE_REMEDY}`;
   };
   return async (id: MemberId, certificate: PeerCertificate | null): Promise<CallStatus | null> => {
     let message = check(id, certificate, members());

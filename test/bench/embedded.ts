@@ -55,7 +55,7 @@ export async function measureOwn(
 }
 
 /** A Node application that uses three etcd daemons through npm etcd3. */
-export async function measureEtcd3(window: Window): Promise<EmbeddedRow[]> {
+async function measureEtcd3(window: Window): Promise<EmbeddedRow[]> {
   const cluster = await Cluster.start({ program: 'etcd', members: MEMBERS });
   const client = new Etcd3({ hosts: [`127.0.0.1:${(await cluster.leader()).clientPort}`] });
   try {
@@ -72,7 +72,7 @@ export async function measureEtcd3(window: Window): Promise<EmbeddedRow[]> {
 }
 
 /** Three etcd daemons with the load generator of `npm run bench`. */
-export async function measureEtcd(window: Window): Promise<EmbeddedRow[]> {
+async function measureEtcd(window: Window): Promise<EmbeddedRow[]> {
   const cluster = await Cluster.start({ program: 'etcd', members: MEMBERS });
   try {
     const { clientPort: port } = await cluster.leader();

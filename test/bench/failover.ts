@@ -10,7 +10,7 @@ const TRY_EVERY_MS = 20;
 const GIVE_UP_MS = 30_000;
 
 /** Returns the milliseconds from `startedAt` until one of `members` acknowledges a write. */
-export async function firstAcknowledgedWrite(
+async function firstAcknowledgedWrite(
   members: readonly MemberProcess[],
   startedAt: number,
 ): Promise<number> {

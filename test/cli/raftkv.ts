@@ -15,11 +15,6 @@ export interface Ran {
   readonly stderr: string;
 }
 
-export interface CommandLine {
-  readonly args: readonly string[];
-  readonly input: string;
-}
-
 export interface RunOptions {
   readonly input?: string | Buffer;
   readonly environment?: Readonly<Record<string, string>>;

@@ -13,7 +13,7 @@ import { recipeContract } from './coordinator/recipes.js';
 import { watchContract } from './coordinator/watches.js';
 
 /** Options of the coordinators in tests. */
-export type Wishes = Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'>;
+type Wishes = Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'>;
 
 /** How tests wait. The time of a cluster can be simulated, so they use no timer of their own. */
 interface Time {
@@ -37,7 +37,7 @@ export interface CoordinatorFixture {
 }
 
 /** The objects of a test. */
-export interface Scene extends Pick<Time, 'sleep' | 'until'> {
+interface Scene extends Pick<Time, 'sleep' | 'until'> {
   /** See CoordinatorFixture.coordinator. */
   readonly join: (wishes?: Wishes) => Promise<Coordinator>;
   readonly raw: Client;

@@ -36,7 +36,7 @@ async function timeout(signal: AbortSignal): Promise<never> {
   throw new Error(`the server has not answered within ${SEED_TIMEOUT_MS} ms`);
 }
 
-export function replayCommand(name: TargetName, first: number, seed: number): string {
+function replayCommand(name: TargetName, first: number, seed: number): string {
   const alone = `npm run fuzz -- --target ${name} --seed ${seed}`;
   const seeds = seed - first + 1;
   // The server keeps its state, so the seeds before may matter.

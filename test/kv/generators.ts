@@ -76,7 +76,7 @@ export const deleteRangeRequest = fc.record({ key, rangeEnd, prevKv: fc.boolean(
 export const compactionRequest = fc.record({ revision, physical: rarely });
 
 /** One field of a `oneof`. */
-export const choice = <const Name extends string, T>(name: Name, content: fc.Arbitrary<T>) =>
+const choice = <const Name extends string, T>(name: Name, content: fc.Arbitrary<T>) =>
   content.map((drawn) => ({ case: name, value: drawn }));
 
 /** In the order of the targets. */

@@ -1,5 +1,5 @@
 /** What must always hold, by name. */
-export const INVARIANTS = {
+const INVARIANTS = {
   'election safety': 'at most one leader per term, elected by a majority (Raft, Figure 3)',
   'leader append-only': 'a leader never truncates its log (Figure 3)',
   'log matching': 'equal index and term imply equal logs up to there (Figure 3)',

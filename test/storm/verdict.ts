@@ -13,7 +13,7 @@ export type Assertion =
   | 'every account returns to zero';
 
 /** How long something may take that has to happen, without the time spent waiting for a CPU. */
-export const PATIENCE_MS = 30_000;
+const PATIENCE_MS = 30_000;
 const POLL_MS = 100;
 
 /** The violated assertions of one storm, each with the first evidence for it. */

@@ -122,4 +122,4 @@ export class TestMember {
 }
 
 /** No test waits for it. */
-export const LONG_MS = 3_600_000;
+const LONG_MS = 3_600_000;

@@ -4,14 +4,13 @@
  */
 import protobuf from 'protobufjs';
 
-export type FieldValue =
-  Uint8Array | string | boolean | number | bigint | Fields | readonly FieldValue[];
+type FieldValue = Uint8Array | string | boolean | number | bigint | Fields | readonly FieldValue[];
 export interface Fields {
   readonly [name: string]: FieldValue | undefined;
 }
 
 /** All integers and enums are bigint. */
-export type DecodedValue = Buffer | string | boolean | bigint | Decoded | DecodedValue[];
+type DecodedValue = Buffer | string | boolean | bigint | Decoded | DecodedValue[];
 export interface Decoded {
   [name: string]: DecodedValue;
 }

@@ -12,7 +12,7 @@ import { SharedReads } from './shared-reads.js';
 import type { Authenticated } from './simple-tokens.js';
 
 /** etcd's default for `--bcrypt-cost`. */
-export const DEFAULT_PASSWORD_COST = 10;
+const DEFAULT_PASSWORD_COST = 10;
 const MIN_COST = 4;
 const MAX_COST = 31;
 /**

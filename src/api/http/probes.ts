@@ -8,7 +8,7 @@ import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { statusOf } from '../errors.js';
 import { ALARM_NAMES } from '../services/maintenance.js';
 
-export interface ProbeReply {
+interface ProbeReply {
   readonly status: number;
   /** Sent as plain text, as in etcd, also if it is JSON. */
   readonly text: string;

@@ -1,4 +1,5 @@
 import { bytesOf, type KeyString } from '../../kv/key.js';
+import { formatId } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
@@ -110,7 +111,5 @@ function shown(
   const values = field.enumType?.values;
   if (values) return Object.keys(values).find((name) => values[name] === value) ?? String(value);
   if (field.isRepeated) return (value as readonly string[]).slice(0, MAX_SHOWN).map(shortText);
-  return typeof value === 'bigint'
-    ? BigInt.asUintN(64, value).toString(16)
-    : shortText(String(value));
+  return typeof value === 'bigint' ? formatId(value) : shortText(String(value));
 }

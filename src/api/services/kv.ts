@@ -26,7 +26,7 @@ import { rangeStreamHandler } from './range-stream.js';
  * etcd's default for the conditions, and for the operations in a branch, of one transaction
  * (`--max-txn-ops`).
  */
-export const DEFAULT_MAX_TXN_OPS = 128;
+const DEFAULT_MAX_TXN_OPS = 128;
 
 /**
  * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the

@@ -34,7 +34,7 @@ import {
 } from './recipes.js';
 
 /** v3lockpb.Lock: clients in any language take a lock with one call. */
-export function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
+function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([
       recipes.unary(LockService.Lock, async (request, store, signal) => {
@@ -59,7 +59,7 @@ export function lockService(recipes: Recipes, encoder: ResponseEncoder): Service
 }
 
 /** v3electionpb.Election. The owner of the oldest key leads. */
-export function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
+function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([
       recipes.unary(ElectionService.Campaign, async (candidate, store, signal) => {

@@ -130,7 +130,7 @@ export const ALARM_NAMES: Readonly<Record<AlarmType, string>> = {
 };
 
 /** An alarm in the text format of protobuf, as Status and etcdctl show it. */
-export function alarmText({ memberId, type }: Alarm): string {
+function alarmText({ memberId, type }: Alarm): string {
   return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${ALARM_NAMES[type]}`;
 }
 

@@ -70,10 +70,10 @@ export function watchService(
 }
 
 /** The limit for watches on one stream. Compacted watches count until the client cancels them. */
-export const MAX_WATCHES_PER_STREAM = 100_000;
+const MAX_WATCHES_PER_STREAM = 100_000;
 
 /** The limit for the events of one revision, for a watch without `fragment`. */
-export const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
+const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
 /** What a watch needs besides its keys. */
 const WATCH_BYTES = 2000;

@@ -2,6 +2,7 @@ import { ClientError } from '../../client/errors.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { formatGoDuration } from '../../config/go-flags.js';
 import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,
@@ -18,22 +19,14 @@ import { type Command, defineCommand, type Globals, type Invocation } from '../c
 import { printMessage, request, withClient, withEndpoint } from '../connect.js';
 import { ExitCode, explainEndpoint, Failure } from '../failure.js';
 import { integer, parsed, toggle } from '../flags.js';
-import {
-  fieldLines,
-  humanBytes,
-  plainMessage,
-  printRows,
-  quote,
-  shortHexId,
-  toJson,
-} from '../print.js';
+import { fieldLines, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { consistencyOf, idOf } from '../values.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
 /** As Go writes %16x. */
-const padded = (id: bigint): string => shortHexId(id).padStart(16);
+const padded = (id: bigint): string => formatId(id).padStart(16);
 
 const peerUrls = parsed(peerUrlsOf, 'comma-separated peer URLs of the member');
 
@@ -58,7 +51,7 @@ export function joiningSettings(
 ): Record<string, string> {
   // A member without a name has not started yet.
   const nameOf = (other: Member): string =>
-    other.ID === ID ? name : other.name || shortHexId(other.ID);
+    other.ID === ID ? name : other.name || formatId(other.ID);
   return {
     RAFTKV_NAME: name,
     RAFTKV_INITIAL_CLUSTER: members
@@ -92,7 +85,7 @@ const memberCommands = [
     simple: ({ members }, { globals }) => {
       const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
         return [
-          shortHexId(ID),
+          formatId(ID),
           name === '' ? 'unstarted' : 'started',
           name,
           peerURLs.join(),
@@ -228,7 +221,7 @@ const STATUS: readonly (readonly [
   head: string,
   value: (status: StatusResponse) => string | number | boolean,
 ])[] = [
-  ['ID', ({ header }) => shortHexId(header?.memberId ?? 0n)],
+  ['ID', ({ header }) => formatId(header?.memberId ?? 0n)],
   ['VERSION', ({ version }) => version],
   ['STORAGE VERSION', ({ storageVersion }) => storageVersion],
   ['DB SIZE', ({ dbSize }) => humanBytes(dbSize)],
@@ -468,7 +461,7 @@ const maintenanceCommands: readonly Command[] = [
           if (leader === 0n || header?.memberId !== leader) return false;
           const response = await client.call(MaintenanceService.MoveLeader, { targetID });
           const line =
-            `Leadership transferred from ${shortHexId(leader)} to ` + `${shortHexId(targetID)}\n`;
+            `Leadership transferred from ${formatId(leader)} to ` + `${formatId(targetID)}\n`;
           const isSimple = globals.format === 'simple';
           return writeOut(
             isSimple

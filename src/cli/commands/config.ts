@@ -1,8 +1,9 @@
 import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
+import { formatId } from '../../lib/ids.js';
 import { type Command, defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
-import { shortHexId, toJson } from '../print.js';
+import { toJson } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 // These modules need much code of the server.
@@ -25,7 +26,7 @@ const check = defineCommand({
     const { config, warnings } = await readConfig(call);
     await checkKeyFiles(config);
     const { memberId, clusterId } = await identityAtStart(config);
-    const [member, cluster] = [shortHexId(memberId), shortHexId(clusterId)];
+    const [member, cluster] = [formatId(memberId), formatId(clusterId)];
     if (call.globals.format === 'json') {
       await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
     } else {

@@ -1,13 +1,14 @@
 import { ClientError } from '../../client/errors.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
+import { formatPaddedId } from '../../lib/ids.js';
 import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, defineCommand } from '../command.js';
 import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { toggle } from '../flags.js';
-import { leaseHex, type Output } from '../print.js';
+import { type Output } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { durationOf, leaseOf } from '../values.js';
 
@@ -34,7 +35,7 @@ const grant = request({
   ],
   method: LeaseService.LeaseGrant,
   request: ({ args }) => ({ TTL: Math.ceil(durationOf('ttl', args[0] ?? '', -Infinity) / 1000) }),
-  simple: ({ ID, TTL }) => `lease ${leaseHex(ID)} granted with TTL(${TTL}s)`,
+  simple: ({ ID, TTL }) => `lease ${formatPaddedId(ID)} granted with TTL(${TTL}s)`,
   json: ({ header, ID, TTL }) => flat({ header, ID, TTL, Error: '' }),
 });
 
@@ -44,7 +45,7 @@ const revoke = request({
   examples: ['raftkv lease revoke 694d5765fc71500b'],
   method: LeaseService.LeaseRevoke,
   request: ({ args }) => ({ ID: leaseOf(args[0]) }),
-  simple: (_, { args }) => `lease ${leaseHex(leaseOf(args[0]))} revoked`,
+  simple: (_, { args }) => `lease ${formatPaddedId(leaseOf(args[0]))} revoked`,
 });
 
 const timeToLive = request({
@@ -55,11 +56,11 @@ const timeToLive = request({
   method: LeaseService.LeaseTimeToLive,
   request: (call) => ({ ID: leaseOf(call.args[0]), keys: call.flags.keys }),
   simple: ({ ID, TTL, grantedTTL, keys }, call) => {
-    if (TTL < 0) return `lease ${leaseHex(ID)} already expired`;
+    if (TTL < 0) return `lease ${formatPaddedId(ID)} already expired`;
     const list = keys.flatMap((key, position) => (position === 0 ? [key] : [' ', key]));
     const shown = call.flags.keys ? [', attached keys([', ...list, '])'] : [];
     return [
-      `lease ${leaseHex(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`,
+      `lease ${formatPaddedId(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`,
       ...shown,
       '\n',
     ] as Output;
@@ -82,7 +83,7 @@ const list = request({
   request: () => ({}),
   simple: ({ leases }) => [
     `found ${leases.length} leases\n`,
-    ...leases.map(({ ID }) => `${leaseHex(ID)}\n`),
+    ...leases.map(({ ID }) => `${formatPaddedId(ID)}\n`),
   ],
   json: ({ header, leases }) => flat({ header, leases: leases.map(({ ID }) => ({ id: ID })) }),
 });
@@ -107,11 +108,11 @@ async function renew(
     } catch (thrown) {
       if (!(thrown instanceof ClientError) || expiresAt === Infinity) throw thrown;
       if (clock.now() >= expiresAt) break;
-      note(`lease ${leaseHex(id)} could not be renewed: ${thrown.message}; trying again`);
+      note(`lease ${formatPaddedId(id)} could not be renewed: ${thrown.message}; trying again`);
       await clock.sleep(RETRY_MS);
     }
   }
-  await writeOut([`lease ${leaseHex(id)} expired or revoked.\n`]);
+  await writeOut([`lease ${formatPaddedId(id)} expired or revoked.\n`]);
 }
 
 const keepAlive = defineCommand({
@@ -127,7 +128,7 @@ const keepAlive = defineCommand({
       const id = leaseOf(call.args[0]);
       const tell = (response: LeaseKeepAliveResponse): Promise<boolean> => {
         const { header, ID, TTL } = response;
-        const line = `lease ${leaseHex(ID)} keepalived with TTL(${TTL})\n`;
+        const line = `lease ${formatPaddedId(ID)} keepalived with TTL(${TTL})\n`;
         const isSimple = call.globals.format === 'simple';
         const json = flat({ header, ID, TTL });
         return writeOut(

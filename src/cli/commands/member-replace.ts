@@ -1,12 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasMessage } from '../../client/errors.js';
+import { formatId } from '../../lib/ids.js';
 import { ClusterService, type Member } from '../../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../../rpc/status.js';
 import { defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
 import { ExitCode, explain, Failure } from '../failure.js';
 import { duration, parsed, toggle } from '../flags.js';
-import { shortHexId, toJson } from '../print.js';
+import { toJson } from '../print.js';
 import { interruption } from '../processes.js';
 import { writeOut } from '../stdio.js';
 import { idOf } from '../values.js';
@@ -55,7 +56,7 @@ export function planReplacement(
   }
   if (others.every(({ member }) => member.isLearner)) {
     reject(
-      `member ${shortHexId(failedId)} is the only voting member; ` +
+      `member ${formatId(failedId)} is the only voting member; ` +
         `create a new cluster with \`raftkv snapshot restore\``,
     );
   }
@@ -63,8 +64,8 @@ export function planReplacement(
   // another member is down.
   if (failed === undefined && !joined?.member.isLearner && stopped.length > 0) {
     reject(
-      `no member has the ID ${shortHexId(failedId)}, but ` +
-        `${stopped.map(({ member }) => `${member.name} (${shortHexId(member.ID)})`).join()} ` +
+      `no member has the ID ${formatId(failedId)}, but ` +
+        `${stopped.map(({ member }) => `${member.name} (${formatId(member.ID)})`).join()} ` +
         'does not answer',
     );
   }
@@ -116,9 +117,9 @@ export const replaceMember = defineCommand({
       text: string,
       more: object = {},
     ): Promise<void> => {
-      const json = `${toJson({ step, id: shortHexId(member), ...more })}\n`;
+      const json = `${toJson({ step, id: formatId(member), ...more })}\n`;
       await writeOut([
-        call.globals.format === 'json' ? json : `Member ${shortHexId(member)} ${text}\n`,
+        call.globals.format === 'json' ? json : `Member ${formatId(member)} ${text}\n`,
       ]);
     };
     if (call.flags['dry-run']) {
@@ -185,7 +186,7 @@ export const replaceMember = defineCommand({
           );
           await tell('promoted', ID, 'has caught up and is a voting member now');
         }
-        await tell('done', ID, `has replaced ${shortHexId(failedId)}`, {
+        await tell('done', ID, `has replaced ${formatId(failedId)}`, {
           verdict: verdict(await viewMembers(globals, true)).line,
         });
       });

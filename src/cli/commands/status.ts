@@ -1,4 +1,5 @@
 import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
 import {
   ClusterService,
   MaintenanceService,
@@ -8,7 +9,7 @@ import {
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { ExitCode } from '../failure.js';
-import { humanBytes, shortHexId, toJson } from '../print.js';
+import { humanBytes, toJson } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 /** The status of a member, or why it is unavailable. */
@@ -54,7 +55,7 @@ export async function viewMembers(globals: Globals, linearizable = false): Promi
 
 /** Its name, or its id before its first start. */
 export function shownName({ name, ID }: Member): string {
-  return name || shortHexId(ID);
+  return name || formatId(ID);
 }
 
 /** The version of the server program: raftkv's own, or for example `etcd 3.7.1`. */
@@ -107,7 +108,7 @@ interface Row {
 function rowsOf(views: readonly MemberView[]): Row[] {
   const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
   return views.map(({ member, endpoint, status, error }) => {
-    const shown = { member: shownName(member), id: shortHexId(member.ID), endpoint, error };
+    const shown = { member: shownName(member), id: formatId(member.ID), endpoint, error };
     const none = { term: 0, index: 0, lag: 0, dbSizeBytes: 0, version: '', errors: [] };
     if (status === null) return { ...shown, role: 'unreachable', ...none };
     const {

@@ -138,7 +138,7 @@ const RESULTS = new Map([
 const COMPARE = /^([a-z]+)\(\s*("(?:[^"\\]|\\.)*")\s*\)\s*(!=|=|<|>)\s*("(?:[^"\\]|\\.)*")$/;
 
 /** Parses a compare such as `mod("key") > "0"`. @throws Failure */
-export function readCompare(line: string): Input<Compare> {
+function readCompare(line: string): Input<Compare> {
   const [, name = '', key = '', relation = '', quoted = ''] = COMPARE.exec(line) ?? [];
   const known = TARGETS.find(({ names }) => (names as readonly string[]).includes(name));
   const text = unquote(quoted);

@@ -10,7 +10,7 @@ const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 /** Most arguments of one call of String.fromCharCode. */
 const CHUNK = 8192;
 
-export function fromUint8Array(array: Uint8Array): Bytes {
+function fromUint8Array(array: Uint8Array): Bytes {
   let bytes = '';
   for (let at = 0; at < array.length; at += CHUNK) {
     bytes += String.fromCharCode(...array.subarray(at, at + CHUNK));
@@ -18,7 +18,7 @@ export function fromUint8Array(array: Uint8Array): Bytes {
   return bytes;
 }
 
-export function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
+function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
   for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
   return array;

@@ -1,7 +1,7 @@
 import { computed, signal } from '@preact/signals';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
-export interface MemberStatus {
+interface MemberStatus {
   readonly version: string;
   readonly role: 'leader' | 'follower' | 'candidate' | 'preCandidate';
   readonly term: number;
@@ -18,7 +18,7 @@ export interface MemberStatus {
   readonly leaderChanges: readonly LeaderChange[];
 }
 
-export interface LeaderChange {
+interface LeaderChange {
   readonly leaderId: string;
   readonly term: number;
   readonly secondsAgo: number;

@@ -72,7 +72,7 @@ export interface LockQueue {
 }
 
 /** A key that exists while a client renews its lease, such as the address of a service. */
-export interface Registration {
+interface Registration {
   readonly key: Bytes;
   readonly lease: LeaseDetails;
 }

@@ -1,7 +1,7 @@
 import { call } from './api.js';
 import { ALL_FOLLOWING, type Bytes, endOfPrefix, showKey } from './bytes.js';
 
-export type PermissionType = 'READ' | 'WRITE' | 'READWRITE';
+type PermissionType = 'READ' | 'WRITE' | 'READWRITE';
 
 export interface Permission {
   readonly type: PermissionType;

@@ -1,7 +1,7 @@
 import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 
-export interface Series {
+interface Series {
   readonly label: string;
   /** A custom property of the style sheet. */
   readonly color: string;

@@ -1,7 +1,7 @@
 import { ClientError } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
-import { hexId } from '../../lib/ids.js';
+import { formatPaddedId } from '../../lib/ids.js';
 import { type Context, type Operation, run } from '../context.js';
 import type { Call, Encoding } from '../types.js';
 import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
@@ -30,7 +30,12 @@ export class Queue<T> {
     // Not repeated if the outcome is unknown: the item could have been taken already, and would be
     // delivered twice.
     await run(this.context, call, async ({ request }) =>
-      client.put(`${this.name}/${hexId(id)}`, encodeValue(item, this.encoding), {}, request),
+      client.put(
+        `${this.name}/${formatPaddedId(id)}`,
+        encodeValue(item, this.encoding),
+        {},
+        request,
+      ),
     );
   }
 

@@ -43,7 +43,7 @@ export const MAX_TURN_MS = 20;
  * Keys that a command visits or changes in one turn of the event loop. A larger one continues in
  * the next turns.
  */
-export const APPLY_STEP_KEYS = 5000;
+const APPLY_STEP_KEYS = 5000;
 
 export interface ApplierParts {
   readonly clock: Clock;

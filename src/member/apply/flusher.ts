@@ -15,7 +15,7 @@ export const FLUSH_INTERVAL_MS = 500;
 const FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
-export const COMPACTION_STEP_KEYS = 1000;
+const COMPACTION_STEP_KEYS = 1000;
 /** Short, because a compaction must remove revisions faster than clients can write them. */
 const COMPACTION_PAUSE_MS = 1;
 

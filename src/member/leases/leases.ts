@@ -252,7 +252,7 @@ export class Leases {
  * The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. A lease outlives the time without
  * a leader.
  */
-export function minLeaseTtlSeconds(electionTimeoutMs: number): number {
+function minLeaseTtlSeconds(electionTimeoutMs: number): number {
   return Math.ceil((1.5 * electionTimeoutMs) / 1000);
 }
 

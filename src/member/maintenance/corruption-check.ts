@@ -6,6 +6,7 @@ import type { MemberRecord } from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberId } from '../../raft/messages.js';
 import type { PeerClient } from '../../raft/ports.js';
@@ -124,7 +125,7 @@ export class CorruptionChecker {
   #raiseAlarm(memberId: MemberId): void {
     const { kv, logger, propose } = this.parts;
     if (kv().alarms.find(AlarmType.corrupt, memberId)) return;
-    logger.error({ differing: memberId.toString(16) }, 'found data inconsistency between members');
+    logger.error({ differing: formatId(memberId) }, 'found data inconsistency between members');
     const command = encodeAlarmCommand(
       { action: AlarmAction.activate, memberId, type: AlarmType.corrupt },
       false,
@@ -179,7 +180,7 @@ export async function checkBeforeStart(
   const differing = peers.filter(({ hash }) => hash.hash !== own.hash);
   for (const peer of differing) {
     const fields = {
-      peer: peer.memberId.toString(16),
+      peer: formatId(peer.memberId),
       revision,
       hash: own.hash,
       peerHash: peer.hash.hash,
@@ -212,7 +213,7 @@ async function requestHashes(
       if (hash?.compactRevision === own.compactRevision) return { memberId: peer, hash };
     }
     logger.warn(
-      { peer: peer.toString(16), revision },
+      { peer: formatId(peer), revision },
       'cannot fetch comparable hash from remote peer',
     );
     return null;

@@ -1,6 +1,7 @@
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
@@ -10,7 +11,7 @@ import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
-export interface StartStore {
+interface StartStore {
   readonly starts: StartRecord;
   saveStarts(starts: StartRecord): Promise<void>;
 }
@@ -105,7 +106,7 @@ export class MemberStarts implements StartCheck {
     if (this.parts.consensus.isStopped) return false;
     if (!isSuperseded(start, this.latestOf(peer))) return true;
     this.parts.logger.error(
-      { peer: peer.toString(16) },
+      { peer: formatId(peer) },
       'refused a member, because a later start of it is known',
     );
     return false;

@@ -3,6 +3,7 @@ import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
@@ -130,7 +131,7 @@ export class Membership implements MembershipApi {
       throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
     }
     if (target !== undefined && !consensus.configuration.voters.includes(target)) {
-      throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${target.toString(16)} cannot lead`);
+      throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${formatId(target)} cannot lead`);
     }
     try {
       await node.transferLeadership(target);

@@ -8,6 +8,7 @@ import {
   type MemberRecord,
   problemOf,
 } from '../../kv/members.js';
+import { formatId } from '../../lib/ids.js';
 import type { Configuration, LogEntry } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
@@ -72,7 +73,7 @@ export function checkChangeEntry(
   ) {
     return;
   }
-  const what = `${change.kind} ${change.id.toString(16)}`;
+  const what = `${change.kind} ${formatId(change.id)}`;
   throw new MalformedMessageError(
     `entry ${index}: the change "${what}" does not lead to its configuration`,
   );

@@ -50,7 +50,7 @@ const MAX_REMEMBERED_CHANGES = 1000;
 /** A learner that holds this part of the leader's log can be promoted, as in etcd. */
 const IN_SYNC_PART = 0.9;
 
-export interface ReconfigurationPolicy {
+interface ReconfigurationPolicy {
   /** `--strict-reconfig-check`: refuse changes that could cost the cluster its majority. */
   readonly isStrict: boolean;
   readonly maxLearners: number;

@@ -17,7 +17,7 @@ import { MemberError } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** The most reads that may wait until their read index is applied. */
-export const MAX_UNAPPLIED_READS = 50_000;
+const MAX_UNAPPLIED_READS = 50_000;
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;

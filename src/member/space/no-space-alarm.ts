@@ -5,6 +5,7 @@ import type { KvError } from '../../kv/errors.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import { hasPut } from '../../kv/txn.js';
 import type { Clock } from '../../lib/clock.js';
+import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { RaftStatus } from '../../raft/status.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -147,7 +148,7 @@ export class NoSpaceAlarm {
     const { dbSizeBytes, freeBytes } = usage;
     const { bytes: inUseBytes, memoryBytes } = kv();
     const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
-    const fields = { alarmOf: memberId.toString(16), ...why, ...sizes };
+    const fields = { alarmOf: formatId(memberId), ...why, ...sizes };
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
     const call = { caller: TRUSTED, remainingMs: electionTimeoutMs };
     propose(CommandKind.alarm, command, call, (error) => {

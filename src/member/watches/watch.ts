@@ -165,7 +165,7 @@ export class SharedEvent implements KeyChange {
 }
 
 /** A revision whose changes, or whose previous values, have more bytes is sent in parts. */
-export const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
+const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
 
 /** Whether the previous values of these events are too large to be read at once. */
 export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {

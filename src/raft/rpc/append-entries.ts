@@ -1,3 +1,4 @@
+import { formatId } from '../../lib/ids.js';
 import { quorumReached } from '../configuration.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
@@ -113,7 +114,7 @@ async function appendEntriesTo(
  *
  * @param acknowledged the matchIndex of the peer when the request was sent
  */
-export function onAppendEntriesReply(
+function onAppendEntriesReply(
   raft: Raft,
   peer: MemberId,
   args: AppendEntriesArgs,
@@ -180,7 +181,7 @@ function onLostEntries(
 ): void {
   if (progress.matchIndex < acknowledged) return; // an earlier reply has shown it
   raft.ports.logger.error(
-    { peer: peer.toString(16), acknowledgedIndex: acknowledged },
+    { peer: formatId(peer), acknowledgedIndex: acknowledged },
     'the disk of a peer has lost log entries that it had acknowledged; sending them again',
   );
   progress.matchIndex = 0;

@@ -1,3 +1,4 @@
+import { formatId } from '../../lib/ids.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
@@ -51,7 +52,7 @@ export async function sendSnapshotTo(
   } catch (error) {
     if (!(error instanceof SnapshotExpiredError)) throw error;
     raft.ports.logger.warn(
-      { peer: peer.toString(16), reason: error.message },
+      { peer: formatId(peer), reason: error.message },
       'aborted a snapshot transfer',
     );
   } finally {
@@ -60,7 +61,7 @@ export async function sendSnapshotTo(
     await snapshot.close();
   }
   raft.ports.logger.info(
-    { peer: peer.toString(16), index: snapshot.marker.index, installed },
+    { peer: formatId(peer), index: snapshot.marker.index, installed },
     'snapshot transfer ended',
   );
   // The next transfer may fail for the same reason, so wait.
@@ -166,7 +167,7 @@ export async function answerInstallSnapshot(
  * The reply, or `write` when this is the next chunk. After `ignore` there is no reply, and the
  * leader aborts the transfer.
  */
-export function handleInstallSnapshot(
+function handleInstallSnapshot(
   raft: Raft,
   args: InstallSnapshotArgs,
 ): InstallSnapshotReply | 'write' | 'ignore' {
@@ -304,7 +305,7 @@ async function transferFor(
     });
   if (incoming === null) return null;
   raft.ports.logger.info(
-    { index: args.snapshot.index, leaderId: args.leaderId.toString(16) },
+    { index: args.snapshot.index, leaderId: formatId(args.leaderId) },
     'receiving snapshot',
   );
   raft.incomingTransfer = new IncomingTransfer(args.transferId, args.term, args.snapshot, incoming);

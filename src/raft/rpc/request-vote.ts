@@ -108,7 +108,7 @@ export async function answerRequestVote(
  * Candidates whose log lacks committed entries are rejected by the voters that have them, which
  * every majority contains.
  */
-export function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
+function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
   const refusal = () => ({ term: raft.currentTerm, voteGranted: false });
   if (args.term < raft.currentTerm) return refusal();
   if (raft.hasActiveLeader() && !args.leadershipTransfer && args.candidateId !== raft.leaderId) {

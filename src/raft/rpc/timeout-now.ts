@@ -1,3 +1,4 @@
+import { formatId } from '../../lib/ids.js';
 import { TransferError } from '../errors.js';
 import type { Progress } from '../leader-state.js';
 import type { MemberId, TimeoutNowArgs, TimeoutNowReply } from '../messages.js';
@@ -20,12 +21,10 @@ export function transferLeadership(
   } else if (target === raft.id) {
     settle(null);
   } else if (!raft.configuration.voters.includes(target)) {
-    settle(new TransferError(`member ${target.toString(16)} is not a voter of this cluster`));
+    settle(new TransferError(`member ${formatId(target)} is not a voter of this cluster`));
   } else if (raft.progress.get(target)?.needsSnapshot) {
     settle(
-      new TransferError(
-        `the data of member ${target.toString(16)} are damaged, and being replaced`,
-      ),
+      new TransferError(`the data of member ${formatId(target)} are damaged, and being replaced`),
     );
   } else {
     raft.transfer.begin(target, raft.ports.clock.now() + raft.options.electionTimeoutMs, settle);
@@ -69,7 +68,7 @@ export function transferToBestPeer(
   const target = bestSuccessor(raft);
   if (raft.transfer.underWay || target === null || !hasRepliedLately(raft, target)) return;
   raft.ports.logger.warn(
-    { term: raft.currentTerm, peer: target.toString(16) },
+    { term: raft.currentTerm, peer: formatId(target) },
     `transferring leadership, ${reason}`,
   );
   transferLeadership(raft, target, (error) => {
@@ -123,7 +122,7 @@ function handleTimeoutNow(raft: Raft, args: TimeoutNowArgs): void {
     args.term === raft.currentTerm && raft.role === 'follower' && raft.leaderId === args.leaderId;
   if (!isFromLeader || !raft.mayCampaign || raft.pendingInstall) return;
   raft.ports.logger.info(
-    { leaderId: args.leaderId.toString(16) },
+    { leaderId: formatId(args.leaderId) },
     'the leader transfers leadership to this member',
   );
   startElection(raft, true);

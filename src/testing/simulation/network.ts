@@ -19,7 +19,7 @@ import type { Links } from './links.js';
 import type { Machine, Scheduler } from './scheduler.js';
 
 /** Observes requests and replies when they are sent. */
-export interface NetworkObserver {
+interface NetworkObserver {
   onRequest(from: Machine, rpc: RpcName, args: object): void;
   onReply(from: Machine, rpc: RpcName, args: object, reply: object): void;
 }

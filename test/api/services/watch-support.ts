@@ -39,7 +39,7 @@ export interface Response {
 }
 
 /** Formats a response as one line: `id created canceled @revision events`. */
-export function lineOf(response: Response): string {
+function lineOf(response: Response): string {
   const { watch_id, header, events = [], compact_revision, cancel_reason } = response;
   const words = [watch_id ?? '0'];
   for (const flag of ['created', 'canceled', 'fragment'] as const) {
@@ -97,7 +97,7 @@ export class FakeStream implements ServerStream {
 }
 
 /** A fake member with a real key space and real watches. */
-export class WatchedMember extends FakeMember {
+class WatchedMember extends FakeMember {
   readonly hub: WatchHub;
 
   constructor(private readonly driver: Driver) {

@@ -9,7 +9,7 @@ import { Member } from './member.js';
 import { type Message, Network } from './network.js';
 
 /** Time advances in steps of this length, which is below the polling interval of the loops. */
-export const STEP_MS = 10;
+const STEP_MS = 10;
 const DELIVERIES_LIMIT = 20_000;
 
 export type MutableOptions = { -readonly [K in keyof RaftOptions]: RaftOptions[K] };

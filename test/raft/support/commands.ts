@@ -10,7 +10,7 @@ import type { Member } from './member.js';
 import { parseSelector } from './selector.js';
 
 /** The arguments of a command, and the function that adds to its output. */
-export interface Scene {
+interface Scene {
   readonly cluster: Cluster;
   readonly words: readonly string[];
   readonly see: (line: string) => void;
@@ -339,7 +339,7 @@ function valueOf(words: readonly string[], name: string): string | undefined {
 }
 
 /** `add` adds a voter, `learn` a learner. Shows the reason if the leader rejects the change. */
-export async function change(
+async function change(
   cluster: Cluster,
   words: readonly string[],
   see: (line: string) => void,

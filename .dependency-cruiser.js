@@ -1,0 +1,128 @@
+// The rules for imports in src (docs/architecture.md). They also apply to imports of types.
+
+/** The folders of src, each with those that it may import. */
+const MAY_IMPORT = {
+  lib: [],
+  net: ['lib'],
+  rpc: ['lib'],
+  tls: ['net', 'lib'],
+  raft: ['rpc', 'lib'],
+  kv: ['rpc', 'lib'],
+  storage: ['raft', 'kv', 'rpc', 'lib'],
+  member: ['storage', 'raft', 'kv', 'rpc', 'lib'],
+  http2: ['net', 'rpc', 'lib'],
+  transport: ['http2', 'raft', 'tls', 'net', 'rpc', 'lib'],
+  client: ['tls', 'rpc', 'lib'],
+  coordination: ['client', 'rpc', 'lib'],
+  api: ['coordination', 'client', 'http2', 'member', 'kv', 'tls', 'net', 'rpc', 'lib'],
+  metrics: ['api', 'transport', 'member', 'storage', 'raft', 'kv', 'net', 'rpc', 'lib'],
+  config: ['tls', 'lib'],
+  server: [
+    'config',
+    'metrics',
+    'api',
+    'transport',
+    'member',
+    'storage',
+    'raft',
+    'tls',
+    'net',
+    'rpc',
+    'lib',
+  ],
+  embed: ['server', 'config', 'api', 'coordination', 'client', 'member', 'rpc', 'lib'],
+  testing: [
+    'embed',
+    'api',
+    'coordination',
+    'client',
+    'transport',
+    'member',
+    'storage',
+    'raft',
+    'kv',
+    'rpc',
+    'lib',
+  ],
+  cli: ['server', 'config', 'coordination', 'client', 'tls', 'net', 'rpc', 'lib'],
+  // Runs in the browser.
+  console: [],
+};
+
+/** Packages that only some folders may import. */
+const PACKAGE_USERS = {
+  '@grpc/[^/]+': ['client', 'tls', 'rpc', 'server'],
+  '(classic-)?level': ['storage'],
+  pino: ['cli', 'server'],
+  'prom-client': ['metrics'],
+  yargs: ['cli'],
+};
+
+const inFolders = (folders) => `^src/(${folders.join('|')})/`;
+
+export default {
+  forbidden: [
+    { name: 'no-circle', from: {}, to: { circular: true } },
+    ...Object.entries(MAY_IMPORT).map(([folder, below]) => ({
+      name: `${folder}-imports-only-downward`,
+      from: { path: inFolders([folder]) },
+      to: { path: '^src/', pathNot: inFolders([folder, ...below]) },
+    })),
+    ...Object.entries(PACKAGE_USERS).map(([name, folders]) => ({
+      name: `package-only-in-${folders.join('-')}`,
+      from: { pathNot: inFolders(folders) },
+      to: { path: `^node_modules/${name}/` },
+    })),
+    {
+      name: 'only-ports-of-raft',
+      from: { path: inFolders(['storage', 'transport']) },
+      to: { path: '^src/raft/', pathNot: '/(ports|messages|entry-codec|errors)\\.ts$' },
+    },
+    {
+      name: 'only-ports-of-kv',
+      from: { path: inFolders(['storage']) },
+      to: { path: '^src/kv/', pathNot: '/ports\\.ts$' },
+    },
+    {
+      name: 'raft-state-is-hidden',
+      comment: 'Use the methods and the status of RaftNode.',
+      from: { pathNot: inFolders(['raft']) },
+      to: {
+        path: '^src/raft/',
+        pathNot: '/(node|status|ports|messages|options|errors|entry-codec|log)\\.ts$',
+      },
+    },
+    {
+      name: 'parts-do-not-know-the-member',
+      comment: 'A part receives what it uses.',
+      from: { path: inFolders(['member']), pathNot: '/member\\.ts$' },
+      to: { path: '^src/member/(member|wiring)\\.ts$' },
+    },
+    {
+      name: 'interface-of-the-member-imports-no-part',
+      from: { path: '^src/member/api\\.ts$' },
+      to: { path: inFolders(['member']) },
+    },
+    {
+      name: 'no-modules-of-node',
+      comment: 'The simulator runs this code: time, disk and network come in through ports.',
+      from: { path: inFolders(['raft', 'kv', 'member', 'coordination']) },
+      to: { dependencyTypes: ['core'], pathNot: '^zlib$' },
+    },
+    {
+      name: 'no-dynamic-import-of-packages',
+      comment: 'The bundled program has no named exports of them.',
+      from: {},
+      to: { dynamic: true, pathNot: '^src/' },
+    },
+    { name: 'no-unresolved-import', from: {}, to: { couldNotResolve: true } },
+  ].map((rule) => ({ severity: 'error', ...rule })),
+  options: {
+    tsPreCompilationDeps: true,
+    doNotFollow: { path: 'node_modules' },
+    enhancedResolveOptions: {
+      exportsFields: ['exports'],
+      conditionNames: ['import', 'require', 'node', 'default', 'types'],
+    },
+  },
+};
