@@ -55,6 +55,8 @@ export abstract class Call implements CallContext, SendingCall {
   /** Received bytes that the client may not replace by others yet. */
   unacknowledgedBytes = 0;
   #receivedBytes = 0;
+  /** What the messages that end in the current frame have inflated to. */
+  #inflatedBytes = 0;
   #reader: MessageReader | null = null;
   /** What is charged for the call. Null after its end. */
   #chargedBytes: number | null = 0;
@@ -131,6 +133,7 @@ export abstract class Call implements CallContext, SendingCall {
     this.count(end - start, isLast);
     if (!this.isLive) return;
     const reader = (this.#reader ??= this.#createReader());
+    this.#inflatedBytes = 0;
     reader.push(bytes, start, end);
     if (this.isOver) return;
     if (!isLast) {
@@ -150,9 +153,12 @@ export abstract class Call implements CallContext, SendingCall {
     };
     return new MessageReader(onLength, (flag, bytes) => {
       if (!this.isLive) return;
-      const message = decompressed(flag, this.head.encoding, bytes, this.connection.limit.bytes);
-      if (Buffer.isBuffer(message)) this.onMessage(message);
-      else this.failWith(message);
+      // The limit is for all messages of a frame together, because they are handled in one turn.
+      const maxBytes = Math.max(1, this.connection.limit.bytes - this.#inflatedBytes);
+      const message = decompressed(flag, this.head.encoding, bytes, maxBytes);
+      if (!Buffer.isBuffer(message)) return this.failWith(message);
+      if (flag !== 0) this.#inflatedBytes += message.length;
+      this.onMessage(message);
     });
   }
 

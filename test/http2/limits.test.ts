@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { PingPolicy } from '../../src/http2/flood-guard.js';
 import { ErrorCode } from '../../src/http2/frames.js';
@@ -307,6 +308,26 @@ test('a stream waits for room for a large message, and not for a small one', asy
   slow.send(readingAgain);
   await until('the stream may send', () => drained === 1);
   assert.equal(stream?.hasRoom?.(MIB), true);
+});
+
+test('the messages of one frame may inflate to the size of one message', async () => {
+  const { dial, seen } = await serveTest();
+  const client = await dial();
+  const large = message(gzipSync(Buffer.alloc(1.5 * MIB)), 1);
+  client.send(opening, openCall(1, STREAM, ['grpc-encoding', 'gzip']), frame(DATA, 0, 1, large));
+  client.send(
+    frame(
+      DATA,
+      0,
+      1,
+      repeat(8, () => large),
+    ),
+  );
+  await until(
+    'the stream has ended or has all',
+    () => seen.events.length === 9 || seen.events.includes('cancel'),
+  );
+  assert.deepEqual(seen.events, ['message', 'message', 'cancel']);
 });
 
 test('a connection holds few decoded headers, whatever its client has sent', () => {
