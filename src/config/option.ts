@@ -13,7 +13,10 @@ export interface Option<T> {
   /** The name in etcd, if etcd has the option. */
   readonly flag: string;
   readonly kind: Kind<unknown>;
-  /** As a user writes it. Null: `resolveConfig` derives the value from other options. */
+  /**
+   * As a user writes it. Null: the value is null unless it is given. `resolveConfig` may then
+   * derive it from other options.
+   */
   readonly defaultText: string | null;
   readonly help: string;
   /** @param place where the text comes from, for error messages. @throws ConfigError */

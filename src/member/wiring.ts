@@ -172,8 +172,15 @@ export function wire(
     durations,
     kv,
   });
-  const barrier = new ReadBarrier(node, applier, applier.waiters, clock, timeoutMs);
-  const queries = new Queries(applier, barrier, clock, durations);
+  const barrier = new ReadBarrier({
+    clock,
+    timeoutMs,
+    consensus,
+    node,
+    applier,
+    waiters: applier.waiters,
+  });
+  const queries = new Queries({ clock, applier, barrier, durations });
 
   // Leases
 
@@ -183,7 +190,7 @@ export function wire(
     electionTimeoutMs,
     consensus,
     barrier,
-    leases: () => keySpace.kv.leases,
+    leaseTable: () => keySpace.kv.leases,
     appliedTerm: () => keySpace.kv.appliedTerm,
     propose,
   });
@@ -419,6 +426,7 @@ export function wire(
     watches.close();
   }
 
+  // What Member uses. Tests reach the same through `Member.inspect`.
   return {
     environment,
     node,

@@ -13,6 +13,7 @@ import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
+import type { MemberOptions } from '../member/options.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { MemberId } from '../raft/messages.js';
@@ -367,7 +368,7 @@ async function openDirectory(
 function memberOptions(
   config: ServerConfig,
   { memberId, clusterId, initialMembers, joinedMembers }: OwnIdentity,
-): Parameters<typeof Member.start>[0] {
+): MemberOptions {
   return {
     memberId,
     clusterId,

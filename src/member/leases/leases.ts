@@ -48,7 +48,7 @@ export interface LeasesParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly electionTimeoutMs: number;
-  /** Of a request. */
+  /** The timeout of a request. */
   readonly timeoutMs: number;
   readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'isStopped'>;
   readonly node: Pick<RaftNode, 'forwardRequest' | 'spawn'>;
@@ -142,14 +142,17 @@ export class Leases {
     });
   }
 
-  /** Runs until the member stops. */
+  /**
+   * Runs until the member stops: lets the lessor end expired leases, ends the requests that have
+   * timed out, and repeats those without a response.
+   */
   async run(): Promise<void> {
     const { clock, consensus, lessor } = this.parts;
     while (!consensus.isStopped) {
       await clock.sleep(LEASE_POLL_MS);
       if (consensus.isStopped) return;
       lessor.step();
-      this.#endUnwanted(clock.now());
+      this.#endLateOrCancelled(clock.now());
       this.#send();
     }
   }
@@ -158,8 +161,8 @@ export class Leases {
     for (const pending of this.#pending) this.#end(pending, stopped());
   }
 
-  /** Ends the requests for which nobody waits any more. */
-  #endUnwanted(now: number): void {
+  /** Ends the requests whose deadline has passed, or whose caller has gone away. */
+  #endLateOrCancelled(now: number): void {
     let error: MemberError | undefined;
     for (const pending of this.#pending) {
       if (pending.deadline > now && pending.call.isCancelled !== true) continue;

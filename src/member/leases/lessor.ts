@@ -22,7 +22,7 @@ export interface LessorParts {
   readonly electionTimeoutMs: number;
   readonly consensus: Pick<RaftStatus, 'term' | 'isLeader' | 'isStopped'>;
   readonly barrier: Pick<ReadBarrier, 'pass'>;
-  readonly leases: () => Pick<LeaseTable, 'find' | 'all'>;
+  readonly leaseTable: () => Pick<LeaseTable, 'find' | 'all'>;
   /** The term of the last applied entry. */
   readonly appliedTerm: () => number;
   readonly propose: Propose;
@@ -58,7 +58,7 @@ export class Lessor {
     const now = this.parts.clock.now();
     if (!this.#leads() || now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
-    for (const lease of this.parts.leases().all()) {
+    for (const lease of this.parts.leaseTable().all()) {
       this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
       if (lease.expiresAt > now || this.#expiring.has(lease)) continue;
       if (this.#expiring.size >= MAX_EXPIRING) return;
@@ -71,13 +71,13 @@ export class Lessor {
    * member is not the leader, or no majority confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
-    const { barrier, leases, consensus } = this.parts;
+    const { barrier, leaseTable, consensus } = this.parts;
     const { term } = consensus;
     // As in etcd, clients can renew their leases while a large command is applied. A lease that is
     // unknown may be granted by an entry that is still to be applied.
     const canSkipApply = (): boolean =>
       this.#leads() &&
-      requests.every(({ id, isRenewal }) => isRenewal && leases().find(id) !== undefined);
+      requests.every(({ id, isRenewal }) => isRenewal && leaseTable().find(id) !== undefined);
     return new Promise((resolve) => {
       barrier.pass((error) => {
         const isConfirmed = error === null && this.#leads() && this.#term === term;
@@ -87,10 +87,10 @@ export class Lessor {
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
-    const { clock, leases } = this.parts;
+    const { clock, leaseTable } = this.parts;
     const now = clock.now();
     return requests.map(({ id, isRenewal }) => {
-      const lease = leases().find(id);
+      const lease = leaseTable().find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
       // If this leader is replaced before the lease is removed, it continues to exist.
@@ -107,12 +107,12 @@ export class Lessor {
    * for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
-    const { consensus, leases, appliedTerm, electionTimeoutMs } = this.parts;
+    const { consensus, leaseTable, appliedTerm, electionTimeoutMs } = this.parts;
     const { isLeader, term, isStopped } = consensus;
     if (!isLeader || isStopped || appliedTerm() !== term) return false;
     if (this.#term === term) return true;
     this.#term = term;
-    for (const lease of leases().all()) this.start(lease, electionTimeoutMs);
+    for (const lease of leaseTable().all()) this.start(lease, electionTimeoutMs);
     return true;
   }
 

@@ -28,7 +28,7 @@ export interface ComparisonParts {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Of a request to a peer. */
+  /** The timeout of a request to a peer. */
   readonly timeoutMs: number;
   readonly consensus: Pick<RaftStatus, 'isStopped'>;
   readonly members: () => readonly MemberRecord[];

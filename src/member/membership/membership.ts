@@ -30,7 +30,7 @@ export interface MembershipParts {
   readonly memberId: bigint;
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
-  /** Of a request. */
+  /** The timeout of a request. */
   readonly timeoutMs: number;
   /** See ReconfigurationPolicy. */
   readonly isStrict: boolean;

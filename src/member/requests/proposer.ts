@@ -19,7 +19,7 @@ import { type CostedKeys, NO_COST, type WriteCosts } from './write-costs.js';
 
 export interface ProposerParts {
   readonly clock: Pick<Clock, 'now' | 'defer'>;
-  /** Of a request. */
+  /** The timeout of a request. */
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
   readonly consensus: WriteStatus & Pick<RaftStatus, 'term'>;

@@ -8,6 +8,7 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { Fifo } from '../../lib/fifo.js';
 import type { RaftNode } from '../../raft/node.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { FlowControl } from '../../rpc/handlers.js';
 import { type CallContext, type Done, promised } from '../api.js';
@@ -22,6 +23,16 @@ const MAX_UNAPPLIED_READS = 50_000;
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;
 
+export interface ReadBarrierParts {
+  readonly clock: Pick<Clock, 'now'>;
+  /** The timeout of a request. */
+  readonly timeoutMs: number;
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly node: Pick<RaftNode, 'readIndex'>;
+  readonly applier: Pick<Applier, 'lastApplied'>;
+  readonly waiters: Pick<AppliedWaiters, 'size' | 'add'>;
+}
+
 /**
  * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
  * dissertation, 6.4).
@@ -33,13 +44,7 @@ export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
 
-  constructor(
-    private readonly node: Pick<RaftNode, 'readIndex' | 'status'>,
-    private readonly applier: Pick<Applier, 'lastApplied'>,
-    private readonly waiters: AppliedWaiters,
-    private readonly clock: Clock,
-    private readonly timeoutMs: number,
-  ) {}
+  constructor(private readonly parts: ReadBarrierParts) {}
 
   /**
    * Calls back when everything that was committed before this call is applied here.
@@ -48,26 +53,27 @@ export class ReadBarrier {
    *   applied. True: the caller does not need them
    */
   pass(done: Done<void>, canSkipApply?: () => boolean): void {
-    if (this.waiters.size >= MAX_UNAPPLIED_READS) {
+    const { clock, timeoutMs, consensus, node, applier, waiters } = this.parts;
+    if (waiters.size >= MAX_UNAPPLIED_READS) {
       done(
         new MemberError(
           'MEMBER_TOO_MANY_REQUESTS',
-          `${this.waiters.size} reads wait to be answered already`,
+          `${waiters.size} reads wait to be answered already`,
         ),
       );
       return;
     }
-    const begunAt = this.clock.now();
-    const deadline = begunAt + this.timeoutMs;
-    this.node.readIndex(deadline, (readIndex) => {
+    const begunAt = clock.now();
+    const deadline = begunAt + timeoutMs;
+    node.readIndex(deadline, (readIndex) => {
       if (readIndex === null) this.counts.failed++;
-      if (this.clock.now() - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
+      if (clock.now() - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) {
-        done(errorOf(this.node.status.isStopped ? 'stopped' : 'late'));
-      } else if (this.applier.lastApplied >= readIndex || canSkipApply?.() === true) {
+        done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
+      } else if (applier.lastApplied >= readIndex || canSkipApply?.() === true) {
         done(null);
       } else {
-        this.waiters.add({
+        waiters.add({
           index: readIndex,
           deadline,
           resume: (end) => done(end === 'applied' ? null : errorOf(end)),
@@ -99,6 +105,13 @@ const UNLIMITED: FlowControl = {
   whenRoom: (run) => run(),
 };
 
+export interface QueriesParts {
+  readonly clock: Clock;
+  readonly applier: Pick<Applier, 'read'>;
+  readonly barrier: Pick<ReadBarrier, 'pass'>;
+  readonly durations: Pick<RequestDurations, 'timed'>;
+}
+
 /**
  * Executes reads on what this member has applied: large ones in steps, and no faster than clients
  * receive the responses.
@@ -109,12 +122,8 @@ export class Queries {
   readonly #keyTurns: ReadTurns;
   readonly #rangeTurns: ReadTurns;
 
-  constructor(
-    private readonly applier: Pick<Applier, 'read'>,
-    private readonly barrier: ReadBarrier,
-    private readonly clock: Clock,
-    private readonly durations: RequestDurations,
-  ) {
+  constructor(private readonly parts: QueriesParts) {
+    const { clock } = parts;
     this.#long = new LongReads(clock);
     this.#keyTurns = new ReadTurns(clock);
     this.#rangeTurns = new ReadTurns(clock);
@@ -127,7 +136,8 @@ export class Queries {
       return kv.openRange(request);
     };
     const turns = request.rangeEnd === '' ? this.#keyTurns : this.#rangeTurns;
-    this.#confirmed(request.serializable, call, turns, this.durations.timed('Range', done), open);
+    const timed = this.parts.durations.timed('Range', done);
+    this.#confirmed(request.serializable, call, turns, timed, open);
   }
 
   /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
@@ -140,8 +150,8 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#rangeTurns.run(call, () => this.applier.read(read));
-    if (request.serializable) this.clock.defer(begin);
+    const begin = (): void => this.#rangeTurns.run(call, () => this.parts.applier.read(read));
+    if (request.serializable) this.parts.clock.defer(begin);
     else this.#confirm(call, (error) => (error ? done(error) : begin()));
   }
 
@@ -155,7 +165,7 @@ export class Queries {
       isSerializableTxn(txn),
       call,
       this.#rangeTurns,
-      this.durations.timed('ReadonlyTxn', done),
+      this.parts.durations.timed('ReadonlyTxn', done),
       open,
     );
   }
@@ -197,7 +207,7 @@ export class Queries {
 
   /** Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory. */
   #confirm(call: CallContext, done: (error: Error | null) => void): void {
-    this.barrier.pass(call.untilCancelled?.(done) ?? done);
+    this.parts.barrier.pass(call.untilCancelled?.(done) ?? done);
   }
 
   #begin(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
@@ -209,7 +219,7 @@ export class Queries {
     const flow = call.flowControl ?? UNLIMITED;
     if (flow.isCancelled) return;
     if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(call, turns, done, open));
-    this.applier.read((kv) => {
+    this.parts.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
@@ -236,7 +246,7 @@ export class Queries {
         place.leave();
         return this.#beginLong(call, done, open);
       }
-      this.applier.read((kv) => {
+      this.parts.applier.read((kv) => {
         const read = opened(open, kv, done);
         if (read) stepThrough(read, flow, done, place);
         else place.leave();

@@ -12,8 +12,8 @@ export interface TimeoutParts {
 }
 
 /**
- * Runs as long as the member: fails requests whose deadline has passed. It never waits for the
- * disk, which may hang.
+ * Runs as long as the member: fails writes and reads whose deadline has passed. It never waits for
+ * the disk, which may hang. Lease renewals and queries time out in `Leases.run`.
  */
 export async function runRequestTimeouts({
   clock,
