@@ -9,7 +9,7 @@ import { freePort } from '../cluster/ports.js';
 export { raftkv } from '../cli/raftkv.js';
 
 /** Options of tests that need the built program. The timeout is only for a test that hangs. */
-export const options = { skip: !isBuilt, timeout: 300_000 };
+export const options = { skip: !isBuilt && 'build it first: npm run build', timeout: 300_000 };
 
 /** A cluster with one member. */
 export interface Lone {
