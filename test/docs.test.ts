@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative, resolve } from 'node:path';
+import { basename, dirname, join, relative, resolve } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { pino } from 'pino';
@@ -96,6 +96,17 @@ test('files that the README of a folder of src names exist', () => {
   );
 });
 
+test('src/member/README.md names every file of its folder', () => {
+  const text = read(join(root, 'src/member/README.md'));
+  const names = readdirSync(join(root, 'src/member'), { recursive: true, encoding: 'utf8' })
+    .filter((path) => path.endsWith('.ts'))
+    .map((path) => basename(path));
+  assert.deepEqual(
+    names.filter((name) => !text.includes(`\`${name}\``)),
+    [],
+  );
+});
+
 test('docs/architecture.md describes every folder of src', () => {
   const text = read(join(root, 'docs/architecture.md'));
   const folders = readdirSync(join(root, 'src'), { withFileTypes: true }).filter((entry) =>
@@ -107,7 +118,7 @@ test('docs/architecture.md describes every folder of src', () => {
   );
 });
 
-test('functions, classes and fields that docs/architecture.md and src/raft/README.md name exist', () => {
+test('functions, classes and fields that the descriptions of the code name exist', () => {
   const code = ['src', 'proto']
     .flatMap((folder) =>
       readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
@@ -118,10 +129,12 @@ test('functions, classes and fields that docs/architecture.md and src/raft/READM
     .map(read)
     .join('\n');
   const words = new Set(code.match(/\w+/g));
-  const pages = ['docs/architecture.md', 'src/raft/README.md']
+  const pages = ['docs/architecture.md', 'src/raft/README.md', 'src/member/README.md']
     .map((page) => read(join(root, page)))
     .join('\n');
-  const names = [...pages.matchAll(/`(\w+(?:\.\w+)?)`/g)].map(([, name = '']) => name);
+  const names = [...pages.matchAll(/`(\w+(?:\.\w+)?)`/g)]
+    .map(([, name = '']) => name)
+    .filter((name) => !name.endsWith('.ts'));
   assert.deepEqual(
     names.filter((name) => name.split('.').some((part) => !words.has(part))),
     [],
