@@ -103,7 +103,7 @@ export abstract class Call implements CallContext, SendingCall {
     this.connection.share.add(bytes);
   }
 
-  untilCancelled<T>(callback: (value: T) => void): (value: T) => void {
+  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
     const revocable = new Revocable(callback);
     this.#revocable = revocable;
     return revocable.call;

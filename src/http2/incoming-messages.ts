@@ -15,7 +15,7 @@ const SPARE_BYTES = 1024;
  */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
-  if (bytes.buffer.byteLength <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
+  if (bytes.length <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
   const copy = Buffer.allocUnsafe(size);
   bytes.copy(copy, 0, start, end);
   return copy;

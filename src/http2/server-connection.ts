@@ -21,6 +21,7 @@ import {
 } from './frames.js';
 import { MAX_HEADER_LIST_BYTES } from './header-blocks.js';
 import { type FrameListener, IncomingFrames } from './incoming-frames.js';
+import { viewOrCopy } from './incoming-messages.js';
 import { ControlFrames, Output } from './output.js';
 import { ReplyHeaders } from './reply-headers.js';
 import { RequestHead } from './request-headers.js';
@@ -74,7 +75,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * it many times.
    */
   #initialWindow = DEFAULT_WINDOW;
-  #hasTriedEarly = false;
+  /** Set once `authenticateEarly` has begun its check. */
+  #cancelEarlyCheck: (() => void) | undefined;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
   /** The part of the share that does not belong to calls. */
@@ -123,6 +125,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     stream.on('close', () => {
       this.#close();
       this.#cancelCalls();
+      this.#cancelEarlyCheck?.();
       this.share.close();
       onClosed();
     });
@@ -220,9 +223,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * first is complete, and needs more memory for that than callers without credentials get.
    */
   authenticateEarly(call: UnaryContext): void {
-    if (this.#hasTriedEarly || this.share.isAuthenticated) return;
-    this.#hasTriedEarly = true;
-    this.server.authenticate?.(call);
+    if (this.share.isAuthenticated) return;
+    this.#cancelEarlyCheck ??= this.server.authenticate?.(call);
   }
 
   onAuthenticated(): void {
@@ -288,7 +290,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     } catch (thrown) {
       this.#fail(thrown);
     }
-    if (readBytes < input.length) this.#input = input.subarray(readBytes);
+    // Requests in a small rest must not keep the whole chunk in memory.
+    if (readBytes < input.length) this.#input = viewOrCopy(input, readBytes, input.length);
     else if (this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
     return this.#input !== EMPTY;

@@ -59,7 +59,12 @@ export function costOfWrite(index: KeyIndex, write: Write, storeBytes: number): 
           success: [{ request: { case: 'requestDeleteRange', value: write } }],
           failure: [],
         };
-  const { copiedBytes, visitedKeys, refusal } = new TxnCost(index, txn, true);
+  const cost = new TxnCost(index, txn, true);
+  const { copiedBytes, refusal } = cost;
+  // Each client of a busy lock passes all keys that its queue has had since the last compaction.
+  // That must not limit the number of waiting clients, so deleted keys count from their second
+  // visit.
+  const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, storeBytes).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
 }
@@ -74,6 +79,8 @@ function copiedBytesOf(index: KeyIndex, key: KeyString): number {
 export class TxnCost {
   readonly copiedBytes: number;
   readonly visitedKeys: number;
+  /** The most deleted keys that count for one range. */
+  mostDeletedKeys = 0;
   readonly #maxVisitedKeys: number;
 
   /**
@@ -132,6 +139,7 @@ export class TxnCost {
     const end = endOf(key, rangeEnd);
     const live = this.index.count(key, end);
     const deleted = this.countsDeleted ? this.index.countIndexed(key, end) - live : 0;
+    this.mostDeletedKeys = Math.max(this.mostDeletedKeys, deleted);
     return Math.min(live, maxLiveKeys) + deleted;
   }
 }

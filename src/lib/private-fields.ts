@@ -1,7 +1,7 @@
 /*
- * All uses of fields that other packages do not document. Check them when Node.js or sorted-btree
- * is upgraded: package.json names an exact version of the latter, and the tests run with each
- * supported version of the former.
+ * All uses of fields and behaviour that other packages do not document. Check them when Node.js or
+ * sorted-btree is upgraded: package.json names an exact version of the latter, and the tests run
+ * with each supported version of the former.
  */
 
 import type { Socket } from 'node:net';
@@ -18,6 +18,20 @@ export function wrappedSocketOf(socket: Socket): Socket | null {
  */
 export function setServerContext(server: Server, context: SecureContext): void {
   Object.assign(server, { _sharedCreds: context });
+}
+
+/**
+ * Passes the data of a socket that Node's HTTP server has just accepted to `onData` instead of the
+ * parser. Returns the parser's listener, to which the caller passes the data on.
+ */
+export function interceptHttpParser(
+  socket: Socket,
+  onData: (chunk: Buffer) => void,
+): (bytes: Buffer) => void {
+  const [parse] = socket.listeners('data') as [(bytes: Buffer) => void];
+  // The parser reads the socket directly until it has another listener.
+  socket.on('data', onData).off('data', parse);
+  return parse;
 }
 
 /** A node of a tree of sorted-btree. */

@@ -1,17 +1,21 @@
 /**
- * A callback that a long queue may keep. After `revoke` it does nothing, and keeps nothing of its
- * closure in memory.
+ * A callback for one result, which a long queue may keep. It is called once: with the result, or
+ * with undefined when it is revoked before. Then nothing of its closure stays in memory.
  */
 export class Revocable<T> {
-  #callback: ((value: T) => void) | null;
+  #callback: ((value: T | undefined) => void) | null;
 
-  constructor(callback: (value: T) => void) {
+  constructor(callback: (value: T | undefined) => void) {
     this.#callback = callback;
   }
 
-  readonly call = (value: T): void => this.#callback?.(value);
+  readonly call = (value: T | undefined): void => {
+    const callback = this.#callback;
+    this.#callback = null;
+    callback?.(value);
+  };
 
   revoke(): void {
-    this.#callback = null;
+    this.call(undefined);
   }
 }

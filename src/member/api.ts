@@ -154,7 +154,7 @@ export interface CallContext {
   /** The caller has gone away. */
   readonly isCancelled?: boolean;
   /** See the CallContext of handlers. */
-  untilCancelled?<T>(callback: (value: T) => void): (value: T) => void;
+  untilCancelled?<T>(callback: (value: T | undefined) => void): (value: T) => void;
   /** Slows down large reads. Without it they return as fast as possible. */
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */

@@ -372,9 +372,9 @@ export class KeySpace {
         this.logger.error({ err }, 'the data directory does not record the damage'),
       );
     const text =
-      'the key space is damaged; start the member again. It gets a copy from the leader. ' +
-      'A single member ' +
-      'repairs it if all records are intact, and otherwise needs a backup: ' +
+      'the key space is damaged; start the member again. It repairs the key space if all records ' +
+      'are intact, and otherwise gets a copy from the leader. ' +
+      'A single member then needs a backup: ' +
       'see docs/operating.md, "Damaged data"';
     const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
     this.onDamage(error);

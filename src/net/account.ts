@@ -12,7 +12,7 @@ export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
 /**
- * While this part of the account is held, only shares below `SMALL_SHARE_PART` get more watches.
+ * While this part of the account is held, the largest shares get no more watches.
  */
 const MAX_LASTING_PART = 1 / 2;
 const SMALL_SHARE_PART = 1 / 256;
@@ -101,11 +101,6 @@ export class Account {
     return this.#heldBytes + this.#reservedBytes;
   }
 
-  /** The same without the reserve for large responses. */
-  get heldBytes(): number {
-    return this.#heldBytes;
-  }
-
   /** Whether another large response may be built. */
   get hasReserve(): boolean {
     return this.#reservedBytes <= this.quarterBytes;
@@ -135,6 +130,14 @@ export class Account {
   }
 
   // For the shares
+
+  /** See `Share.mayGrow`. */
+  mayGrow({ heldBytes }: Share): boolean {
+    if (this.#heldBytes <= MAX_LASTING_PART * this.limitBytes) return true;
+    if (heldBytes <= SMALL_SHARE_PART * this.limitBytes) return true;
+    for (const other of this.#shares) if (other.heldBytes > 2 * heldBytes) return true;
+    return false;
+  }
 
   /** Records a change of a share, and enforces the limits. */
   onChange(share: Share, heldBytes: number, reservedBytes: number): void {
@@ -274,14 +277,11 @@ export class Share {
   }
 
   /**
-   * Whether it may add something that lasts, such as a watch. A refusal is better than an eviction,
-   * but a small share is never refused.
+   * Whether it may add something that lasts, such as a watch. A refusal is better than an eviction.
+   * But a small share is never refused, nor one that has less than half of what another one has.
    */
   get mayGrow(): boolean {
-    const { heldBytes, limitBytes } = this.account;
-    return (
-      heldBytes <= MAX_LASTING_PART * limitBytes || this.heldBytes <= SMALL_SHARE_PART * limitBytes
-    );
+    return this.account.mayGrow(this);
   }
 
   /** Whether a request that is charged may be executed. That leaves room for other clients. */

@@ -76,10 +76,10 @@ export interface CallContext {
    */
   onAuthenticated?(): void;
   /**
-   * Returns a callback that passes its argument on until the call is cancelled. From then on it
-   * keeps nothing in memory. For one wait at a time.
+   * Returns a callback that passes its argument on. If the call is cancelled first, `callback` gets
+   * undefined at once, and does not stay in memory. For one wait at a time.
    */
-  untilCancelled?<T>(callback: (value: T) => void): (value: T) => void;
+  untilCancelled?<T>(callback: (value: T | undefined) => void): (value: T) => void;
   /** Slows down large reads. Without it they return as fast as possible. */
   readonly flowControl?: FlowControl | undefined;
   /** Set while the call is traced. Called with the name of each step. */
@@ -150,7 +150,7 @@ export interface ServiceTable {
   readonly streams: ReadonlyMap<string, StreamHandler>;
   /**
    * Checks the credentials of a call whose request is not complete yet, and calls its
-   * `onAuthenticated` if they are valid.
+   * `onAuthenticated` if they are valid. Returns a function that cancels the check.
    */
-  readonly authenticate?: (context: UnaryContext) => void;
+  readonly authenticate?: (context: UnaryContext) => () => void;
 }

@@ -3,6 +3,7 @@ import { test, type TestContext } from 'node:test';
 import { clientServices } from '../../src/api/services.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
+import type { UnaryHandler } from '../../src/rpc/handlers.js';
 import {
   callOf,
   DATA,
@@ -56,4 +57,20 @@ test('the renewals of cancelled streams do not stay in memory', async (t) => {
   ]);
   await clock.run(200);
   await until('the renewals are released', () => growthBytes() < MAX_GROWTH_BYTES);
+});
+
+test('the handler of a cancelled read ends, so that the call is logged and traced', async (t) => {
+  const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
+  const failures: unknown[] = [];
+  const read: UnaryHandler = (request, call) =>
+    member.range(KVService.Range.request.decode(request), call, (error) => failures.push(error));
+  const { dial } = await serveTest({
+    tables: [{ unary: new Map([['/t/Read', read]]), streams: new Map() }],
+  });
+  (await dial()).send(
+    opening,
+    callOf(1, '/t/Read', KVService.Range.request.encode({ key: 'k' })),
+    reset(1),
+  );
+  await until('the read has ended', () => failures.length === 1);
 });

@@ -379,7 +379,7 @@ test('slow calls of many connections do not make a turn long, and a newcomer doe
   const clock = stopTime(t);
   let slowCalls = 0;
   const slow: UnaryHandler = (_request, _call, reply) => {
-    clock.jump(4);
+    clock.jump(1);
     slowCalls++;
     reply(null);
   };
@@ -401,14 +401,14 @@ test('slow calls of many connections do not make a turn long, and a newcomer doe
   const runUntil = async (count: number): Promise<void> => {
     for (let last = slowCalls; last < count; last = slowCalls) {
       await turn();
-      assert.ok(slowCalls - last <= 10, `${slowCalls - last} calls of 4 ms in one turn`);
+      assert.ok(slowCalls - last <= 30, `${slowCalls - last} calls of 1 ms in one turn`);
     }
   };
-  await runUntil(200);
+  await runUntil(300);
   const [newcomer, arrivedAt] = [dial(), slowCalls];
   newcomer.send(opening, callOf(1, ECHO));
   await runUntil(500);
-  assert.ok(Number((await newcomer.outcome(1)).body.subarray(5)) - arrivedAt <= 10);
+  assert.ok(Number((await newcomer.outcome(1)).body.subarray(5)) - arrivedAt <= 30);
   for (const client of [...clients, newcomer]) client.socket.end();
   await server.drain(SERVER_STOPPED);
 });

@@ -129,6 +129,15 @@ test('limits the keys that pending writes visit, and lets cheap writes pass', as
   await txn(member, VISITING);
 });
 
+test('the keys that a busy lock has had do not limit the clients that ask for it', async (t) => {
+  const { member } = await startLeader(t);
+  await txn(member, { success: times(20_000, (i) => putOp(`k${i}`)) });
+  await txn(member, { success: [del('k', 'l')] });
+  const enqueue = (i: number) =>
+    txn(member, { success: [putOp(`k-${i}`), get('k', { rangeEnd: 'l', limit: 1 })] });
+  assert.equal(await refusedOf(times(520, enqueue)), 0);
+});
+
 test('limits the values that pending writes read', async (t) => {
   const { member } = await startLeader(t);
   await put(member, 'k', Buffer.alloc(MIB));

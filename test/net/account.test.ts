@@ -51,12 +51,15 @@ test('callers without credentials get a quarter, and pay among themselves', () =
   assert.deepEqual([evicted, account.bytes], [['stranger'], 160]);
 });
 
-test('while half of the account is held, only small shares may add something that lasts', () => {
+test('while half of the account is held, the largest shares may not add something that lasts', () => {
   const { open } = accountOf(256_000);
   const [first, small] = [open('first', 100_000), open('small', 1000)];
   assert.ok(first.mayGrow);
-  const second = open('second', 30_000);
-  assert.deepEqual([first.mayGrow, second.mayGrow, small.mayGrow], [false, false, true]);
+  const shares = [first, open('second', 60_000), open('modest', 20_000), small];
+  assert.deepEqual(
+    shares.map(({ mayGrow }) => mayGrow),
+    [false, false, true, true],
+  );
 });
 
 test('a slow reader pays only if that makes room, and not for a stall of the member', async (t) => {

@@ -71,7 +71,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
     if (!this.isOver) this.share.add(bytes);
   }
 
-  untilCancelled<T>(callback: (value: T) => void): (value: T) => void {
+  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
     const revocable = new Revocable(callback);
     this.#revocable = revocable;
     return revocable.call;

@@ -6,6 +6,7 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Socket } from 'node:net';
+import { interceptHttpParser } from '../../lib/private-fields.js';
 import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
 import { addressOf } from '../../net/peer-address.js';
 
@@ -91,9 +92,8 @@ export class HttpServer {
     });
     this.#server.emit('connection', socket);
     // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
-    // the chunk in slices. Adding a listener makes Node pass the data through its own.
-    const [parse] = socket.listeners('data') as [(bytes: Buffer) => void];
-    socket.on('data', (chunk: Buffer) => {
+    // the chunk in slices.
+    const parse = interceptHttpParser(socket, (chunk) => {
       for (let start = 0; start < chunk.length && !socket.destroyed;) {
         const found = chunk.indexOf(END_OF_HEADERS, start + MIN_SLICE_BYTES);
         const end = found < 0 ? chunk.length : found + END_OF_HEADERS.length;
@@ -103,7 +103,6 @@ export class HttpServer {
       // These are the incomplete headers of the next request.
       if (this.#idle.has(socket)) connection.share.add(chunk.length);
     });
-    socket.off('data', parse);
   }
 
   /**

@@ -55,7 +55,8 @@ export class Authorizer {
   /**
    * Only reports valid credentials to the connection. The request is checked when it is complete.
    */
-  authenticate(call: CallContext): void {
+  authenticate(call: CallContext): () => void {
+    let onCancel: (() => void) | null = null;
     const { peerAddress, peerCommonName, remainingMs } = call;
     const copy: CallContext & WaitingCall = {
       peerAddress,
@@ -63,9 +64,10 @@ export class Authorizer {
       remainingMs,
       metadata: (key) => call.metadata(key),
       onAuthenticated: () => call.onAuthenticated?.(),
-      onCancel() {},
+      onCancel: (listener) => void (onCancel = listener),
     };
     void this.check('ANYBODY', copy, undefined, copy);
+    return () => onCancel?.();
   }
 
   /** @param known the caller, if it is known from the start: inside the process */

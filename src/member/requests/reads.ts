@@ -125,8 +125,8 @@ export class Queries {
   constructor(private readonly parts: QueriesParts) {
     const { clock } = parts;
     this.#long = new LongReads(clock);
-    this.#keyTurns = new ReadTurns(clock);
-    this.#rangeTurns = new ReadTurns(clock);
+    this.#keyTurns = new ReadTurns(clock, KEY_READS_PER_SAMPLE);
+    this.#rangeTurns = new ReadTurns(clock, 1);
   }
 
   /** Permissions are checked when the read begins. */
@@ -207,7 +207,9 @@ export class Queries {
 
   /** Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory. */
   #confirm(call: CallContext, done: (error: Error | null) => void): void {
-    this.parts.barrier.pass(call.untilCancelled?.(done) ?? done);
+    const onEnd = (error: Error | null | undefined): void =>
+      done(error === undefined ? errorOf('late') : error);
+    this.parts.barrier.pass(call.untilCancelled?.(onEnd) ?? done);
   }
 
   #begin(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
@@ -426,6 +428,8 @@ class WaitingReads<T> {
 
 /** How long reads of one kind run before the event loop gets a turn, in ms. */
 export const MAX_READ_TURN_MS = 10;
+/** Timing each read of a single key would cost 3 % of their throughput. */
+const KEY_READS_PER_SAMPLE = 17;
 
 /**
  * Spreads reads over turns of the event loop. Thousands can arrive together, or be confirmed by one
@@ -435,8 +439,13 @@ class ReadTurns {
   #spentMs = 0;
   readonly #waiting = new WaitingReads<() => void>();
   #isScheduled = false;
+  #reads = 0;
 
-  constructor(private readonly clock: Clock) {}
+  /** @param readsPerSample one of so many reads is timed, and counts for all of them */
+  constructor(
+    private readonly clock: Clock,
+    private readonly readsPerSample: number,
+  ) {}
 
   /** Calls `read` now, or in a later turn after the earlier reads of its connection. */
   run(call: CallContext, read: () => void): void {
@@ -446,9 +455,11 @@ class ReadTurns {
   }
 
   #timed(read: () => void): void {
+    this.#reads = (this.#reads + 1) % this.readsPerSample;
+    if (this.#reads > 0) return read();
     const begunAt = this.clock.now();
     read();
-    this.#spentMs += this.clock.now() - begunAt;
+    this.#spentMs += this.readsPerSample * (this.clock.now() - begunAt);
   }
 
   #schedule(): void {

@@ -44,6 +44,8 @@ export class WriteCosts {
     write: Write,
     caller: Credentials | null,
   ): WriteCost | KvError | MemberError {
+    // The hot path: a plain put.
+    if ('ignoreValue' in write && !write.ignoreValue) return NO_COST;
     const cost = kv.costOf(write);
     if (cost.refusal === null && isSmall(cost)) return cost;
     // The cost would reveal the size of keys. Only applying the write can deny it: this member may
