@@ -8,6 +8,9 @@ import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
  *
  * `finished` is the last compact revision for which the scan is complete. It is stored with every
  * batch. After a crash, an incomplete scan starts again.
+ *
+ * Invariant: flushed <= finished <= the compact revision. No step removes anything while a read has
+ * pinned a revision below the compact revision of its scan.
  */
 export class Compaction {
   readonly #mvcc: Mvcc;

@@ -173,6 +173,9 @@ const EXACT_GROWTH = 4 * STRIDE;
  * `position` is the number of a change, from 0 (oldest) to `newest`. The version of a change counts
  * the puts since the key was created, and is 0 for a deletion. Revisions increase with the
  * position. Changes of one transaction have the same `main`.
+ *
+ * Invariant: a history is never empty. When its last change is undone or compacted, the key is
+ * removed from the index instead.
  */
 export class KeyHistory {
   #main: number;

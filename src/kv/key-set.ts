@@ -6,7 +6,12 @@ const { default: BTree } = sortedBtree;
 /** Greater than every key, because the characters of keys are bytes. */
 const NO_END = '\u0100';
 
-/** A set of keys, made of ranges. Overlapping and adjacent ranges are merged. */
+/**
+ * A set of keys, made of ranges. Overlapping and adjacent ranges are merged.
+ *
+ * Invariant: no range is empty, and no two overlap or touch. So a range is covered only if a single
+ * one contains it.
+ */
 export class KeySet {
   /** The exclusive end of each range, by its start. */
   #ends = new BTree<KeyString, KeyString>(undefined, compareKeys);

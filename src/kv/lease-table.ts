@@ -96,6 +96,9 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * The attached keys change in commit(), so that reads do not see the changes of a command that is
  * still being applied. rollback() discards them. It does not undo the grant or the removal of a
  * lease: these commands change nothing when they fail.
+ *
+ * Invariant: a key is attached to at most one lease, and that lease exists. A key is in `keys` of a
+ * lease exactly if #leaseOf maps it to that lease.
  */
 export class LeaseTable {
   readonly #leases = new Map<bigint, MutableLease>();

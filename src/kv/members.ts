@@ -185,7 +185,12 @@ export function memberChangeOf({ kind, member }: MemberChangeCommand): MemberCha
   }
 }
 
-/** The members of the cluster. */
+/**
+ * The members of the cluster.
+ *
+ * Invariant: an id is never both that of a member and that of a removed one, and a removed id stays
+ * removed.
+ */
 export class MemberTable {
   readonly #members = new Map<bigint, MemberRecord>();
   readonly #removed = new Set<bigint>();

@@ -20,6 +20,10 @@ export const NEVER_COMPACTED = -1;
  * The key space with its history. Each command changes the index at the next revision. Then
  * commit() makes this revision the current one, or rollback() undoes the changes. A large command
  * does this in several turns of the event loop. Reads in between must use `revision`.
+ *
+ * Invariant: the only changes above `revision` are those of the command that is being applied, at
+ * `revision + 1`. A command that is rejected leaves none, and `revision` rises by one for each
+ * committed command that has changed a key.
  */
 export class Mvcc {
   readonly index: KeyIndex;

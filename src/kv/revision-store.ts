@@ -73,6 +73,10 @@ function* changesOf(
 /**
  * The records of all revisions. The index refers to them. New records stay in memory until they are
  * flushed. Older ones are read from the store, through a cache.
+ *
+ * Invariant: #unflushedFrom <= #untakenFrom. Revisions below #unflushedFrom are read from the
+ * store, and all others from memory. #unflushedFrom passes a revision only after its batch is
+ * written, so a record can be read throughout its flush.
  */
 export class RevisionStore {
   readonly #chunks: RevisionChunks;

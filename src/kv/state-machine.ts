@@ -47,6 +47,10 @@ const CACHE_BYTES = 64 * 1024 * 1024;
  * It is deterministic: the same commands at the same indexes give the same state and the same
  * results on every member. All methods but open() and flush() are synchronous. Changes stay in
  * memory until flush(). After a crash they are applied again from the log.
+ *
+ * Invariant: the store holds the effects of exactly the entries through the applied index that it
+ * records, and never a part of a command. After a failure that may have left a part in memory, no
+ * flush begins.
  */
 export class KvStateMachine {
   readonly #store: KvStore;

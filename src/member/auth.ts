@@ -45,6 +45,9 @@ interface Token {
  * The simple tokens of users, by their digests. Every member receives them in the log, and expires
  * them by its own clock. As in etcd they are only in memory, so clients log in again after a
  * restart of the member.
+ *
+ * Invariant: there are at most MAX_TOKENS tokens, and the order of their last use is also the order
+ * in which they expire. So the first one is always the one to remove.
  */
 export class Tokens implements AuthListener {
   /** Least recently used first. */

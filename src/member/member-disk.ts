@@ -137,6 +137,10 @@ function isDamage(error: unknown): error is DamageError | DamagedStoreError {
  * The state machine with its database. There is one way to replace them, for a member that joins,
  * lags behind or has damaged data: a snapshot is written to the database of the next generation,
  * and one write of the log (RaftStore.install) switches to it.
+ *
+ * Invariant: the database of the generation that the log names is never removed, and no snapshot is
+ * written into it. So a crash during a replacement leaves the old key space or the new one, never a
+ * mixture.
  */
 export class KeySpace {
   /**

@@ -120,16 +120,16 @@ export function wire(
   // Space
 
   const reserveBytes = options.leastFreeBytes ?? 0;
-  const reclaimer = new SpaceReclaimer(
+  const reclaimer = new SpaceReclaimer({
+    consensus,
     keySpace,
-    () => environment.disk.freeBytes(),
-    () => consensus.isStopped,
-  );
+    measureFreeBytes: () => environment.disk.freeBytes(),
+  });
   const usage = new DiskUsage({
     sizeBytes: () => keySpace.sizeBytes(),
     freeBytes: () => reclaimer.freeBytes(),
   });
-  const disk = new DiskSpace({
+  const diskSpace = new DiskSpace({
     memberId,
     clock,
     logger,
@@ -150,7 +150,7 @@ export function wire(
     maxMemoryBytes,
     reserveBytes,
     consensus,
-    disk,
+    diskSpace,
     usage,
     kv,
     propose,
@@ -285,7 +285,7 @@ export function wire(
     flusher,
     reclaimer,
     usage,
-    disk,
+    diskSpace,
     defragmentations: maintenanceMeters.defragmentations,
     kv,
     propose,
@@ -371,7 +371,7 @@ export function wire(
       case 'status':
         return { memberId, response: { case: 'status', value: reporter.describe() } };
       case 'diskSpace':
-        return { memberId, response: { case: 'diskSpace', value: await disk.answer() } };
+        return { memberId, response: { case: 'diskSpace', value: await diskSpace.answer() } };
       case 'hash':
         return {
           memberId,
@@ -406,9 +406,9 @@ export function wire(
       runMaintenance({ clock, consensus, applier }, async () => {
         compactor?.step();
         corruption.step();
-        await disk.step();
+        await diskSpace.step();
         noSpaceAlarm.step();
-        await keySpace.views.limit(clock.now(), disk.isLow);
+        await keySpace.views.limit(clock.now(), diskSpace.isLow);
       }),
       // A task of its own, because the steps above must not wait for it.
       runMaintenance({ clock, consensus, applier }, async () => {

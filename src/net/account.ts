@@ -62,6 +62,10 @@ interface Waiter {
  *
  * Callers that are not authenticated get a quarter of the limit together, and pay for it
  * among themselves.
+ *
+ * Invariant: its totals are the sums over the open shares. When a charge returns, they hold at most
+ * three quarters of the limit besides the reserve, and those that are not authenticated at most one
+ * quarter. Only the charges that a holder makes while it pays return earlier.
  */
 export class Account {
   readonly limitBytes: number;

@@ -19,6 +19,8 @@ export type Task = (deadline: number) => boolean;
  *
  * A task runs at once while the turn has time left. Otherwise it waits. New tasks and unfinished
  * ones alternate, so a client that asks for little does not wait for a round of all busy ones.
+ *
+ * Invariant: tasks never run inside each other, and a new task runs at once only if none waits.
  */
 export class Turns {
   /** The time of all tasks since the last pause. */

@@ -120,7 +120,13 @@ function boundAt(position: bigint): Buffer {
   return tableKey('revision', Buffer.from(position.toString(16).padStart(24, '0'), 'hex'));
 }
 
-/** The state machine's data in a database. */
+/**
+ * The state machine's data in a database.
+ *
+ * Invariant: the stored sum of each table matches its records, because a batch changes both
+ * together. For this the caller must write a key of `revision` only if it is absent, and remove it
+ * only if it is present.
+ */
 export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   /** Bytes of all keys and values that were written since the store was opened. */
   writtenBytes = 0;

@@ -29,6 +29,9 @@ interface Chunk {
 /**
  * The chunks of the log on disk. Collects changes, and converts them to the operations of one
  * batch.
+ *
+ * Invariant: `sum` covers exactly the chunks in #chunks. These are what the disk holds once the
+ * operations from `takeOperations` are written.
  */
 export class RaftChunks {
   /**

@@ -71,6 +71,10 @@ interface Pending {
 /**
  * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is under way
  * share the next one: a synced batch with one chunk of entries and one state record (group commit).
+ *
+ * Invariant: changes reach the disk in the order of the calls, and none resolves before its batch
+ * is synced. The checkpoint never counts more writes than the database has synced. After a write
+ * has failed, no later change succeeds.
  */
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;

@@ -11,7 +11,7 @@ const command = decodeCommand(encodeCommand(CommandKind.txn, 1, 1, Buffer.alloc(
 test('counts and logs each command whose own apply time is too long', () => {
   const clock = new ManualClock();
   const lines: LogLine[] = [];
-  const slow = new SlowApplies(clock, recordingLogger(lines));
+  const slow = new SlowApplies({ clock, logger: recordingLogger(lines) });
   clock.jump(1000);
   slow.begin();
   for (const [index, tookMs] of [60, 60, 101, 60].entries()) {

@@ -29,11 +29,11 @@ test('the space that a step uses for a moment counts as free, but not what other
   const identity = { memberId: 1n, clusterId: 1n, initialMembers: [] };
   const disk = await openMemberDisk(identity, await temporaryDisk(t));
   let freeBytes = 130 * MIB;
-  const reclaimer = new SpaceReclaimer(
-    disk.keySpace,
-    async () => freeBytes,
-    () => false,
-  );
+  const reclaimer = new SpaceReclaimer({
+    consensus: { isStopped: false },
+    keySpace: disk.keySpace,
+    measureFreeBytes: async () => freeBytes,
+  });
   const seen: number[] = [];
   t.mock.method(LevelDatabase.prototype, 'writeTables').mock.mockImplementationOnce(async () => {
     for (const left of [120, 100]) {

@@ -110,7 +110,7 @@ export class Applier implements StateMachine {
     this.clock = clock;
     this.maxUnflushedBytes = tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
     this.applyStepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
-    this.slowApplies = new SlowApplies(clock, logger, slowApplyMs);
+    this.slowApplies = new SlowApplies({ clock, logger, expectedMs: slowApplyMs });
     this.#ignoredCommands = new LimitedLog(logger, () => clock.now());
     this.#commandVersion = keySpace.kv.commandVersion;
   }

@@ -36,6 +36,9 @@ export interface FlusherParts {
 /**
  * Writes applied changes to the store of the state machine in the background, and removes compacted
  * history in small steps.
+ *
+ * Invariant: it begins neither a flush nor a step of a compaction while a snapshot is being
+ * installed, or before its own last flush has ended.
  */
 export class Flusher {
   constructor(private readonly parts: FlusherParts) {}

@@ -11,6 +11,13 @@ const NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(CommandKind).map(([name, kind]) => [kind, name]),
 );
 
+export interface SlowAppliesParts {
+  readonly clock: Pick<Clock, 'now'>;
+  readonly logger: Logger;
+  /** See `--warning-apply-duration`. */
+  readonly expectedMs?: number | undefined;
+}
+
 /** Measures how long commands take to apply. Counts and logs those that took too long. */
 export class SlowApplies {
   /** Since the member started. */
@@ -20,26 +27,25 @@ export class SlowApplies {
    * watches.
    */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
+  readonly #clock: Pick<Clock, 'now'>;
+  readonly #expectedMs: number;
   readonly #log: LimitedLog;
   #begunAt = 0;
 
-  /** @param expectedMs see `--warning-apply-duration` */
-  constructor(
-    private readonly clock: Clock,
-    logger: Logger,
-    private readonly expectedMs = DEFAULT_SLOW_APPLY_MS,
-  ) {
+  constructor({ clock, logger, expectedMs = DEFAULT_SLOW_APPLY_MS }: SlowAppliesParts) {
+    this.#clock = clock;
+    this.#expectedMs = expectedMs;
     this.#log = new LimitedLog(logger, () => clock.now());
   }
 
   /** Called before the first of several commands is applied. */
   begin(): void {
-    this.#begunAt = this.clock.now();
+    this.#begunAt = this.#clock.now();
   }
 
   /** Called after each command. It reads the clock once per command. */
   onApplied(index: number, command: Command, outcome: ApplyOutcome): void {
-    const now = this.clock.now();
+    const now = this.#clock.now();
     const durationMs = now - this.#begunAt;
     this.#begunAt = now;
     // As in etcd.
@@ -49,7 +55,7 @@ export class SlowApplies {
       hasSucceeded,
       durationMs / 1000,
     );
-    if (durationMs > this.expectedMs) this.#report(index, durationMs, command, outcome);
+    if (durationMs > this.#expectedMs) this.#report(index, durationMs, command, outcome);
   }
 
   #report(index: number, durationMs: number, command: Command, outcome: ApplyOutcome): void {
@@ -59,12 +65,11 @@ export class SlowApplies {
       outcome instanceof KvError
         ? { error: outcome.message }
         : { responseBytes: outcome.body.length };
-    const { expectedMs } = this;
     const fields = {
       command: name,
       index,
       durationMs,
-      expectedMs,
+      expectedMs: this.#expectedMs,
       requestBytes: command.request.length,
       ...result,
     };

@@ -27,7 +27,7 @@ export interface MaintenanceParts {
   readonly flusher: Pick<Flusher, 'untilCompacted'>;
   readonly reclaimer: Pick<SpaceReclaimer, 'defragment'>;
   readonly usage: Pick<DiskUsage, 'measure'>;
-  readonly disk: DiskSpaceStatus;
+  readonly diskSpace: DiskSpaceStatus;
   /** Receives the duration of each defragmentation, in seconds. */
   readonly defragmentations: Pick<Histogram, 'observe'>;
   readonly kv: () => Pick<KvStateMachine, 'alarms' | 'memoryBytes'>;
@@ -42,7 +42,7 @@ export class Maintenance implements MaintenanceApi {
 
   constructor(private readonly parts: MaintenanceParts) {
     this.quotaBytes = parts.quotaBytes ?? null;
-    this.disk = parts.disk;
+    this.disk = parts.diskSpace;
   }
 
   get memory(): MaintenanceApi['memory'] {

@@ -51,6 +51,10 @@ export interface MembershipParts {
 /**
  * Handles membership changes: requests of clients, requests that followers forward to this leader,
  * and the removal of this member itself.
+ *
+ * Invariant: a change has one pending proposal, however often it is sent. Every copy carries the
+ * same boot id and sequence number, by which the leader recognizes it. The leader's answer alone is
+ * never a success: `change` resolves only after this member has applied the change.
  */
 export class Membership implements MembershipApi {
   #isLeaving = false;

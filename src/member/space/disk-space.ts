@@ -58,6 +58,10 @@ export interface DiskSpaceParts {
  * and asks the other voters whether they have enough space. If they are a majority without this
  * member, it stops before a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm
  * rejects writes.
+ *
+ * Invariant: it stops the member only if a majority of all voters, not counting this member, has
+ * answered in the same step that it has space. A voter that does not answer never counts as having
+ * space.
  */
 export class DiskSpace implements DiskSpaceStatus {
   isLow = false;

@@ -37,7 +37,7 @@ export interface NoSpaceAlarmParts {
   /** See DiskSpaceParts. */
   readonly reserveBytes: number;
   readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'followers'>;
-  readonly disk: DiskSpaceStatus;
+  readonly diskSpace: DiskSpaceStatus;
   readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
   readonly kv: () => Pick<KvStateMachine, 'alarms' | 'bytes' | 'memoryBytes'>;
   readonly propose: Propose;
@@ -65,11 +65,11 @@ export class NoSpaceAlarm {
    * little, and may raise the alarm.
    */
   reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
-    const { disk, reserveBytes } = this.parts;
+    const { diskSpace, reserveBytes } = this.parts;
     const cost = request.length + copiedBytes + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;
     const fitsDisk =
-      disk.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes || !disk.isNeeded;
+      diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes || !diskSpace.isNeeded;
     if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
     // A single write that does not fit is no reason for an alarm.
@@ -106,11 +106,11 @@ export class NoSpaceAlarm {
 
   /** What the member lacks if it may use this part of each limit; null: nothing. */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
-    const { kv, disk, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.parts;
+    const { kv, diskSpace, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.parts;
     // Compacted history does not count: SpaceReclaimer removes it from the files.
     if (kv().bytes + moreBytes >= part * quotaBytes) return 'quota';
     if (kv().memoryBytes >= part * maxMemoryBytes) return 'memory';
-    return disk.isLow && disk.isNeeded ? 'disk' : null;
+    return diskSpace.isLow && diskSpace.isNeeded ? 'disk' : null;
   }
 
   #raiseAbove(part: number): void {

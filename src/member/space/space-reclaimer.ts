@@ -1,5 +1,6 @@
 import { noSpace } from '../../kv/alarms.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { RaftStatus } from '../../raft/status.js';
 import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 import type { KeySpace } from '../member-disk.js';
 
@@ -20,10 +21,20 @@ function bytesForStep(bytesInUse: number): number {
   return Math.min(16 * MIB + bytesInUse, 64 * MIB);
 }
 
+export interface SpaceReclaimerParts {
+  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly keySpace: Pick<KeySpace, 'kv' | 'views' | 'sizeBytes' | 'withStore'>;
+  /** Asks the file system for the free space of the disk. */
+  readonly measureFreeBytes: () => Promise<number>;
+}
+
 /**
  * Returns the space of compacted history to the file system (docs/decisions/0024). It compares the
  * files with the data in use, part by part, and rewrites the parts with much garbage. It stores
  * nothing, so after a restart it finds what is left.
+ *
+ * Invariant: at most one step runs at a time, and it begins only if the disk was just found to have
+ * the free space that it needs.
  */
 export class SpaceReclaimer {
   /** The last compaction whose space was returned. */
@@ -32,11 +43,7 @@ export class SpaceReclaimer {
   #step: { readonly freeBytes: number; readonly neededBytes: number } | null = null;
   #lastPass: Promise<unknown> = Promise.resolve();
 
-  constructor(
-    private readonly keySpace: Pick<KeySpace, 'kv' | 'views' | 'sizeBytes' | 'withStore'>,
-    private readonly measureFreeBytes: () => Promise<number>,
-    private readonly isStopped: () => boolean,
-  ) {}
+  constructor(private readonly parts: SpaceReclaimerParts) {}
 
   /**
    * Free space, including what the current step uses and gives back at its end. Otherwise a step
@@ -44,7 +51,7 @@ export class SpaceReclaimer {
    */
   async freeBytes(): Promise<number> {
     const earlierStep = this.#step;
-    const measured = await this.measureFreeBytes();
+    const measured = await this.parts.measureFreeBytes();
     const step = earlierStep ?? this.#step;
     return step
       ? Math.max(measured, Math.min(step.freeBytes, measured + step.neededBytes))
@@ -56,10 +63,10 @@ export class SpaceReclaimer {
    * too little space, or a view kept the history. Resolves to whether the files may have changed.
    */
   async reclaim(): Promise<boolean> {
-    const { kv, views } = this.keySpace;
+    const { kv, views } = this.parts.keySpace;
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
-    const hasGarbage = (await this.keySpace.sizeBytes()) - kv.bytes >= MIN_GARBAGE_BYTES;
+    const hasGarbage = (await this.parts.keySpace.sizeBytes()) - kv.bytes >= MIN_GARBAGE_BYTES;
     if (
       hasGarbage &&
       !(await this.#inTurn((store) => this.#rewriteParts(store, MIN_GARBAGE_PART)))
@@ -82,16 +89,18 @@ export class SpaceReclaimer {
 
   /** One pass at a time. A pass resolves to false if it ended for lack of free space. */
   #inTurn(pass: (store: KvStoreOnDisk) => Promise<boolean>): Promise<boolean> {
-    const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);
+    const result = this.#lastPass.then(
+      async () => (await this.parts.keySpace.withStore(pass)) ?? true,
+    );
     this.#lastPass = result.catch(() => undefined); // the caller of the pass receives the error
     return result;
   }
 
   async #rewriteParts(store: KvStoreOnDisk, minGarbagePart: number): Promise<boolean> {
-    const { kv } = this.keySpace;
+    const { kv } = this.parts.keySpace;
     if (!(await this.#runStep(() => store.writeTables()))) return false;
     for await (const { from, to, fileBytes, compact } of store.revisionParts(kv.revision)) {
-      if (this.isStopped()) break;
+      if (this.parts.consensus.isStopped) break;
       if (fileBytes - kv.storedBytes(from, to) <= minGarbagePart * fileBytes) continue;
       if (!(await this.#runStep(compact))) return false;
     }
@@ -101,8 +110,8 @@ export class SpaceReclaimer {
   /** Resolves to false, without running the step, if the disk has too little free space. */
   async #runStep(run: () => Promise<void>): Promise<boolean> {
     const step = {
-      freeBytes: await this.measureFreeBytes(),
-      neededBytes: bytesForStep(this.keySpace.kv.bytes),
+      freeBytes: await this.parts.measureFreeBytes(),
+      neededBytes: bytesForStep(this.parts.keySpace.kv.bytes),
     };
     if (step.freeBytes < step.neededBytes) return false;
     this.#step = step;

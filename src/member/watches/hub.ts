@@ -26,6 +26,9 @@ export const MAX_NOTIFY_MS = 20;
 /** The clock is read once for this many watches or changes, because that path is hot. */
 const STEPS_PER_CLOCK_READING = 8;
 
+/** What watches read of the state machine. */
+type WatchedKeys = Pick<KvStateMachine, 'revision' | 'compactRevision' | 'changes'>;
+
 export interface HubOptions {
   readonly maxWatchBytes?: number;
   /** Absent: deterministic, for tests. */
@@ -47,7 +50,7 @@ export interface HubOptions {
  */
 export class WatchHub {
   /** Null while a snapshot is being installed. */
-  #kv: KvStateMachine | null;
+  #kv: WatchedKeys | null;
   revision: number;
   /** The last revision whose events all synced watches have received. */
   notifiedRevision: number;
@@ -75,7 +78,7 @@ export class WatchHub {
   readonly #turnChanges: number;
   readonly #now: () => number;
 
-  constructor(kv: KvStateMachine, options: HubOptions = {}) {
+  constructor(kv: WatchedKeys, options: HubOptions = {}) {
     const {
       maxWatchBytes = MAX_WATCH_BYTES,
       random = null,
@@ -157,7 +160,7 @@ export class WatchHub {
       this.notifiedRevision = revision;
       return;
     }
-    this.#notifying = this.#notifySynced((this.#kv as KvStateMachine).changes, revision);
+    this.#notifying = this.#notifySynced((this.#kv as WatchedKeys).changes, revision);
     this.continueNotifying();
   }
 
@@ -192,7 +195,7 @@ export class WatchHub {
    * Synced watches that miss events of the snapshot become unsynced, and receive them from its
    * history.
    */
-  onInstalled(kv: KvStateMachine): void {
+  onInstalled(kv: WatchedKeys): void {
     const syncedRevision = this.notifiedRevision;
     this.#kv = kv;
     this.revision = kv.revision;
@@ -263,7 +266,7 @@ export class WatchHub {
     }
   }
 
-  #advance(watch: HubWatch, kv: KvStateMachine, budget: TurnBudget): void {
+  #advance(watch: HubWatch, kv: WatchedKeys, budget: TurnBudget): void {
     budget.spend(1, 0);
     // The cached events are only for watches that need nothing compacted.
     const held = watch.next <= kv.compactRevision ? this.#held.logOf(watch) : undefined;
@@ -379,7 +382,7 @@ export class WatchHub {
   #unsync(watch: HubWatch, next: number): void {
     this.#synced.remove(watch);
     watch.next = next;
-    this.#held.add(watch, (this.#kv as KvStateMachine).changes, this.#now());
+    this.#held.add(watch, (this.#kv as WatchedKeys).changes, this.#now());
     this.#place(watch);
   }
 

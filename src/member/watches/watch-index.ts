@@ -3,7 +3,12 @@ import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
 import type { HubWatch, WatchGroup } from './watch.js';
 
-/** Finds the watches of a key. The time does not depend on the number of watches of other keys. */
+/**
+ * Finds the watches of a key. The time does not depend on the number of watches of other keys.
+ *
+ * Invariant: a watch is in at most one group, which is `watch.group`. A group without watches may
+ * stay until `sweep`, but `groupsOf` never returns it.
+ */
 export class WatchIndex {
   readonly #groups = new Map<string, WatchGroup>();
   /** Groups of a single key: at most one per combination of filters. */
