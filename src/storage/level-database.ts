@@ -27,8 +27,9 @@ const PAGE_BYTES = 1024 * 1024;
 /** No record has this key, and all others come after it. */
 const FIRST_KEY = Buffer.of(0x00);
 
-/** More operations are added to a batch in several turns of the event loop. */
+/** More operations or bytes are added to a batch in several turns of the event loop. */
 const OPERATIONS_PER_TURN = 1000;
+const BYTES_PER_TURN = 4 * 1024 * 1024;
 
 /**
  * After a change this recent, another one could have the same modification time, because of the
@@ -153,10 +154,14 @@ export class LevelDatabase implements Database {
 
   async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
     const batch = this.#level.batch();
+    let turnBytes = 0;
     for (const { key, value } of operations) {
-      if (batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1) {
+      const isFull = batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1;
+      if (isFull || turnBytes >= BYTES_PER_TURN) {
+        turnBytes = 0;
         await new Promise(setImmediate);
       }
+      turnBytes += value?.length ?? 0;
       if (value === null) batch.del(key);
       else batch.put(key, value);
     }

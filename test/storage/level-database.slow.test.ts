@@ -40,6 +40,22 @@ test('once a write has failed all later ones do, with the first error', async (t
   assert.equal(makeBatch.callCount(), 1, 'nothing was tried again');
 });
 
+test('adds few large values to a batch in several turns of the event loop', async (t) => {
+  const { level } = await newLevel(t);
+  const value = Buffer.alloc(MIB);
+  let isLaterTurn = false;
+  let inFirstTurn = 0;
+  function* operations() {
+    setImmediate(() => (isLaterTurn = true));
+    for (let place = 0; place < 20; place++) {
+      if (!isLaterTurn) inFirstTurn++;
+      yield { key: Buffer.from(`k${place}`), value };
+    }
+  }
+  await new LevelDatabase(level).write(operations());
+  assert.ok(inFirstTurn < 10, `${inFirstTurn} MiB in one turn`);
+});
+
 test('syncs the name of a new file, also if the directory has the same time as at its last sync', async (t) => {
   const { path, level } = await newLevel(t);
   const database = new LevelDatabase(level);
