@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { Revocable } from '../lib/revocable.js';

@@ -9,6 +9,8 @@ const EMPTY = Buffer.alloc(0);
 
 /** A view may keep this many bytes in memory in addition to twice its own size. */
 const SPARE_BYTES = 1024;
+/** Up to this size a loop is faster than `Buffer.copy`. */
+const MAX_LOOP_BYTES = 64;
 
 /**
  * Returns a part of `bytes`, as a copy if a view would keep much more memory than the part itself.
@@ -17,7 +19,8 @@ export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
   if (bytes.length <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
   const copy = Buffer.allocUnsafe(size);
-  bytes.copy(copy, 0, start, end);
+  if (size > MAX_LOOP_BYTES) bytes.copy(copy, 0, start, end);
+  else for (let i = 0; i < size; i++) copy[i] = bytes[start + i] as number;
   return copy;
 }
 

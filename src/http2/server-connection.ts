@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';

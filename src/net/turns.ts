@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { asError } from '../lib/errors.js';
 import { Fifo } from '../lib/fifo.js';
 

@@ -171,7 +171,8 @@ export class LevelDisk implements Disk {
   }
 
   async freeBytes(): Promise<number> {
-    return Math.min(await freeBytesAt(this.path), await freeBytesAt(this.logDir));
+    const paths = new Set([this.path, this.logDir]);
+    return Math.min(...(await Promise.all(Array.from(paths, freeBytesAt))));
   }
 }
 

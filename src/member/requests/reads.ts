@@ -433,7 +433,9 @@ const KEY_READS_PER_SAMPLE = 17;
 
 /**
  * Spreads reads over turns of the event loop. Thousands can arrive together, or be confirmed by one
- * heartbeat. The time is summed up over turns, so that a short read costs no timer.
+ * heartbeat.
+ *
+ * Invariant: while time is counted or reads wait, the next turn is scheduled.
  */
 class ReadTurns {
   #spentMs = 0;
@@ -449,9 +451,8 @@ class ReadTurns {
 
   /** Calls `read` now, or in a later turn after the earlier reads of its connection. */
   run(call: CallContext, read: () => void): void {
-    if (!this.#isScheduled && this.#spentMs < MAX_READ_TURN_MS) return this.#timed(read);
-    this.#waiting.push(call, read);
-    if (!this.#isScheduled) this.#schedule();
+    if (this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) this.#timed(read);
+    else this.#waiting.push(call, read);
   }
 
   #timed(read: () => void): void {
@@ -460,17 +461,18 @@ class ReadTurns {
     const begunAt = this.clock.now();
     read();
     this.#spentMs += this.readsPerSample * (this.clock.now() - begunAt);
+    this.#schedule();
   }
 
   #schedule(): void {
+    if (this.#isScheduled) return;
     this.#isScheduled = true;
     this.clock.defer(() => {
+      this.#isScheduled = false;
       this.#spentMs = 0;
       while (!this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) {
         this.#timed(this.#waiting.shift()!);
       }
-      if (this.#waiting.isEmpty) this.#isScheduled = false;
-      else this.#schedule();
     });
   }
 }
