@@ -20,7 +20,7 @@ const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ],
   [
     'enable-lease-checkpoint enable-lease-checkpoint-persist',
-    'leases get their full TTL when the leader changes, as in etcd by default',
+    'raftkv always records the remaining time of leases',
   ],
   ['initial-election-tick-advance', 'elections do not depend on ticks'],
   ['raft-read-timeout raft-write-timeout', 'members detect broken connections with pings'],

@@ -92,6 +92,7 @@ const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
   // The change is already in force in consensus, so it must not fail here.
   CommandKind.changeMember,
   CommandKind.leaseExpire,
+  CommandKind.leaseCheckpoint,
 ]);
 
 /** The active alarms. */

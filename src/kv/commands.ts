@@ -19,6 +19,8 @@ export const CommandKind = {
   leaseRevoke: 7,
   /** A lease has expired. Request: LeaseExpire. */
   leaseExpire: 8,
+  /** Records the remaining time of leases. Request: LeaseCheckpoints. */
+  leaseCheckpoint: 9,
   /** Changes users and roles. Request: see `encodeAuthCommand`. */
   auth: 32,
   /** Raises or clears an alarm. Request: Alarm. */
@@ -35,9 +37,12 @@ export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
  * the rule.
  *
  * Version 1 has the behaviour of etcd 3.4, version 2 that of etcd 3.7. Version 3 limits the
- * cost of a transaction.
+ * cost of a transaction. Version 4 has checkpoints of leases.
  */
-export const COMMAND_VERSION = 3;
+export const COMMAND_VERSION = 4;
+
+/** From this version on, leases can have checkpoints. */
+export const LEASE_CHECKPOINT_VERSION = 4;
 
 /**
  * The cluster version in etcd's sense: the release whose behaviour all members have.
@@ -49,7 +54,9 @@ export function etcdClusterVersion(commandVersion: number): string {
 }
 
 /** Kinds that version 1 did not have, with the version that introduced them. Tests add others. */
-export const INTRODUCED_IN = new Map<CommandKind, number>();
+export const INTRODUCED_IN = new Map<CommandKind, number>([
+  [CommandKind.leaseCheckpoint, LEASE_CHECKPOINT_VERSION],
+]);
 
 /**
  * The error if not all members understand a command; otherwise null. Checked before a proposal, and

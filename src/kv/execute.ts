@@ -7,7 +7,7 @@ import {
   PutRequest,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import { LeaseExpire } from '../rpc/generated/raftkv.commands.js';
+import { LeaseCheckpoints, LeaseExpire } from '../rpc/generated/raftkv.commands.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { AlarmTable } from './alarms.js';
 import type { AuthStore } from './auth/auth-store.js';
@@ -92,6 +92,8 @@ export function execute(
       return executeRevoke(mvcc, permissions, request, budget);
     case CommandKind.leaseExpire:
       return executeExpire(mvcc, request, position, budget);
+    case CommandKind.leaseCheckpoint:
+      return executeCheckpoints(mvcc, request, position);
   }
 }
 
@@ -158,6 +160,17 @@ function executeExpire(
   const lease = mvcc.leases.find(expiry.id);
   if (expiry.term !== term || lease?.grantIndex !== expiry.grantIndex) return EMPTY_BODY;
   return removeLease(mvcc, lease, budget);
+}
+
+/** Has no effect in the same cases as an expiry: the next leader may have renewed the lease. */
+function executeCheckpoints(mvcc: Mvcc, request: Buffer, position: Position): Buffer {
+  const { term, checkpoints } = LeaseCheckpoints.decode(request);
+  if (term !== position.term) return EMPTY_BODY;
+  for (const { id, grantIndex, remainingSeconds } of checkpoints) {
+    if (mvcc.leases.find(id)?.grantIndex !== grantIndex) continue;
+    mvcc.leases.setCheckpoint(id, remainingSeconds);
+  }
+  return EMPTY_BODY;
 }
 
 /** Deletes the keys of the lease in key order at one revision, and then the lease. */

@@ -19,15 +19,28 @@ interface LeaseIdentity {
  */
 export interface LeaseRecord extends LeaseIdentity {
   readonly ttlSeconds: number;
+  /** The remaining time at the last checkpoint, below the TTL. 0: there is no checkpoint. */
+  readonly remainingSeconds: number;
+}
+
+/** The time that a new leader gives a lease. */
+export function recordedSeconds({ remainingSeconds, ttlSeconds }: LeaseRecord): number {
+  return remainingSeconds === 0 ? ttlSeconds : remainingSeconds;
+}
+
+/** `remainingSeconds` for a time from a command or a backup, which can be any number. */
+export function checkpointOf(seconds: number, ttlSeconds: number): number {
+  return seconds > 0 && seconds < ttlSeconds ? seconds : 0;
 }
 
 /*
  * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes
  * each, big-endian). They are the TTL in seconds, and the index of the entry that granted the
- * lease.
+ * lease. If the lease has a checkpoint, a third one follows: the remaining seconds.
  */
 const LEASE_KEY_BYTES = 8;
-const CONTENT_BYTES = 2 * 8;
+const REMAINING_AT = 2 * 8;
+const CONTENT_BYTES = 3 * 8;
 
 export function encodeLeaseKey(id: bigint): Buffer {
   const key = Buffer.allocUnsafe(LEASE_KEY_BYTES);
@@ -39,15 +52,18 @@ export function encodeLeaseRecord(lease: LeaseRecord): Buffer {
   const content = Buffer.allocUnsafe(CONTENT_BYTES);
   content.writeBigUInt64BE(BigInt(lease.ttlSeconds), 0);
   content.writeBigUInt64BE(BigInt(lease.grantIndex), 8);
-  return content;
+  content.writeBigUInt64BE(BigInt(lease.remainingSeconds), REMAINING_AT);
+  return lease.remainingSeconds === 0 ? content.subarray(0, REMAINING_AT) : content;
 }
 
 export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
   const id = key.readBigInt64BE();
+  const hasCheckpoint = content.length > REMAINING_AT;
   return {
     id,
     ttlSeconds: Number(content.readBigUInt64BE(0)),
     grantIndex: Number(content.readBigUInt64BE(8)),
+    remainingSeconds: hasCheckpoint ? Number(content.readBigUInt64BE(REMAINING_AT)) : 0,
   };
 }
 
@@ -72,6 +88,7 @@ export interface StoredLease extends LeaseRecord {
 
 interface MutableLease extends StoredLease {
   readonly keys: Set<KeyString>;
+  remainingSeconds: number;
 }
 
 /** Attaches a key to another lease, or to none. */
@@ -157,11 +174,19 @@ export class LeaseTable {
   /** @throws KvError KV_LEASE_EXISTS */
   grant(id: bigint, ttlSeconds: number, grantIndex: number): void {
     if (this.#leases.has(id)) throw leaseExists(id);
-    const lease = newLease({ id, ttlSeconds, grantIndex });
+    const lease = newLease({ id, ttlSeconds, grantIndex, remainingSeconds: 0 });
     this.#leases.set(id, lease);
     this.#changed.add(id);
     this.granted++;
     this.onGranted(lease);
+  }
+
+  /** @param seconds see `checkpointOf`. @throws KvError KV_LEASE_NOT_FOUND */
+  setCheckpoint(id: bigint, seconds: number): void {
+    const lease = this.#leases.get(id);
+    if (lease === undefined) throw leaseNotFound(id);
+    lease.remainingSeconds = checkpointOf(seconds, lease.ttlSeconds);
+    this.#changed.add(id);
   }
 
   /**

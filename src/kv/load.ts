@@ -20,6 +20,14 @@ export const FRESH_STATE: StateRecord = {
   commandVersion: 1,
 };
 
+/**
+ * The state of an empty store that begins at `revision`. All earlier revisions count as compacted,
+ * so a client that continues a watch of another history gets an error, and reads its keys again.
+ */
+export function emptyStateAt(revision: number): StateRecord {
+  return { ...FRESH_STATE, revision, compactRevision: revision, finishedCompactRevision: revision };
+}
+
 /** The only key of the table `meta`. */
 const STATE_KEY = Buffer.from('state');
 

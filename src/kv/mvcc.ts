@@ -13,6 +13,10 @@ export const FIRST_REVISION = 1;
 /** Memory of each change of a key but the newest: 90 bytes for the first, 40 for the others. */
 const OLDER_CHANGE_BYTES = 60;
 
+/** V8 stores a number from here on in an object of its own, and each key has two revisions. */
+const BOXED_REVISION = 2 ** 31;
+const BOXED_REVISIONS_BYTES = 2 * 16;
+
 /** The compact revision of a store that was never compacted. */
 export const NEVER_COMPACTED = -1;
 
@@ -74,7 +78,9 @@ export class Mvcc {
    */
   get memoryBytes(): number {
     const olderChanges = this.records.count - this.index.size;
-    return this.index.memoryBytes + OLDER_CHANGE_BYTES * olderChanges + this.leases.memoryBytes;
+    const boxedKeys = this.#revision < BOXED_REVISION ? 0 : this.index.liveKeys;
+    const keyBytes = this.index.memoryBytes + BOXED_REVISIONS_BYTES * boxedKeys;
+    return keyBytes + OLDER_CHANGE_BYTES * olderChanges + this.leases.memoryBytes;
   }
 
   /** The history of the key; undefined if the key does not exist now. */

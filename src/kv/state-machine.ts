@@ -126,7 +126,7 @@ export class KvStateMachine {
     return this.#appliedTerm;
   }
 
-  /** 1 before the first change. */
+  /** 1 before the first change, unless the store began with `emptyStateAt`. */
   get revision(): number {
     return this.#mvcc.revision;
   }

@@ -1,5 +1,5 @@
 import { DamagedStoreError } from '../kv/errors.js';
-import { loadState } from '../kv/load.js';
+import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
 import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
@@ -21,7 +21,10 @@ import { MemberError } from './errors.js';
 import type { MemberOptions } from './options.js';
 import { OpenView, OpenViews } from './space/open-views.js';
 
-type Identity = Pick<MemberOptions, 'memberId' | 'clusterId' | 'initialMembers' | 'joinedMembers'>;
+type Identity = Pick<
+  MemberOptions,
+  'memberId' | 'clusterId' | 'initialMembers' | 'joinedMembers' | 'firstRevision'
+>;
 
 /** The opened and verified databases of a member. */
 export interface MemberDisk {
@@ -88,7 +91,7 @@ export async function openMemberDisk(
  * snapshot.
  */
 function createMember(
-  { memberId, clusterId, initialMembers, joinedMembers = [] }: Identity,
+  { memberId, clusterId, initialMembers, joinedMembers = [], firstRevision }: Identity,
   disk: Disk,
 ): Promise<void> {
   const voters = initialMembers.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
@@ -98,6 +101,7 @@ function createMember(
     snapshot: { index: 0, term: 0, configuration: { voters, learners: [] } },
     knownMembers: voters.length > 0 ? initialMembers : joinedMembers,
     fill: async (store) => {
+      if (firstRevision !== undefined) await store.write([stateWrite(emptyStateAt(firstRevision))]);
       const kv = await KvStateMachine.open(store);
       kv.bootstrapMembers(initialMembers);
       await kv.flush();

@@ -29,6 +29,8 @@ export interface Tuning {
   readonly compactionStepKeys?: number;
   /** See TURN_CHANGES. */
   readonly watchTurnChanges?: number;
+  /** See SCAN_INTERVAL_MS. */
+  readonly checkpointScanMs?: number;
   /** See COMMAND_VERSION. */
   readonly commandVersion?: number;
 }
@@ -50,6 +52,11 @@ export interface MemberOptions {
    * has sent a snapshot or entries.
    */
   readonly joinedMembers?: readonly MemberRecord[];
+  /**
+   * The revision at which a new cluster begins, below 2^52. Earlier ones count as compacted. Only
+   * the first start uses it, and all of `initialMembers` must have the same. Default: 1.
+   */
+  readonly firstRevision?: number;
   readonly raft: RaftOptions;
   /** Maximum size of a write request. */
   readonly maxRequestBytes: number;

@@ -10,6 +10,7 @@ import { Flusher } from './apply/flusher.js';
 import { authOf, Tokens } from './auth.js';
 import { commandVersionOf, requireUpToDate } from './command-version.js';
 import type { Environment } from './environment.js';
+import { Checkpoints } from './leases/checkpoints.js';
 import { Leases } from './leases/leases.js';
 import { Lessor } from './leases/lessor.js';
 import { AutoCompactor } from './maintenance/auto-compactor.js';
@@ -184,12 +185,14 @@ export function wire(
 
   // Leases
 
+  const checkpoints = new Checkpoints({ clock, logger, tuning, kv, propose });
   const lessor = new Lessor({
     clock,
     logger,
     electionTimeoutMs,
     consensus,
     barrier,
+    checkpoints,
     leaseTable: () => keySpace.kv.leases,
     appliedTerm: () => keySpace.kv.appliedTerm,
     propose,
@@ -437,6 +440,7 @@ export function wire(
     barrier,
     queries,
     leases,
+    checkpoints,
     knownMembers,
     membership,
     starts,

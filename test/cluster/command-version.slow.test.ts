@@ -21,7 +21,7 @@ after(() => cluster.destroy());
 function laterRelease(): string {
   const executable = release(cluster.directory, '0.99.7');
   patch(executable, `COMMAND_VERSION=${COMMAND_VERSION};`, `COMMAND_VERSION=${NEXT};`);
-  patch(executable, 'INTRODUCED_IN=new Map;', `INTRODUCED_IN=new Map([[4,${NEXT}]]);`);
+  patch(executable, 'INTRODUCED_IN=new Map([', `INTRODUCED_IN=new Map([[4,${NEXT}],`);
   return executable;
 }
 

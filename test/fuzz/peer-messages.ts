@@ -85,6 +85,7 @@ const REQUESTS: readonly (readonly [CommandKind, MessageType<unknown>, AuthOpera
   [CommandKind.leaseGrant, etcd.LeaseGrantRequest],
   [CommandKind.leaseRevoke, etcd.LeaseRevokeRequest],
   [CommandKind.leaseExpire, commands.LeaseExpire],
+  [CommandKind.leaseCheckpoint, commands.LeaseCheckpoints],
   [CommandKind.alarm, commands.Alarm],
   [CommandKind.auth, commands.Authenticate, AuthOperation.authenticate],
   [CommandKind.auth, etcd.AuthUserAddRequest, AuthOperation.userAdd],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
-import { CommandKind } from '../../src/kv/commands.js';
+import { COMMAND_VERSION, CommandKind } from '../../src/kv/commands.js';
 import type { StoredLease } from '../../src/kv/lease-table.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
@@ -10,7 +10,8 @@ import {
   PutRequest,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
-import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
+import { LeaseCheckpoints, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
+import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { Driver } from './support.js';
 
 const { put: PUT, txn: TXN } = CommandKind;
@@ -58,6 +59,29 @@ const emptyRange = {
 };
 
 suite('leases in the state machine', () => {
+  test('a checkpoint counts only in its term, for its grant, and below the TTL', async () => {
+    const driver = await Driver.start();
+    const member = { id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false };
+    driver.machine.bootstrapMembers([member]);
+    const start = { number: 1, id: 1n };
+    const published = Member.encode({ id: 1n, commandVersion: COMMAND_VERSION, start });
+    driver.done(CommandKind.publishMember, published);
+    const lease = grant(driver, 1n, 600n);
+    const record = (
+      remainingSeconds: number,
+      term = driver.term,
+      grantIndex = lease.grantIndex,
+    ) => {
+      const checkpoints = [{ id: 2n }, { id: 1n, grantIndex, remainingSeconds }];
+      driver.done(CommandKind.leaseCheckpoint, LeaseCheckpoints.encode({ term, checkpoints }));
+      return lease.remainingSeconds;
+    };
+    assert.equal(record(500), 500);
+    assert.equal(record(400, driver.term + 1), 500);
+    assert.equal(record(400, driver.term, lease.grantIndex - 1), 500);
+    assert.deepEqual([record(0), record(-1), record(601)], [0, 0, 0]);
+  });
+
   test('a grant does not create a revision, and accepts each 64-bit id except 0', async () => {
     const driver = await Driver.start();
     for (const id of [1n, -1n, 2n ** 63n - 1n, -(2n ** 63n)]) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { AuthOperation, CommandKind } from '../../src/kv/commands.js';
+import { AuthOperation, CommandKind, INTRODUCED_IN } from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import {
   CompactionRequest,
@@ -39,7 +39,8 @@ test('rejects malformed commands, and applies the following ones', async () => {
   for (const kind of Object.values(CommandKind)) {
     // The first byte of an auth command is its operation.
     const request = Buffer.from(kind === CommandKind.auth ? [AuthOperation.roleAdd, 0x0f] : [0x0f]);
-    assert.equal(driver.refused(kind, request), 'KV_MALFORMED_REQUEST');
+    const code = INTRODUCED_IN.has(kind) ? 'KV_NOT_CAPABLE' : 'KV_MALFORMED_REQUEST';
+    assert.equal(driver.refused(kind, request), code);
   }
   assert.equal(driver.put('a', '1'), 2);
 });

@@ -189,6 +189,19 @@ suite('leases of a cluster', () => {
     await world.sim.until('its end', () => world.isGone(id), 11_000);
   });
 
+  test('a lease of 70 seconds ends although a leader crashes every 15 seconds', async () => {
+    const world = await World.start(1, { snapshotCount: 2, snapshotCatchupEntries: 0 });
+    const askedAt = world.nowMs;
+    const { id } = await world.grant(world.follower, 70);
+    while (!world.isGone(id)) {
+      assert.ok(world.nowMs - askedAt < 150_000, 'the lease does not end');
+      await world.sim.pass(13_000);
+      await world.crashLeader();
+    }
+    assert.ok(world.nowMs - askedAt >= 70_000, 'never early');
+    await world.sim.settle();
+  });
+
   test('an expiry proposed in an earlier term has no effect', async () => {
     const world = await World.start(3);
     const { id } = await world.grant(world.leader, 60);

@@ -1,8 +1,12 @@
+import { appendFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { type KvResult, promised } from '../../src/member/api.js';
+import { withBackup } from '../../src/member/backups/etcd-backup.js';
+import { restoreMember } from '../../src/member/backups/restore.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
@@ -132,6 +136,7 @@ export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   return {
     path: directory.disk.path,
+    disk: directory.disk,
     async start(
       transport = peers(),
       more: Partial<MemberOptions> = {},
@@ -204,6 +209,18 @@ export async function lead(
     round: 0,
   });
   await until('it is applied', () => member.consensus.lastApplied >= index);
+}
+
+/** Saves a backup of `member`, and starts a new cluster of one from it. */
+export async function restoredFrom(t: TestContext, member: Member) {
+  const backup = await member.openBackup();
+  const path = join(await temporaryDirectory(t), 'backup.db');
+  for (let chunk; (chunk = await backup.nextChunk()) !== null;) await appendFile(path, chunk);
+  const home = await memberHome(t, [1n]);
+  const members = [{ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false }];
+  const options = { memberId: 1n, clusterId: 7n, members, bumpRevision: 0 };
+  await withBackup(path, {}, (content) => restoreMember(home.disk, content, options));
+  return home.start();
 }
 
 export function write(member: Member, kind: CommandKind, request: Buffer): Promise<KvResult> {

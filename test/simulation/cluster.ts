@@ -248,6 +248,7 @@ export class Cluster {
       clientURLs: [`http://${name}:2379`],
       initialMembers: isFounder ? recordsOf(this.#founders) : [],
       joinedMembers: recordsOf(this.configuration),
+      ...(isFounder && { firstRevision: profile.firstRevision }),
       leastFreeBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,

@@ -189,6 +189,17 @@ const mutations: readonly Mutation[] = [
     mutate: dropRenewals,
   },
   {
+    name: 'confirms a renewal without clearing the checkpoint of the lease',
+    violates: 'leases',
+    profile: {
+      ...failingLeaders,
+      tuning: { checkpointScanMs: 10 },
+      clients: 0,
+      leaseClients: 8,
+    },
+    mutate: (member) => (Member.inspect(member).checkpoints.clear = () => true),
+  },
+  {
     name: 'confirms the renewals of a lock without sending them to the leader',
     violates: 'locks',
     profile: { clients: 0, lockClients: 3, faultsMs: 30_000 },

@@ -15,6 +15,8 @@ export interface Profile {
   readonly tuning: Tuning;
   /** Members understand the commands of this version only from their second start on. */
   readonly isUpgraded: boolean;
+  /** See MemberOptions. */
+  readonly firstRevision?: number;
   /** A minority starts for the first time when the faults have ended, and others are down. */
   readonly startsLate: boolean;
   readonly network: NetworkFaults;
@@ -84,6 +86,7 @@ export function drawProfile(random: SeededRandom): Profile {
       compactionStepKeys: whole(1, 100),
       watchTurnChanges: whole(1, 100),
       applyStepKeys: whole(1, 100),
+      checkpointScanMs: whole(10, 100),
     } satisfies Tuning),
     isUpgraded: random.chance(0.2),
     startsLate: random.chance(0.15),
@@ -111,6 +114,8 @@ export function drawProfile(random: SeededRandom): Profile {
     watchers: random.between(0, 4),
     leaseClients: random.between(0, 3),
     lockClients: random.pick([0, 0, 0, 2, 4]),
+    // Microseconds of a clock. The lower 32 bits overflow during the run.
+    ...someOf({ firstRevision: 419_095 * 2 ** 32 - random.between(1, 200) }),
   };
 }
 

@@ -45,6 +45,9 @@ export class Simulation {
       ...(trace && { trace }),
     });
     this.oracle = new Oracle(this.scheduler, 1 + this.profile.clockDrift);
+    const { firstRevision } = this.profile;
+    if (firstRevision)
+      this.oracle.model.revision = this.oracle.model.compactRevision = firstRevision;
     this.cluster = new Cluster(this);
   }
 

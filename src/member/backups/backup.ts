@@ -13,9 +13,9 @@ import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
 /** The key space at one moment. */
 type View = Pick<KvStore, 'scan'>;
 
-/** A lease has a key of 8 bytes, and two numbers of up to 11. */
+/** A lease has a key of 8 bytes, and three numbers of up to 11. */
 const LEASE_KEY_BYTES = 8;
-const MAX_LEASE_BYTES = 30;
+const MAX_LEASE_BYTES = 41;
 
 /**
  * The content of a backup file, in the format that etcd-backup.ts describes. It names no storage

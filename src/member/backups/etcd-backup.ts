@@ -8,9 +8,10 @@ import {
   SETTINGS_KEY,
   userKey,
 } from '../../kv/auth/auth-store.js';
+import { LEASE_CHECKPOINT_VERSION } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import type { KeyString } from '../../kv/key.js';
-import { encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
+import { checkpointOf, encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
@@ -114,6 +115,7 @@ export class EtcdBackup {
   readonly #leases = new Set<bigint>();
   #revisionRecords = 0;
   #hasRoot = false;
+  #hasCheckpoints = false;
   /**
    * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
    * later change deletes the key.
@@ -162,6 +164,8 @@ export class EtcdBackup {
       // keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#revisionRecords,
+      // A renewal must be able to clear a checkpoint, also before all members have started.
+      commandVersion: this.#hasCheckpoints ? LEASE_CHECKPOINT_VERSION : FRESH_STATE.commandVersion,
     };
   }
 
@@ -215,13 +219,17 @@ export class EtcdBackup {
   }
 
   #lease(key: Buffer, value: Buffer): KvWrite {
-    const { id, ttlSeconds } = BackupLease.decode(value);
+    const lease = BackupLease.decode(value);
+    const { id, ttlSeconds } = lease;
     if (key.length !== 8 || key.readBigInt64BE() !== id) throw inconsistent('lease', key);
     if (id === NO_LEASE || ttlSeconds < 0 || ttlSeconds > MAX_LEASE_TTL_SECONDS) {
       throw inconsistent('lease', key);
     }
     this.#leases.add(id);
-    const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex: FIRST_ENTRY.index });
+    const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
+    this.#hasCheckpoints ||= remainingSeconds > 0;
+    const grantIndex = FIRST_ENTRY.index;
+    const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
   }
 

@@ -27,7 +27,7 @@ import {
 } from '../api.js';
 import { MemberError } from '../errors.js';
 import type { Queries } from '../requests/reads.js';
-import { EXPIRING, type Lessor } from './lessor.js';
+import { ASK_AGAIN, type Lessor } from './lessor.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
 const LEASE_POLL_MS = 100;
@@ -219,7 +219,7 @@ export class Leases {
       const answer = consensus.isLeader ? await lessor.answer(leases) : await this.#forward(leases);
       for (const [place, pending] of batch.entries()) {
         const ttlSeconds = answer?.[place];
-        if (ttlSeconds === undefined || ttlSeconds === EXPIRING) this.#unsent.push(pending);
+        if (ttlSeconds === undefined || ttlSeconds === ASK_AGAIN) this.#unsent.push(pending);
         else this.#end(pending, null, ttlSeconds);
       }
     });

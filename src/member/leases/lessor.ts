@@ -1,5 +1,5 @@
 import { CommandKind } from '../../kv/commands.js';
-import type { LeaseTable, StoredLease } from '../../kv/lease-table.js';
+import { type LeaseTable, recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import type { Clock } from '../../lib/clock.js';
 import type { Logger } from '../../lib/logger.js';
 import type { RaftStatus } from '../../raft/status.js';
@@ -7,9 +7,13 @@ import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { Propose } from '../api.js';
 import type { ReadBarrier } from '../requests/reads.js';
+import type { Checkpoints } from './checkpoints.js';
 
-/** The response for a lease that cannot be renewed and is not removed yet. */
-export const EXPIRING = -2;
+/**
+ * The response to a renewal that must be repeated: the lease has expired and is not removed yet, or
+ * its checkpoint is being cleared.
+ */
+export const ASK_AGAIN = -2;
 /**
  * Maximum number of leases whose end is proposed and not applied yet: with a step every 100 ms at
  * most 1000 per second, as in etcd.
@@ -22,6 +26,7 @@ export interface LessorParts {
   readonly electionTimeoutMs: number;
   readonly consensus: Pick<RaftStatus, 'term' | 'isLeader' | 'isStopped'>;
   readonly barrier: Pick<ReadBarrier, 'pass'>;
+  readonly checkpoints: Pick<Checkpoints, 'beginTerm' | 'step' | 'clear'>;
   readonly leaseTable: () => Pick<LeaseTable, 'find' | 'all'>;
   /** The term of the last applied entry. */
   readonly appliedTerm: () => number;
@@ -31,10 +36,11 @@ export interface LessorParts {
 /**
  * Measures the time of leases while this member leads, with its monotonic clock.
  *
- * Invariant: no lease ends before the TTL that its client last received. Three rules keep it.
- * Before the lessor renews a lease or returns its remaining time, a majority must confirm that this
- * member still leads. A new leader starts the time of all leases again. A former leader cannot end
- * a lease, because the command has no effect in a later term.
+ * Invariant: no lease ends before its TTL has passed since its last confirmed renewal. Four rules
+ * keep it. Before the lessor renews a lease or returns its remaining time, a majority must confirm
+ * that this member still leads. A new leader starts the time of each lease again, from its TTL or
+ * its checkpoint. A renewal is confirmed only when the lease has no checkpoint. A former leader
+ * cannot end a lease, because the command has no effect in a later term.
  */
 export class Lessor {
   /** Renewals and expiries by this member as leader, for the metrics (status/meters.ts). */
@@ -48,15 +54,17 @@ export class Lessor {
   constructor(private readonly parts: LessorParts) {}
 
   /** Called when a lease was granted or renewed. */
-  start(lease: StoredLease, extensionMs = 0): void {
-    lease.expiresAt = this.parts.clock.now() + 1000 * lease.ttlSeconds + extensionMs;
+  start(lease: StoredLease, durationMs = 1000 * lease.ttlSeconds): void {
+    lease.expiresAt = this.parts.clock.now() + durationMs;
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
-  /** Ends expired leases. Called periodically. */
+  /** Ends expired leases, and records the time of others. Called periodically. */
   step(): void {
     const now = this.parts.clock.now();
-    if (!this.#leads() || now < this.#nextExpiryAt) return;
+    if (!this.#leads()) return;
+    this.parts.checkpoints.step();
+    if (now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
     for (const lease of this.parts.leaseTable().all()) {
       this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
@@ -87,16 +95,17 @@ export class Lessor {
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
-    const { clock, leaseTable } = this.parts;
+    const { clock, leaseTable, checkpoints } = this.parts;
     const now = clock.now();
     return requests.map(({ id, isRenewal }) => {
       const lease = leaseTable().find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
       // If this leader is replaced before the lease is removed, it continues to exist.
-      if (lease.expiresAt <= now) return EXPIRING;
-      this.counts.renewed++;
+      if (lease.expiresAt <= now) return ASK_AGAIN;
       this.start(lease);
+      if (!checkpoints.clear(lease)) return ASK_AGAIN;
+      this.counts.renewed++;
       return lease.ttlSeconds;
     });
   }
@@ -107,12 +116,15 @@ export class Lessor {
    * for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
-    const { consensus, leaseTable, appliedTerm, electionTimeoutMs } = this.parts;
+    const { consensus, leaseTable, appliedTerm, electionTimeoutMs, checkpoints } = this.parts;
     const { isLeader, term, isStopped } = consensus;
     if (!isLeader || isStopped || appliedTerm() !== term) return false;
     if (this.#term === term) return true;
     this.#term = term;
-    for (const lease of leaseTable().all()) this.start(lease, electionTimeoutMs);
+    checkpoints.beginTerm(term);
+    for (const lease of leaseTable().all()) {
+      this.start(lease, 1000 * recordedSeconds(lease) + electionTimeoutMs);
+    }
     return true;
   }
 

@@ -195,6 +195,7 @@ const PROPOSAL_ENVELOPE_BYTES = 18;
 export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
   CommandKind.publishMember,
   CommandKind.leaseExpire,
+  CommandKind.leaseCheckpoint,
   CommandKind.alarm,
 ]);
 /** If more committed entries wait to be applied, new writes are rejected, as in etcd. */

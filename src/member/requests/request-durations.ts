@@ -14,6 +14,7 @@ const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, stri
   [CommandKind.leaseGrant]: 'LeaseGrant',
   [CommandKind.leaseRevoke]: 'LeaseRevoke',
   [CommandKind.leaseExpire]: 'LeaseRevoke',
+  [CommandKind.leaseCheckpoint]: 'LeaseCheckpoint',
   [CommandKind.alarm]: 'Alarm',
   [CommandKind.changeMember]: 'ConfChange',
 };

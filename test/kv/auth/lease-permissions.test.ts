@@ -11,7 +11,10 @@ const DENIED = { code: 'KV_PERMISSION_DENIED' };
 /** A lease with 40 keys that begin with `a`. alice may write them, and nobody may read them. */
 function start() {
   const auth = new AuthStore();
-  const leases = new LeaseTable([{ id: LEASE, ttlSeconds: 60, grantIndex: 1 }], new Map());
+  const leases = new LeaseTable(
+    [{ id: LEASE, ttlSeconds: 60, grantIndex: 1, remainingSeconds: 0 }],
+    new Map(),
+  );
   const permitUpTo = (rangeEnd: string) => {
     auth.setRole({
       name: 'app',

@@ -55,9 +55,11 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
 
   const granted = await ask((member) => member.leaseGrant(random.between(1, 3), id));
   if (granted === null) return;
+  // A part of the TTL. After long pauses, renewals find checkpoints.
+  const maxPause = random.pick([0.3, 0.3, 0.8]);
   for (let steps = random.below(16); steps > 0 && sim.phase !== 'ending'; steps--) {
     await ask<unknown>(random.pick([renew, renew, renew, attach, attach, query]));
-    await sim.sleep(random.real(0, 300 * granted.ttlSeconds));
+    await sim.sleep(random.real(0, maxPause * 1000 * granted.ttlSeconds));
   }
   if (random.chance(0.4)) await ask(revoke);
 }

@@ -1,0 +1,151 @@
+import { CommandKind, LEASE_CHECKPOINT_VERSION } from '../../kv/commands.js';
+import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Logger } from '../../lib/logger.js';
+import { LeaseCheckpoints } from '../../rpc/generated/raftkv.commands.js';
+import type { Propose } from '../api.js';
+import type { Tuning } from '../options.js';
+
+/** How often the leader looks for leases that need a checkpoint. */
+const SCAN_INTERVAL_MS = 5000;
+/** Leases with a TTL of up to so many intervals get no checkpoints: one minute. */
+const SHORT_TTL_INTERVALS = 12;
+/** A longer lease gets a checkpoint at least once in so many: five minutes, as in etcd. */
+const MAX_UNRECORDED_INTERVALS = 60;
+/** The most checkpoints in one command, as in etcd. */
+const MAX_CHECKPOINTS = 1000;
+
+export interface CheckpointsParts {
+  readonly clock: Pick<Clock, 'now' | 'defer'>;
+  readonly logger: Logger;
+  readonly tuning: Pick<Tuning, 'checkpointScanMs'>;
+  readonly kv: () => Pick<KvStateMachine, 'leases' | 'commandVersion'>;
+  readonly propose: Propose;
+}
+
+/**
+ * Records the remaining time of long leases in the log, so that they end although leaders change
+ * (docs/decisions/0028). Only the Lessor of a leader calls it.
+ *
+ * Invariant: when `clear` returns true, the lease has no checkpoint, and gets none that was
+ * measured earlier. This relies on two facts: a leader appends its own proposals in their order,
+ * and a checkpoint has no effect in another term.
+ */
+export class Checkpoints {
+  readonly #intervalMs: number;
+  #term = 0;
+  /** Clock readings (ms). */
+  #termBegunAt = 0;
+  #nextScanAt = 0;
+  /** The leases that the current scan has not reached yet. Null: between two scans. */
+  #unscanned: Iterator<StoredLease> | null = null;
+  #isRecording = false;
+  /** Leases for which a checkpoint was proposed, whatever the outcome, and not cleared since. */
+  readonly #proposed = new WeakSet<StoredLease>();
+  /** Leases whose checkpoint is being cleared. They get no new one meanwhile. */
+  readonly #clearing = new Set<StoredLease>();
+  /** Those of them that are proposed at the end of this turn of the event loop. */
+  #unsent: StoredLease[] = [];
+
+  constructor(private readonly parts: CheckpointsParts) {
+    this.#intervalMs = parts.tuning.checkpointScanMs ?? SCAN_INTERVAL_MS;
+  }
+
+  beginTerm(term: number): void {
+    this.#term = term;
+    this.#termBegunAt = this.parts.clock.now();
+    this.#nextScanAt = this.#termBegunAt + this.#intervalMs;
+    this.#unscanned = null;
+  }
+
+  /** Proposes the checkpoints that are due, one command at a time. Called periodically. */
+  step(): void {
+    const { clock, kv } = this.parts;
+    const now = clock.now();
+    if (now < this.#nextScanAt || this.#isRecording) return;
+    if (kv().commandVersion < LEASE_CHECKPOINT_VERSION) return;
+    const due = this.#scan(now);
+    if (due.length === 0) return;
+    for (const lease of due) this.#proposed.add(lease);
+    this.#isRecording = true;
+    this.#propose(
+      due,
+      (lease) => secondsLeft(lease, now),
+      () => (this.#isRecording = false),
+    );
+  }
+
+  /**
+   * Whether the lease has no checkpoint, so that a renewal can be confirmed. Otherwise begins to
+   * clear it, and the caller must ask again.
+   */
+  clear(lease: StoredLease): boolean {
+    if (lease.remainingSeconds === 0 && !this.#proposed.has(lease)) return true;
+    if (this.#clearing.has(lease)) return false;
+    this.#clearing.add(lease);
+    if (this.#unsent.push(lease) === 1) this.parts.clock.defer(() => this.#clearUnsent());
+    return false;
+  }
+
+  #clearUnsent(): void {
+    while (this.#unsent.length > 0) {
+      const leases = this.#unsent.splice(-MAX_CHECKPOINTS);
+      const onEnd = (isApplied: boolean): void => {
+        for (const lease of leases) {
+          this.#clearing.delete(lease);
+          if (isApplied) this.#proposed.delete(lease);
+        }
+      };
+      this.#propose(leases, () => 0, onEnd);
+    }
+  }
+
+  /** Continues the scan until it is complete, or has found enough leases for a command. */
+  #scan(now: number): StoredLease[] {
+    const leases = (this.#unscanned ??= this.parts.kv().leases.all());
+    const due: StoredLease[] = [];
+    for (let next = leases.next(); next.done !== true; next = leases.next()) {
+      if (this.#isDue(next.value, now)) due.push(next.value);
+      if (due.length === MAX_CHECKPOINTS) return due;
+    }
+    this.#unscanned = null;
+    this.#nextScanAt = now + this.#intervalMs;
+    return due;
+  }
+
+  #isDue(lease: StoredLease, now: number): boolean {
+    const ttlMs = 1000 * lease.ttlSeconds;
+    if (ttlMs <= SHORT_TTL_INTERVALS * this.#intervalMs) return false;
+    if (lease.expiresAt <= now || this.#clearing.has(lease)) return false;
+    const maxUnrecordedMs = Math.min(
+      MAX_UNRECORDED_INTERVALS * this.#intervalMs,
+      // Clients renew after a third of the TTL, so their leases need no checkpoints.
+      ttlMs / 2,
+      // A new leader records often, because the next election may follow soon.
+      (now - this.#termBegunAt) / 4,
+    );
+    return 1000 * (recordedSeconds(lease) - secondsLeft(lease, now)) >= maxUnrecordedMs;
+  }
+
+  #propose(
+    leases: readonly StoredLease[],
+    secondsOf: (lease: StoredLease) => number,
+    onEnd: (isApplied: boolean) => void,
+  ): void {
+    const { logger, propose } = this.parts;
+    const checkpoints = leases.map((lease) => {
+      return { id: lease.id, grantIndex: lease.grantIndex, remainingSeconds: secondsOf(lease) };
+    });
+    const request = LeaseCheckpoints.encode({ term: this.#term, checkpoints });
+    propose(CommandKind.leaseCheckpoint, request, {}, (error) => {
+      if (error) logger.debug({ err: error }, 'failed to record the time of leases, trying again');
+      onEnd(!error);
+    });
+  }
+}
+
+/** Rounded up, so that no lease ends early. */
+function secondsLeft({ expiresAt }: StoredLease, now: number): number {
+  return Math.ceil((expiresAt - now) / 1000);
+}
