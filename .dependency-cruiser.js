@@ -30,7 +30,18 @@ const MAY_IMPORT = {
     'rpc',
     'lib',
   ],
-  embed: ['server', 'config', 'api', 'coordination', 'client', 'member', 'rpc', 'lib'],
+  embed: [
+    'server',
+    'config',
+    'api',
+    'coordination',
+    'client',
+    'member',
+    'storage',
+    'net',
+    'rpc',
+    'lib',
+  ],
   testing: [
     'embed',
     'api',
@@ -102,6 +113,12 @@ export default {
       name: 'interface-of-the-member-imports-no-part',
       from: { path: '^src/member/api\\.ts$' },
       to: { path: inFolders(['member']) },
+    },
+    {
+      name: 'application-loads-no-server',
+      comment: 'Only the thread of an embedded member does. So bundles contain no native code.',
+      from: { path: '^src/index\\.ts$' },
+      to: { path: inFolders(['server', 'storage', 'embed/thread']), reachable: true },
     },
     {
       name: 'no-modules-of-node',

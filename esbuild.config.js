@@ -13,7 +13,11 @@ mkdirSync(FOLDER, { recursive: true });
 const { metafile } = await build({
   ...PROGRAM,
   // A member needs less memory if its program does not contain the other commands.
-  entryPoints: { main: 'src/cli/main.ts', server: 'src/cli/server.ts' },
+  entryPoints: {
+    main: 'src/cli/main.ts',
+    server: 'src/cli/server.ts',
+    'member-thread': 'src/embed/thread/main.ts',
+  },
   outdir: FOLDER,
   outExtension: { '.js': '.cjs' },
   format: 'cjs',

@@ -4,8 +4,8 @@
  */
 export { startNode } from './embed/embedded-node.js';
 export type { NodeOptions } from './embed/node-options.js';
-export type { EmbeddedNode, NodeEvents } from './embed/embedded-node.js';
-export type { LeaderChange } from './embed/readiness.js';
+export type { AsUser, EmbeddedNode, NodeEvents, ReadyOptions } from './embed/embedded-node.js';
+export type { ClusterMember, LeaderChange, NodeStatus } from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';

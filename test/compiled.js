@@ -23,17 +23,30 @@ export async function compiled(root) {
       .map((file) => join(root, place, String(file)))
       .filter((file) => file.endsWith('.ts')),
   );
-  await build({
+  const common = {
+    platform: 'node',
+    target: 'node20',
+    logLevel: 'error',
+    plugins: [{ name: 'source URL', setup: useSourceUrl }],
+  };
+  const modulesBuilt = build({
+    ...common,
     entryPoints: sources,
     outbase: root,
     outdir: folder,
     format: 'esm',
-    platform: 'node',
-    target: 'node20',
     sourcemap: 'inline',
-    logLevel: 'error',
-    plugins: [{ name: 'source URL', setup: useSourceUrl }],
   });
+  // Where src/embed/member-thread.ts looks for it.
+  const threadBuilt = build({
+    ...common,
+    entryPoints: [join(root, 'src/embed/thread/main.ts')],
+    outfile: join(folder, 'dist/program/member-thread.cjs'),
+    bundle: true,
+    format: 'cjs',
+    external: ['level', '@grpc/proto-loader'],
+  });
+  await Promise.all([modulesBuilt, threadBuilt]);
   return folder;
 }
 

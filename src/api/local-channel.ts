@@ -15,6 +15,7 @@ import { type Credentials, TRUSTED } from '../member/api.js';
 import {
   type CallContext,
   type CallStatus,
+  CANCELLED,
   DEADLINE_PASSED,
   type ServerStream,
   type ServiceTable,
@@ -29,12 +30,6 @@ import { EtcdError, Status } from '../rpc/status.js';
 import { statusOf } from './errors.js';
 import { HAS_LEADER } from './interceptors/interceptors.js';
 import { Pipe } from './pipe.js';
-
-/** The status when the caller cancels a call or closes its channel. */
-export const CANCELLED: CallStatus = {
-  code: Status.CANCELLED,
-  message: 'the caller has cancelled the call',
-};
 
 /** A call within this process. The handler, the caller, the deadline or the channel can end it. */
 abstract class OpenCall implements CallContext, Bounded {
@@ -206,7 +201,7 @@ export class LocalChannel implements Channel {
 /** Like a refused connection: the call was not executed. */
 const NOT_RUNNING: CallStatus = { code: Status.UNAVAILABLE, message: 'the member does not run' };
 
-function unknownMethod({ path }: ChannelCall): CallStatus {
+export function unknownMethod({ path }: Pick<ChannelCall, 'path'>): CallStatus {
   return { code: Status.UNIMPLEMENTED, message: `unknown method ${path}` };
 }
 

@@ -1,7 +1,9 @@
 import { EventEmitter } from 'node:events';
-import { SERVER_STOPPED } from '../api/errors.js';
-import { LocalChannel, LocalServices } from '../api/local-channel.js';
+import { resolve } from 'node:path';
+import { ChannelError } from '../client/channel.js';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
+import { fromStatus } from '../client/errors.js';
+import { ConfigError } from '../config/errors.js';
 import {
   type Coordinator,
   type CoordinatorOptions,
@@ -9,108 +11,120 @@ import {
 } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
-import { formatPaddedId } from '../lib/ids.js';
-import { type Logger, silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { MemberError } from '../member/errors.js';
-import { identityAtStart, prepareDataDir } from '../server/data-directory.js';
-import { type Server, startServer } from '../server/server.js';
-import { NodeError } from './errors.js';
+import { NodeError, type PackedError, unpackError } from './errors.js';
+import { LinkChannel } from './link-channel.js';
+import { MemberLink } from './member-link.js';
 import { nodeConfig, type NodeOptions } from './node-options.js';
-import { type LeaderChange, Leaderless, leaderOf, watchLeader } from './readiness.js';
+import { TRANSFER_LEADERSHIP } from './protocol.js';
+import { shareNode } from './shared-nodes.js';
+import type { LeaderChange, NodeStatus } from './status.js';
+import { warningLogger } from './warning-logger.js';
 
 /** The events of an embedded node. */
 export interface NodeEvents {
-  /** The leader or the term has changed, or there is no leader. */
+  /**
+   * The leader or the term has changed, or there is no leader. An application that was blocked may
+   * see only the last of several changes.
+   */
   leader: [change: LeaderChange];
-  /** The member has stopped after an error, such as a failed disk. Close the node. */
+  /**
+   * The member has stopped after an error, such as a failed disk, or its thread has crashed. The
+   * error has the code NODE_FAILED and a `cause`. Close the node.
+   */
   failed: [error: NodeError];
 }
 
+/** Selects the permissions of a client or a coordinator. */
 export interface AsUser {
-  /** Limits calls to the permissions of this user. Default: all permissions. */
-  readonly user?: string | undefined;
+  /**
+   * Limits calls to the permissions of this user, while authentication is enabled. Without the
+   * property: all permissions. `undefined` and the empty string are errors, so that a missing name
+   * never grants everything.
+   */
+  readonly user?: string;
+}
+
+/** The options of {@link EmbeddedNode.ready}. */
+export interface ReadyOptions {
+  /** How long to wait, in milliseconds. Default: 30 seconds. */
+  readonly timeoutMs?: number;
+  /** Ends the wait. */
+  readonly signal?: AbortSignal;
 }
 
 const READY_TIMEOUT_MS = 30_000;
 /** Longer timers fire immediately in Node.js. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
-/** Time after shutdownGraceMs before `close` gives up. */
-const STOP_MARGIN_MS = 10_000;
+/** Time after shutdownGraceMs before `close` gives up. The member first waits for other nodes. */
+const STOP_MARGIN_MS = 15_000;
+/** How long a call waits for a takeover, unless its own timeout is shorter. */
+const TAKEOVER_TIMEOUT_MS = 60_000;
 
-export interface NodeParts {
-  readonly name: string;
-  readonly server: Server;
-  readonly maxRequestBytes: number;
-  readonly shutdownGraceMs: number;
-  readonly logger: Logger;
-}
-
-/** A member of a cluster in this process. Created by startNode. */
+/**
+ * An application's access to its member of the cluster. Created by {@link startNode}. The member
+ * runs in a worker thread of this process, or of another process with the same data directory.
+ */
 export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
-  readonly name: string;
-  /** 16 hexadecimal digits. */
-  readonly id: string;
-  readonly clusterId: string;
-  /** The URLs for other clients. Empty without a client port. */
-  readonly clientUrls: readonly string[];
-  readonly #parts: NodeParts;
+  readonly #link: MemberLink;
+  readonly #stopTimeoutMs: number;
   readonly #clock = new BootClock();
   /** Aborted, with the reason, when the member has failed or the node is closed. */
-  readonly #stopped = new AbortController();
-  readonly #services: LocalServices;
-  readonly #leaderless: Leaderless;
+  readonly #stopped: AbortController;
   /** The channels of open coordinators and clients. */
-  readonly #open = new Map<LocalChannel, { close(): unknown }>();
+  readonly #open = new Map<LinkChannel, { close(): unknown }>();
+  #leader: LeaderChange;
   #closing: Promise<void> | null = null;
 
-  constructor(parts: NodeParts) {
+  /** @internal */
+  constructor(link: MemberLink, shutdownGraceMs: number, stopped: AbortController) {
     super();
-    const { server, name, logger, maxRequestBytes } = parts;
-    this.#parts = parts;
-    this.name = name;
-    this.id = formatPaddedId(server.member.memberId);
-    this.clusterId = formatPaddedId(server.member.clusterId);
-    this.clientUrls = server.clientUrls;
-    this.#services = new LocalServices(server.tables, maxRequestBytes, logger);
-    this.#leaderless = new Leaderless(server, this.#clock);
-    void watchLeader(server.member, (change) => {
-      this.#leaderless.onLeaderChange(change);
-      // In a separate turn of the event loop, so that an error in a listener does not affect the
-      // member.
-      setImmediate(() => this.emit('leader', change));
-    });
+    this.#link = link;
+    this.#stopTimeoutMs = shutdownGraceMs + STOP_MARGIN_MS;
+    this.#stopped = stopped;
+    this.#leader = leaderOf(link.state.status);
+    // Events are emitted in a turn of their own, so that an error in a listener affects no call.
+    link.on('change', () => this.#onChange());
+    link.on('failed', (error) => this.#onFailed(error));
+  }
+
+  /** The name of the member. */
+  get name(): string {
+    return this.#link.state.status.name;
+  }
+
+  /** The id of the member: 16 hexadecimal digits. */
+  get id(): string {
+    return this.#link.state.status.id;
+  }
+
+  /** The id of the cluster: 16 hexadecimal digits. */
+  get clusterId(): string {
+    return this.#link.state.status.clusterId;
+  }
+
+  /** The URLs for other clients, with the actual ports. Empty without `listenClientUrls`. */
+  get clientUrls(): readonly string[] {
+    return this.#link.state.clientUrls;
   }
 
   /**
    * Resolves when there is a leader and this member has caught up with it.
-   * @param options.timeoutMs default: 30 seconds
    * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED, or the reason of the signal
    */
-  async ready(
-    options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
-  ): Promise<void> {
+  async ready(options: ReadyOptions = {}): Promise<void> {
     const { timeoutMs = READY_TIMEOUT_MS, signal } = options;
     const late = AbortSignal.timeout(Math.min(timeoutMs, MAX_TIMER_MS));
     const over = AbortSignal.any([this.#stopped.signal, late, ...(signal ? [signal] : [])]);
     over.throwIfAborted();
     const client = this.client();
-    const caughtUp = async (): Promise<void> => {
-      await this.#parts.server.ready;
-      // A linearizable read waits for everything that was committed before.
-      await client.get(
-        '\0',
-        { keysOnly: true },
-        { signal: over, timeoutMs: Infinity, waitForReady: true },
-      );
-    };
     try {
-      await Promise.race([
-        caughtUp(),
-        new Promise<never>((_, reject) => onAbort(over, () => reject(over.reason as Error))),
-      ]);
+      await this.#link.until(() => this.#link.state.isReady, Infinity, over);
+      // A linearizable read waits for everything that was committed before.
+      const call = { signal: over, timeoutMs: Infinity, waitForReady: true };
+      await client.get('\0', { keysOnly: true }, call);
     } catch (thrown) {
-      if (over.reason === late.reason) throw this.#notReady(timeoutMs);
+      if (late.aborted && over.reason === late.reason) throw this.#notReady(timeoutMs);
       throw over.aborted ? over.reason : thrown;
     } finally {
       client.close();
@@ -119,15 +133,15 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Creates a coordinator for locks, leases, elections, watches and keys. It is closed with the
-   * node.
+   * node. It renews its leases in the calling thread: an application that hangs loses its locks.
    *
-   * @throws NodeError NODE_CLOSED
+   * @throws NodeError NODE_CLOSED, or ConfigError if `user` is not a name
    */
   coordinator(
     options: Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'> & AsUser = {},
   ): Coordinator {
-    const { user, ...rest } = options;
-    const [channel, client] = this.#connect({ user });
+    const [user, rest] = splitUser(options);
+    const [channel, client] = this.#connect(user, {});
     const coordinator = createCoordinator({
       ...rest,
       client,
@@ -141,63 +155,44 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /**
    * Creates a client for the etcd API. It is closed with the node.
    *
-   * @throws NodeError NODE_CLOSED
+   * @throws NodeError NODE_CLOSED, or ConfigError if `user` is not a name
    */
   client(options: Pick<ClusterClientOptions, 'commandTimeoutMs'> & AsUser = {}): ClusterClient {
-    return this.#connect(options)[1];
+    return this.#connect(...splitUser(options))[1];
   }
 
-  /** The status of the member. IDs are 16 hexadecimal digits. */
-  status() {
-    const { member } = this.#parts.server;
-    const { role, term, revision, commitIndex, lastApplied, dbSizeBytes } = member.status();
-    return {
-      id: this.id,
-      name: this.name,
-      clusterId: this.clusterId,
-      role,
-      term,
-      /** The member has failed, or the node has been closed. */
-      isStopped: member.isStopped,
-      /** Null: no leader. */
-      leader: leaderOf(member).id,
-      revision,
-      commitIndex,
-      appliedIndex: lastApplied,
-      dbSizeBytes,
-      /** A member has no name until its first start. */
-      members: member.members().map(({ id, name, peerURLs, clientURLs }) => ({
-        id: formatPaddedId(id),
-        name,
-        peerUrls: peerURLs,
-        clientUrls: clientURLs,
-      })),
-    };
+  /**
+   * The status that the member has last reported. It reports a new leader at once, and other
+   * changes ten times a second.
+   */
+  status(): NodeStatus {
+    return this.#link.state.status;
   }
 
   /**
    * Transfers the leadership and resolves when this member is not the leader any more.
    * @param target id or name of a member. Default: the member with the most complete log
-   * @throws MemberError MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE or MEMBER_TIMEOUT
+   * @throws MemberError MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE or MEMBER_TIMEOUT; NodeError
+   *   NODE_CLOSED or NODE_FAILED; ClientError while another process takes the member over
    */
-  async transferLeadership(target?: string): Promise<void> {
-    const { member } = this.#parts.server;
-    if (target === undefined) return member.transferLeadership();
-    const record = member
-      .members()
-      .find(({ id, name }) => name === target || formatPaddedId(id) === target);
-    if (record !== undefined || !member.isLeader) {
-      return member.transferLeadership(record?.id ?? 0n);
-    }
-    const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
-    throw new MemberError(
-      'MEMBER_BAD_TRANSFEREE',
-      `there is no member ${target}; there are ${names.join(', ')}`,
-    );
+  async transferLeadership(target = ''): Promise<void> {
+    const { signal } = this.#stopped;
+    const options = { endpoint: this.name, clock: this.#clock, user: undefined };
+    const call = { path: TRANSFER_LEADERSHIP, timeoutMs: Infinity, signal };
+    const response = await new LinkChannel(this.#link, options)
+      .unary(call, Buffer.from(target))
+      .catch((thrown: unknown) => {
+        signal.throwIfAborted();
+        if (!(thrown instanceof ChannelError)) throw thrown;
+        throw fromStatus(thrown.status, thrown.message, this.name, true);
+      });
+    const failure = JSON.parse(response.toString()) as PackedError | null;
+    if (failure !== null) throw unpackError(failure);
   }
 
   /**
-   * Closes all coordinators and clients, transfers the leadership, and stops the member. Can be
+   * Closes all coordinators and clients. If the member runs in this process, it transfers the
+   * leadership and stops, and another process with the same data directory takes over. Can be
    * called several times.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
@@ -205,93 +200,108 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return (this.#closing ??= this.#close());
   }
 
+  /** The same as {@link close}, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  /** Called by startNode when the member has failed. */
-  fail(error: Error): void {
-    const failure = new NodeError(
-      'NODE_FAILED',
-      `member ${this.name} has stopped: ${error.message}`,
-      { cause: error },
-    );
+  #onChange(): void {
+    const [known, now] = [this.#leader, leaderOf(this.status())];
+    this.#leader = now;
+    const isNews = now.id !== known.id || (now.id !== null && now.term !== known.term);
+    if (isNews && !this.#stopped.signal.aborted) setImmediate(() => this.emit('leader', now));
+  }
+
+  #onFailed(cause: Error): void {
+    const message = `member ${this.name} has stopped: ${cause.message}`;
+    const failure = new NodeError('NODE_FAILED', message, { cause });
     this.#stopped.abort(failure);
-    for (const channel of this.#open.keys()) channel.cutOff(SERVER_STOPPED);
     setImmediate(() => this.emit('failed', failure));
   }
 
   #notReady(timeoutMs: number): NodeError {
-    const { leaderId, lastApplied, commitIndex } = this.#parts.server.member.status();
+    const { whyNoLeader, status } = this.#link.state;
     const why =
-      leaderId === null
-        ? `no leader, ${this.#leaderless.explain()}`
-        : `it has applied ${lastApplied} entries of at least ${commitIndex}`;
+      whyNoLeader === null
+        ? `it has applied ${status.appliedIndex} entries of at least ${status.commitIndex}`
+        : `no leader, ${whyNoLeader}`;
     return new NodeError('NODE_NOT_READY', `not ready within ${timeoutMs} ms: ${why}`);
   }
 
-  #connect({ user, ...options }: ClusterClientOptions & AsUser): [LocalChannel, ClusterClient] {
+  #connect(user: string | undefined, options: ClusterClientOptions): [LinkChannel, ClusterClient] {
     if (this.#closing) throw new NodeError('NODE_CLOSED', `node ${this.name} is closed`);
-    const channel: LocalChannel = new LocalChannel({
+    const clock = this.#clock;
+    const channel: LinkChannel = new LinkChannel(this.#link, {
       endpoint: this.name,
-      clock: this.#clock,
-      services: () => this.#services,
-      caller: user === undefined ? undefined : { user, revision: null },
-      whyNoLeader: () => this.#leaderless.explain(),
+      clock,
+      user,
       onClosed: () => this.#open.delete(channel),
     });
-    const client = new ClusterClient([channel], { ...options, clock: this.#clock });
+    const dialTimeoutMs = TAKEOVER_TIMEOUT_MS;
+    const client = new ClusterClient([channel], { ...options, dialTimeoutMs, clock });
     this.#open.set(channel, client);
     return [channel, client];
   }
 
   async #close(): Promise<void> {
-    const { server, shutdownGraceMs } = this.#parts;
     this.#stopped.abort(new NodeError('NODE_CLOSED', `node ${this.name} is closed`));
+    this.#link.announceClose();
     // Coordinators revoke their leases while the member is still running.
     await Promise.all([...this.#open.values()].map(async (open) => open.close()));
-    const timeoutMs = shutdownGraceMs + STOP_MARGIN_MS;
-    let timer: NodeJS.Timeout | undefined;
-    const timedOut = new Promise<never>((_resolve, reject) => {
-      const message =
-        `member ${this.name} has not stopped within ${timeoutMs} ms; ` +
-        'its data directory stays locked';
-      timer = setTimeout(() => reject(new NodeError('NODE_CLOSE_TIMEOUT', message)), timeoutMs);
-    });
-    await Promise.race([server.stop(), timedOut]).finally(() => clearTimeout(timer));
+    if (await this.#link.close(this.#stopTimeoutMs)) return;
+    throw new NodeError(
+      'NODE_CLOSE_TIMEOUT',
+      `member ${this.name} has not stopped within ${this.#stopTimeoutMs} ms; ` +
+        'its data directory stays locked',
+    );
   }
 }
 
-/**
- * Starts a member of a cluster in this process. Resolves when the member runs, but it may not have
- * a leader yet: see EmbeddedNode.ready. A process can have several nodes.
- * @throws ConfigError, ListenError, STORAGE_LOCKED when the data directory is in use,
- *   STORAGE_DAMAGE, or the reason of `signal`
- */
-export async function startNode({
-  logger = silentLogger,
-  signal,
-  ...options
-}: NodeOptions): Promise<EmbeddedNode> {
-  const { config, warnings } = nodeConfig(options);
-  signal?.throwIfAborted();
-  await identityAtStart(config); // report errors before anything is created
-  prepareDataDir(config.dataDir, 'dataDir');
-  for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
+function leaderOf({ id, leader, term }: NodeStatus): LeaderChange {
+  return { id: leader, isSelf: leader === id, term };
+}
 
-  let failure: Error | null = null;
-  let node: EmbeddedNode | null = null;
-  const onFailure = (error: Error): void => {
-    failure = error;
-    node?.fail(error);
-  };
-  const server = await startServer(config, logger, { onFailure, signal });
-  const { name, maxRequestBytes, shutdownGraceMs } = config;
-  const started = new EmbeddedNode({ name, server, maxRequestBytes, shutdownGraceMs, logger });
-  node = started;
-  if (failure !== null) started.fail(failure);
-  const closed = (thrown: unknown): void =>
+/** @throws ConfigError */
+function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omit<T, 'user'>] {
+  const { user, ...rest } = options;
+  if ('user' in options && (typeof user !== 'string' || user === '')) {
+    const found = user === '' ? 'an empty string' : String(user);
+    throw new ConfigError(
+      `user: expected the name of a user, found ${found}; omit the option for all permissions`,
+    );
+  }
+  return [user, rest];
+}
+
+/**
+ * Starts a member of a cluster in a worker thread. Resolves when the member runs, but it may not
+ * have a leader yet: see {@link EmbeddedNode.ready}.
+ *
+ * A data directory has one member. Processes that call `startNode` with the same directory share
+ * that member, and one of them takes it over when its process ends. A second call in one process
+ * returns the same node.
+ *
+ * @example
+ * ```ts
+ * const node = await startNode({ name: 'n1', dataDir: './data' });
+ * await node.ready();
+ * await node.coordinator().put('greeting', 'hello');
+ * await node.close();
+ * ```
+ * @throws ConfigError, also if the member of the directory runs with other options; an error with
+ *   the code LISTEN_FAILED or STORAGE_...; or the reason of `signal`
+ */
+export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
+  const { logger = warningLogger(), signal, ...given } = options;
+  const { config } = nodeConfig(given);
+  signal?.throwIfAborted();
+  const memberOptions = { ...given, dataDir: resolve(config.dataDir) };
+  const node = await shareNode(memberOptions, signal, async (stopped) => {
+    const link = await MemberLink.open(memberOptions, logger, signal);
+    return new EmbeddedNode(link, config.shutdownGraceMs, stopped);
+  });
+  const onError = (thrown: unknown): void =>
     logger.error({ err: asError(thrown) }, 'failed to close the node');
-  if (signal) onAbort(signal, () => void started.close().catch(closed));
-  return started;
+  if (signal) onAbort(signal, () => void node.close().catch(onError));
+  return node;
 }

@@ -1,6 +1,10 @@
-import { RaftkvError } from '../lib/errors.js';
+import { ConfigError } from '../config/errors.js';
+import { asError, RaftkvError } from '../lib/errors.js';
+import { MemberError } from '../member/errors.js';
 
 /**
+ * The codes of {@link NodeError}.
+ *
  * | code               | what happened                                                         |
  * |--------------------|-----------------------------------------------------------------------|
  * | NODE_NOT_READY     | no leader, or the member has not caught up in time                    |
@@ -14,9 +18,12 @@ export type NodeErrorCode = 'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | '
 export class NodeError extends RaftkvError {
   /** The same call may succeed later. */
   readonly retryable: boolean;
+  /** Always false: these errors do not concern a write. */
   readonly maybeApplied = false;
 
+  /** @internal */
   constructor(
+    /** What has happened. Unlike the message, it is stable. */
     readonly code: NodeErrorCode,
     message: string,
     options?: ErrorOptions,
@@ -24,4 +31,44 @@ export class NodeError extends RaftkvError {
     super(message, options);
     this.retryable = code === 'NODE_NOT_READY';
   }
+}
+
+/** An error as plain data. A message to another thread would lose its class and its code. */
+export interface PackedError {
+  readonly name: string;
+  readonly message: string;
+  readonly stack: string | undefined;
+  readonly isRaftkvError: boolean;
+  /** Its own properties with simple values, such as `code` and `path`. */
+  readonly properties: Record<string, unknown>;
+  readonly cause: PackedError | undefined;
+}
+
+/** Longer chains of causes are cut off. */
+const MAX_CAUSES = 5;
+
+export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {
+  const error = asError(thrown);
+  const { name, message, stack, cause } = error;
+  const simple = Object.entries(error).filter(([, value]) =>
+    ['string', 'number', 'boolean'].includes(typeof value),
+  );
+  return {
+    name,
+    message,
+    stack,
+    isRaftkvError: error instanceof RaftkvError,
+    properties: Object.fromEntries(simple),
+    cause: cause === undefined || causes === 0 ? undefined : packError(cause, causes - 1),
+  };
+}
+
+/** The error is an instance of the original class if the package exports that class. */
+export function unpackError(packed: PackedError): Error {
+  const { name, message, stack, isRaftkvError, properties, cause } = packed;
+  const error = new Error(message, cause && { cause: unpackError(cause) });
+  const exported = { ConfigError, MemberError, NodeError }[name];
+  if (isRaftkvError) Object.setPrototypeOf(error, (exported ?? RaftkvError).prototype);
+  Object.defineProperty(error, 'name', { value: name, writable: true, configurable: true });
+  return Object.assign(error, properties, { stack });
 }

@@ -51,17 +51,23 @@ export interface NodeOptions extends ServerOptions {
   readonly listenPeerUrls?: readonly string[];
   /** URLs to listen on for other clients. Default: none. */
   readonly listenClientUrls?: readonly string[];
-  /** A pino logger or a compatible object. Default: no logs. */
+  /**
+   * A pino logger or a compatible object. Default: errors and important warnings go to
+   * `process.emitWarning`, and other lines are discarded.
+   */
   readonly logger?: Logger;
   /** Cancels the start, or closes the node after the start. */
   readonly signal?: AbortSignal;
 }
 
+/** The options that decide how the member runs. Plain data, which can be sent to a thread. */
+export type MemberOptions = Omit<NodeOptions, 'logger' | 'signal'>;
+
 /** The ids of a single member are derived from this URL, as in `raftkv server`. */
 const LONE_PEER_URL = 'http://localhost:2380';
 
 /** @throws ConfigError */
-export function nodeConfig(options: Omit<NodeOptions, 'logger' | 'signal'>): LoadedConfig {
+export function nodeConfig(options: MemberOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, ...others } = options;
   const unknown = Object.keys(others).find((key) => !optionKeys.includes(key as OptionKey));
   if (unknown !== undefined) {

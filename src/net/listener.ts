@@ -104,7 +104,8 @@ async function addressOf(host: string, url: string): Promise<string> {
 function bound(server: Server, at: ListenOptions, url: string): Promise<void> {
   return new Promise((resolve, reject) => {
     server.once('error', (error: NodeJS.ErrnoException) => reject(refused(url, error)));
-    server.listen(at, () => {
+    // Otherwise the workers of node:cluster would share the port, each with a member of its own.
+    server.listen({ ...at, exclusive: true }, () => {
       server.removeAllListeners('error');
       // Accepting can fail later, for example without free file descriptors. That connection is
       // lost, but the listener continues.

@@ -11,6 +11,11 @@ export const DEADLINE_PASSED: CallStatus = {
   code: Status.DEADLINE_EXCEEDED,
   message: 'context deadline exceeded',
 };
+/** The status when the caller cancels a call or closes its channel. */
+export const CANCELLED: CallStatus = {
+  code: Status.CANCELLED,
+  message: 'the caller has cancelled the call',
+};
 /** etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends. */
 export const TOO_MANY_REQUESTS: CallStatus = {
   code: Status.UNKNOWN,

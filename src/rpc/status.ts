@@ -32,6 +32,7 @@ export const STATUS_NAMES: ReadonlyMap<number, string> = new Map(
  */
 export const EtcdError = {
   noLeader: 'etcdserver: no leader',
+  stopped: 'etcdserver: server stopped',
   notForLearners: 'etcdserver: rpc not supported for learner',
   unhealthyCluster: 'etcdserver: unhealthy cluster',
   tooManyRequests: 'etcdserver: too many requests',

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
-import type { LeaderChange } from '../../src/embed/readiness.js';
+import type { LeaderChange } from '../../src/embed/status.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { AuthService } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';

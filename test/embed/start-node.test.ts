@@ -27,7 +27,7 @@ test('a single node opens no port, and keeps its data', async () => {
     ['leader', second.id, 'alone', second.clusterId],
   );
   assert.deepEqual(members, [
-    { id, name: 'alone', peerUrls: ['http://localhost:2380'], clientUrls: [] },
+    { id, name: 'alone', isLearner: false, peerUrls: ['http://localhost:2380'], clientUrls: [] },
   ]);
 });
 
@@ -60,7 +60,7 @@ test('rejects options that are unknown or do not fit together', () => {
   }
 });
 
-test('rejects ports and data directories in use, and releases what it has opened', async () => {
+test('rejects ports in use and unusable directories, and releases what it has opened', async () => {
   const path = join(folder(), 'file');
   writeFileSync(path, '');
   await assert.rejects(start({ dataDir: path }), {
@@ -72,9 +72,8 @@ test('rejects ports and data directories in use, and releases what it has opened
     /n1 is not in initialCluster/,
   );
   const url = await freeUrl();
-  const [used, dataDir] = [folder(), folder()];
-  const node = await start({ dataDir: used, listenClientUrls: [url] });
-  await assert.rejects(start({ dataDir: used }), { code: 'STORAGE_LOCKED' });
+  const dataDir = folder();
+  const node = await start({ listenClientUrls: [url] });
   await assert.rejects(start({ dataDir, listenClientUrls: [url] }), { code: 'LISTEN_FAILED' });
   await assert.rejects(start({ dataDir, listenPeerUrls: [url], advertisePeerUrls: [url] }), {
     code: 'LISTEN_FAILED',

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type EmbeddedNode, startNode } from '../../src/embed/embedded-node.js';
 import type { NodeOptions } from '../../src/embed/node-options.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { freePort } from '../cluster/ports.js';
 
 const cleanups: (() => unknown)[] = [];
@@ -34,7 +35,7 @@ export async function freeUrl(): Promise<string> {
  * of its own.
  */
 export async function start(options: Partial<NodeOptions> = {}): Promise<EmbeddedNode> {
-  const quick = { heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
+  const quick = { heartbeatIntervalMs: 50, electionTimeoutMs: 500, logger: silentLogger };
   const node = await startNode({ name: 'n1', dataDir: folder(), ...quick, ...options });
   atEnd(() => node.close());
   return node;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
@@ -24,12 +24,11 @@ const REQUIRE =
 
 const PASSWORDS = "import './test/package/consumer/passwords.mjs';";
 
-/** Bundles an application into a folder that has only LevelDB. */
+/** Bundles an application into an empty folder. */
 async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) {
   const cwd = mkdtempSync(join(tmpdir(), 'raftkv-bundle-'));
   t.after(() => rmSync(cwd, { recursive: true }));
   mkdirSync(join(cwd, 'node_modules'));
-  symlinkSync(join(root, 'node_modules', 'level'), join(cwd, 'node_modules', 'level'));
   const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
   await build({
     stdin: { contents, resolveDir: root },
@@ -39,23 +38,26 @@ async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) 
     banner: { js: format === 'esm' ? REQUIRE : '' },
     bundle: true,
     platform: 'node',
-    external: ['level'],
     // Within node_modules, esbuild does not report this either.
     logOverride: { 'empty-import-meta': 'silent' },
   });
-  return { cwd, run: () => execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8' }) };
+  return {
+    install: () => symlinkSync(root, join(cwd, 'node_modules', 'raftkv')),
+    run: () => execFileSync(process.execPath, [outfile], { cwd, encoding: 'utf8', stdio: 'pipe' }),
+  };
 }
 
 for (const format of ['cjs', 'esm'] as const) {
-  test(`an application that esbuild has bundled as ${format} needs only LevelDB`, async (t) => {
-    const { run } = await bundled(t, format, PAGES);
-    assert.equal(run(), '200 404\n');
-  });
-
-  test(`a bundle as ${format} verifies passwords, in a thread if it has its file`, async (t) => {
-    const { cwd, run } = await bundled(t, format, PASSWORDS);
-    assert.equal(run(), 'right 200, wrong 400, warnings 1\n');
-    copyFileSync(join(root, 'dist/program/bcrypt-thread.mjs'), join(cwd, 'bcrypt-thread.mjs'));
-    assert.equal(run(), 'right 200, wrong 400, warnings 0\n');
+  test(`an application that esbuild has bundled as ${format} needs the installed package`, async (t) => {
+    const { install, run } = await bundled(t, format, PAGES);
+    assert.throws(run, /run `npm install raftkv` beside the bundle/);
+    install();
+    assert.equal(run(), '200 200\n');
   });
 }
+
+test('a bundled application verifies passwords', async (t) => {
+  const { install, run } = await bundled(t, 'cjs', PASSWORDS);
+  install();
+  assert.equal(run(), 'right 200, wrong 400\n');
+});

@@ -69,7 +69,7 @@ test('a JavaScript module imports raftkv, raftkv/client and raftkv/testing', asy
 });
 
 test('an embedded member hashes and verifies passwords in a thread', async () => {
-  assert.equal(await printed('passwords.mjs'), 'right 200, wrong 400, warnings 0\n');
+  assert.equal(await printed('passwords.mjs'), 'right 200, wrong 400\n');
 });
 
 test('CommonJS can require or import() the package, depending on the version of Node', async () => {

@@ -9,6 +9,7 @@ import { after, before, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { decodeKeyValue, type StoredKeyValue } from '../../src/kv/wire/key-value.js';
 import { revisionKey } from '../../src/member/backups/etcd-backup.js';
 import {
@@ -41,7 +42,13 @@ const ofEtcd = gunzipSync(readFileSync(new URL('etcd-3.4-backup.db.gz', import.m
 let ofRaftkv: Buffer;
 
 const start = () =>
-  startNode({ name: 'alone', dataDir, initialClusterToken: 'new', unsafeNoFsync: true });
+  startNode({
+    name: 'alone',
+    dataDir,
+    initialClusterToken: 'new',
+    unsafeNoFsync: true,
+    logger: silentLogger,
+  });
 
 async function backupOf(client: ClusterClient): Promise<Buffer> {
   const blobs: Buffer[] = [];

@@ -54,7 +54,7 @@ export class Passwords {
   readonly counts = { failed: 0 };
   readonly #queue = new FairQueue();
   readonly #reads: SharedReads;
-  readonly #bcrypt: Bcrypt;
+  readonly #bcrypt = new Bcrypt();
   /**
    * Digests of right passwords with their hashes. Without them it would take minutes until
    * thousands of clients have logged in again after the restart of a member.
@@ -71,7 +71,6 @@ export class Passwords {
     private readonly cost = DEFAULT_PASSWORD_COST,
   ) {
     this.#reads = new SharedReads(member);
-    this.#bcrypt = new Bcrypt(logger);
     this.#unknownHash = `$2a$${String(cost).padStart(2, '0')}$${'.'.repeat(53)}`;
   }
 

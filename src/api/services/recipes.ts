@@ -28,11 +28,12 @@ import {
   TOO_MANY_REQUESTS,
   type UnaryHandler,
 } from '../../rpc/handlers.js';
+import { CANCELLED } from '../../rpc/handlers.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED, StatusError, statusOf } from '../errors.js';
-import { CANCELLED, LocalChannel, type LocalServices } from '../local-channel.js';
+import { LocalChannel, type LocalServices } from '../local-channel.js';
 import { unary } from './handler.js';
 
 /*

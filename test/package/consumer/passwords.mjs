@@ -4,13 +4,9 @@ import { mkdtempSync } from 'node:fs';
 import { startNode } from 'raftkv';
 
 async function main() {
-  let warnings = 0;
-  const ignore = () => {};
-  const warn = (_fields, message) => (warnings += Number(message.includes('event loop')));
-  const logger = { debug: ignore, info: ignore, warn, error: ignore, child: () => logger };
   const dataDir = mkdtempSync('data-');
   const listenClientUrls = ['http://127.0.0.1:0'];
-  const node = await startNode({ name: 'n1', dataDir, listenClientUrls, logger });
+  const node = await startNode({ name: 'n1', dataDir, listenClientUrls });
   await node.ready();
   const post = async (path, request) => {
     const url = `${node.clientUrls[0]}/v3/auth/${path}`;
@@ -21,7 +17,7 @@ async function main() {
   await post('enable', {});
   const right = await post('authenticate', { name: 'root', password: 'secret' });
   const wrong = await post('authenticate', { name: 'root', password: 'guess' });
-  console.log(`right ${right}, wrong ${wrong}, warnings ${warnings}`);
+  console.log(`right ${right}, wrong ${wrong}`);
   await node.close();
 }
 

@@ -1,0 +1,135 @@
+import type { Socket } from 'node:net';
+
+/** The lengths of the frame and of its head, and the id of the call. */
+const PREFIX_BYTES = 4 + 4 + 6;
+/** Frames are collected up to this size, and written with one system call. */
+const CHUNK_BYTES = 64 * 1024;
+/** A sender should wait when it has sent this much in one turn, or when this much is unread. */
+const WINDOW_BYTES = 256 * 1024;
+const EMPTY = Buffer.alloc(0);
+
+export interface FrameListener<Head> {
+  /** @param body a copy, which the listener may keep */
+  onFrame(id: number, head: Head | null, body: Buffer): void;
+  /** `isFull` has become false. */
+  onDrain?(): void;
+  onClose(): void;
+}
+
+/**
+ * Sends and receives frames on a socket. A frame has the id of a call, an optional head in JSON,
+ * and bytes. Frames of one turn of the event loop are written together.
+ */
+export class FrameSocket<Sent, Received> {
+  readonly #socket: Socket;
+  readonly #listener: FrameListener<Received>;
+  /** The frames between #start and #end have not been written. */
+  #output = EMPTY;
+  #start = 0;
+  #end = 0;
+  #isFlushDue = false;
+  #windowBytes = 0;
+  /** The beginning of an incomplete frame, and how many bytes are needed to go on. */
+  #input: Buffer[] = [];
+  #missingBytes = 0;
+
+  constructor(socket: Socket, listener: FrameListener<Received>) {
+    this.#socket = socket;
+    this.#listener = listener;
+    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
+    socket.on('drain', () => this.#openWindow());
+    // 'close' follows. An error only means that the other side has ended.
+    socket.on('error', () => undefined);
+    socket.once('close', () => listener.onClose());
+  }
+
+  /** Senders that can wait should do so until `onDrain`. */
+  get isFull(): boolean {
+    return this.#windowBytes >= WINDOW_BYTES;
+  }
+
+  /** The bytes that wait in this process because the other side does not read. */
+  get queuedBytes(): number {
+    return this.#socket.writableLength;
+  }
+
+  /** Copies `body`. Does nothing when the socket is closed. */
+  send(id: number, head: Sent | null, body: Uint8Array = EMPTY): void {
+    const text = head === null ? '' : JSON.stringify(head);
+    const headBytes = Buffer.byteLength(text);
+    const length = PREFIX_BYTES + headBytes + body.length;
+    if (this.#end + length > this.#output.length) {
+      this.#flush();
+      this.#output = Buffer.allocUnsafe(Math.max(CHUNK_BYTES, length));
+      this.#start = this.#end = 0;
+    }
+    const output = this.#output;
+    const at = this.#end;
+    output.writeUInt32LE(length, at);
+    output.writeUInt32LE(headBytes, at + 4);
+    output.writeUIntLE(id, at + 8, 6);
+    if (head !== null) output.write(text, at + PREFIX_BYTES);
+    output.set(body, at + PREFIX_BYTES + headBytes);
+    this.#end += length;
+    this.#windowBytes += length;
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    setImmediate(this.#endTurn);
+  }
+
+  /** Closes the socket. Frames that do not fit into the buffer of the kernel are lost. */
+  close(): void {
+    this.#flush();
+    this.#socket.destroy();
+  }
+
+  readonly #endTurn = (): void => {
+    this.#isFlushDue = false;
+    this.#flush();
+    if (!this.#socket.writableNeedDrain) this.#openWindow();
+  };
+
+  #flush(): void {
+    const frames = this.#output.subarray(this.#start, this.#end);
+    this.#start = this.#end;
+    if (frames.length > 0 && this.#socket.writable) this.#socket.write(frames);
+  }
+
+  #openWindow(): void {
+    // Not before the end of the turn: a busy stream must not keep the event loop to itself.
+    if (this.#isFlushDue || !this.#socket.writable) return;
+    const wasFull = this.isFull;
+    this.#windowBytes = 0;
+    if (wasFull) this.#listener.onDrain?.();
+  }
+
+  #receive(chunk: Buffer): void {
+    this.#input.push(chunk);
+    this.#missingBytes -= chunk.length;
+    if (this.#missingBytes > 0) return;
+    const input = this.#input.length === 1 ? chunk : Buffer.concat(this.#input);
+    let at = 0;
+    while (!this.#socket.destroyed) {
+      const leftBytes = input.length - at;
+      const length = leftBytes < PREFIX_BYTES ? PREFIX_BYTES : input.readUInt32LE(at);
+      if (leftBytes < length) {
+        this.#input = leftBytes === 0 ? [] : [input.subarray(at)];
+        this.#missingBytes = length - leftBytes;
+        return;
+      }
+      this.#deliver(input, at, at + length);
+      at += length;
+    }
+  }
+
+  #deliver(input: Buffer, start: number, end: number): void {
+    const headAt = start + PREFIX_BYTES;
+    const bodyAt = headAt + input.readUInt32LE(start + 4);
+    const head =
+      bodyAt === headAt ? null : (JSON.parse(input.toString('utf8', headAt, bodyAt)) as Received);
+    // A view would keep the whole chunk in memory.
+    const body = Buffer.allocUnsafe(end - bodyAt);
+    input.copy(body, 0, bodyAt, end);
+    this.#listener.onFrame(input.readUIntLE(start + 8, 6), head, body);
+  }
+}

@@ -1,0 +1,180 @@
+import {
+  type Channel,
+  type ChannelCall,
+  ChannelError,
+  type ChannelStream,
+  type ChannelStreamListener,
+} from '../client/channel.js';
+import { aborted, ClientError } from '../client/errors.js';
+import type { Clock } from '../lib/clock.js';
+import { type Bounded, Deadlines } from '../lib/deadlines.js';
+import { onAbort } from '../lib/on-abort.js';
+import { type CallStatus, CANCELLED, DEADLINE_PASSED, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
+import { EtcdError, Status } from '../rpc/status.js';
+import type { MemberConnection, Receiver } from './member-connection.js';
+import type { MemberLink } from './member-link.js';
+
+export interface LinkChannelOptions {
+  /** The name of the member in errors. */
+  readonly endpoint: string;
+  readonly clock: Clock;
+  /** Undefined: all permissions. */
+  readonly user: string | undefined;
+  readonly onClosed?: () => void;
+}
+
+/** The channel of one client to the member of a node. All channels share the node's connection. */
+export class LinkChannel implements Channel {
+  readonly endpoint: string;
+  readonly #link: Pick<MemberLink, 'connection' | 'isOver' | 'until'>;
+  readonly #options: LinkChannelOptions;
+  readonly #calls: Deadlines<OpenCall>;
+  readonly #closed = new AbortController();
+  #isClosed = false;
+
+  constructor(
+    link: Pick<MemberLink, 'connection' | 'isOver' | 'until'>,
+    options: LinkChannelOptions,
+  ) {
+    this.endpoint = options.endpoint;
+    this.#link = link;
+    this.#options = options;
+    this.#calls = new Deadlines(options.clock);
+  }
+
+  get isConnected(): boolean {
+    return !this.#isClosed && this.#link.connection !== null;
+  }
+
+  /** Waits while another process takes the member over. */
+  async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    if (!this.isConnected) {
+      const over = new AbortController();
+      const removeListeners = [this.#closed.signal, ...(signal ? [signal] : [])].map((one) =>
+        onAbort(one, () => over.abort(null)),
+      );
+      await this.#link.until(() => this.isConnected, timeoutMs, over.signal);
+      for (const removeListener of removeListeners) removeListener();
+    }
+    this.#requireConnection(signal);
+  }
+
+  unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    return new Promise((resolve, reject) => {
+      this.#start(call, { onMessage: resolve, onEnd: reject }, request);
+    });
+  }
+
+  stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
+    try {
+      return this.#start(call, listener);
+    } catch (thrown) {
+      if (!(thrown instanceof ClientError || thrown instanceof ChannelError)) throw thrown;
+      const status = this.#isClosed ? Status.CANCELLED : Status.UNAVAILABLE;
+      const timer = setImmediate(() => listener.onEnd(new ChannelError(status, thrown.message)));
+      return { send: () => true, end: () => undefined, cancel: () => clearImmediate(timer) };
+    }
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#closed.abort(null);
+    for (const call of this.#calls.pending) call.cutOff(CANCELLED);
+    this.#options.onClosed?.();
+  }
+
+  /** @param request of a unary call */
+  #start(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): OpenCall {
+    const connection = this.#requireConnection(call.signal);
+    if (connection.isOverloaded) throw errorOf(TOO_MANY_REQUESTS);
+    return new OpenCall(connection, this.#calls, this.#options, call, listener, request);
+  }
+
+  /** @throws ClientError when calls are not possible */
+  #requireConnection(signal: AbortSignal | undefined): MemberConnection {
+    const { endpoint } = this;
+    if (signal?.aborted === true) throw aborted(endpoint, signal);
+    if (this.#isClosed) {
+      throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
+    }
+    const { connection, isOver } = this.#link;
+    if (connection !== null) return connection;
+    const details = { endpoint, retryable: true };
+    throw isOver
+      ? new ClientError('CLIENT_UNAVAILABLE', EtcdError.stopped, details)
+      : new ClientError('CLIENT_UNREACHABLE', 'no process has started the member again', details);
+  }
+}
+
+/** A call that the member, the caller, the deadline or the channel can end. */
+class OpenCall implements Receiver, ChannelStream, Bounded {
+  readonly isUnary: boolean;
+  readonly deadline: number;
+  readonly #id: number;
+  readonly #removeListener: (() => void) | undefined;
+
+  constructor(
+    private readonly connection: MemberConnection,
+    private readonly calls: Deadlines<OpenCall>,
+    { clock, user }: LinkChannelOptions,
+    { path, timeoutMs, requireLeader, signal }: ChannelCall,
+    private readonly listener: ChannelStreamListener,
+    request: Uint8Array | undefined,
+  ) {
+    this.isUnary = request !== undefined;
+    this.deadline = clock.now() + timeoutMs;
+    const head = {
+      kind: this.isUnary ? 'unary' : 'stream',
+      path,
+      timeoutMs: timeoutMs === Infinity ? undefined : Math.ceil(timeoutMs),
+      requireLeader,
+      user,
+    } as const;
+    this.#id = connection.start(head, this, request);
+    calls.add(this);
+    this.#removeListener = signal && onAbort(signal, () => this.cutOff(CANCELLED));
+  }
+
+  onMessage(message: Buffer): void {
+    if (this.isUnary) this.#release();
+    this.listener.onMessage(message);
+  }
+
+  onEnd(status: CallStatus | null): void {
+    this.#release();
+    this.listener.onEnd(status && errorOf(status));
+  }
+
+  onDeadline(): void {
+    this.cutOff(DEADLINE_PASSED);
+  }
+
+  send(message: Uint8Array): boolean {
+    return this.connection.send(this.#id, message);
+  }
+
+  end(): void {
+    this.connection.halfClose(this.#id);
+  }
+
+  cancel(): void {
+    this.#release();
+    this.connection.cancel(this.#id);
+  }
+
+  /** Ends the call before the member does. */
+  cutOff(status: CallStatus): void {
+    this.connection.cancel(this.#id);
+    this.onEnd(status);
+  }
+
+  #release(): void {
+    this.calls.delete(this);
+    this.#removeListener?.();
+  }
+}
+
+function errorOf({ code, message }: CallStatus): ChannelError {
+  return new ChannelError(code, message);
+}

@@ -1,0 +1,199 @@
+import { EventEmitter } from 'node:events';
+import { ConfigError } from '../config/errors.js';
+import { SystemClock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import type { Logger } from '../lib/logger.js';
+import { onAbort } from '../lib/on-abort.js';
+import { unpackError } from './errors.js';
+import { MemberConnection, type Notice } from './member-connection.js';
+import { connectToMember } from './member-socket.js';
+import { MemberThread } from './member-thread.js';
+import type { MemberOptions } from './node-options.js';
+import { type MemberState, PROTOCOL_VERSION } from './protocol.js';
+import { requireSameOptions } from './same-options.js';
+
+/** The pause between attempts to connect. */
+const RETRY_MS = 10;
+
+interface LinkEvents {
+  /** `state`, `connection` or `isOver` may have changed. */
+  change: [];
+  failed: [error: Error];
+}
+
+/**
+ * Keeps a node connected to the member of its data directory. Whenever no member listens, it starts
+ * a thread that tries to run the member. So the first start and a takeover are the same.
+ *
+ * A link has at most one connection and one thread. It starts neither once it is over.
+ */
+export class MemberLink extends EventEmitter<LinkEvents> {
+  readonly #options: MemberOptions;
+  readonly #logger: Logger;
+  readonly #clock = new SystemClock();
+  /** Aborted when the link has failed or is closed. */
+  readonly #over = new AbortController();
+  #connection: MemberConnection | null = null;
+  #thread: MemberThread | null = null;
+  #state: MemberState | null = null;
+  #failure: Error | null = null;
+  #isClosing = false;
+
+  private constructor(options: MemberOptions, logger: Logger) {
+    super();
+    // Each call that waits for a connection listens.
+    this.setMaxListeners(0);
+    this.#options = options;
+    this.#logger = logger;
+    this.#stayConnected().catch((thrown: unknown) => this.#fail(thrown));
+  }
+
+  /**
+   * Resolves when the member accepts calls. When it rejects, its thread has ended.
+   * @throws the error of the start, or the reason of `signal`
+   */
+  static async open(
+    options: MemberOptions,
+    logger: Logger,
+    signal: AbortSignal | undefined,
+  ): Promise<MemberLink> {
+    const link = new MemberLink(options, logger);
+    await link.until(() => link.#state !== null, Infinity, signal);
+    if (!link.isOver && signal?.aborted !== true) return link;
+    await link.close(Infinity);
+    throw link.#failure ?? signal?.reason;
+  }
+
+  /** The last state that the member has reported. */
+  get state(): MemberState {
+    return this.#state as MemberState;
+  }
+
+  /** Null while the member accepts no calls. */
+  get connection(): MemberConnection | null {
+    return this.#connection?.acceptsCalls ? this.#connection : null;
+  }
+
+  get isOver(): boolean {
+    return this.#over.signal.aborted;
+  }
+
+  /** Resolves when `isDone` holds, the time is over, `signal` fires, or the link is over. */
+  async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const done = new AbortController();
+    const check = (): void => {
+      if (this.isOver || isDone() || signal?.aborted) done.abort(null);
+    };
+    this.on('change', check);
+    const removeListener = signal && onAbort(signal, check);
+    check();
+    await this.#clock.sleep(timeoutMs, done.signal);
+    removeListener?.();
+    this.off('change', check);
+  }
+
+  /** Asks the member to wait for this node if it is about to stop. */
+  announceClose(): void {
+    this.#isClosing = true;
+    this.#connection?.announceClose();
+  }
+
+  /**
+   * Disconnects, and stops the member if it runs in the thread of this link.
+   * @returns false if the member has not stopped in time
+   * @throws the error with which the member has stopped, unless it was reported as `failed`
+   */
+  async close(timeoutMs: number): Promise<boolean> {
+    this.#end();
+    const thread = this.#thread;
+    if (thread === null) return true;
+    const stopped = new AbortController();
+    const ended = thread.ended.catch((thrown: unknown) => {
+      if (this.#failure === null) throw thrown;
+    });
+    const hasStopped = await Promise.race([
+      ended.then(() => true),
+      this.#clock.sleep(timeoutMs, stopped.signal).then(() => false),
+    ]).finally(() => stopped.abort(null));
+    if (!hasStopped) thread.abandon();
+    return hasStopped;
+  }
+
+  async #stayConnected(): Promise<void> {
+    while (!this.isOver) {
+      const socket = await connectToMember(this.#options.dataDir);
+      if (this.isOver) {
+        socket?.destroy();
+      } else if (socket === null) {
+        this.#thread ??= this.#startThread();
+      } else {
+        this.#connection = new MemberConnection(socket, (notice) => this.#onNotice(notice));
+        if (this.#isClosing) this.#connection.announceClose();
+        await this.#connection.closed;
+        this.#onDisconnected();
+      }
+      await this.#clock.sleep(RETRY_MS, this.#over.signal);
+    }
+  }
+
+  #startThread(): MemberThread {
+    const thread = new MemberThread(this.#options, this.#logger);
+    thread.ended.then(
+      () => (this.#thread = null),
+      (thrown: unknown) => this.#fail(thrown),
+    );
+    return thread;
+  }
+
+  #onNotice(notice: Notice): void {
+    switch (notice.kind) {
+      case 'hello':
+        try {
+          requireSameVersion(notice.version, this.#options.dataDir);
+          requireSameOptions(this.#options, notice.options);
+        } catch (thrown) {
+          this.#fail(thrown);
+        }
+        break;
+      case 'state':
+        this.#state = notice.state;
+        this.emit('change');
+        break;
+      case 'failed':
+        this.#fail(unpackError(notice.error));
+    }
+  }
+
+  #onDisconnected(): void {
+    this.#connection = null;
+    this.#state &&= {
+      ...this.#state,
+      status: { ...this.#state.status, isStopped: true, role: 'follower', leader: null },
+      isReady: false,
+      whyNoLeader: 'the member has stopped, and no process has started it again yet',
+    };
+    this.emit('change');
+  }
+
+  #fail(thrown: unknown): void {
+    if (this.isOver) return;
+    this.#failure = asError(thrown);
+    this.emit('failed', this.#failure);
+    this.#end();
+  }
+
+  #end(): void {
+    this.#over.abort(null);
+    this.#connection?.close();
+    this.#thread?.stop();
+    this.#onDisconnected();
+  }
+}
+
+function requireSameVersion(version: number, dataDir: string): void {
+  if (version === PROTOCOL_VERSION) return;
+  throw new ConfigError(
+    `the member in ${dataDir} belongs to an incompatible release of raftkv; stop all processes ` +
+      'that use the directory, and use one release for all of them and their bundles',
+  );
+}

@@ -1,0 +1,99 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { Worker } from 'node:worker_threads';
+import { ConfigError } from '../config/errors.js';
+import type { Logger } from '../lib/logger.js';
+import { unpackError } from './errors.js';
+import type { MemberOptions } from './node-options.js';
+import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
+
+/** thread/main.ts with all that it imports, in the package. One file loads much faster. */
+const PROGRAM = 'dist/program/member-thread.cjs';
+const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
+
+/**
+ * A worker thread that runs the member of a data directory. It ends at once if another thread or
+ * process already does.
+ */
+export class MemberThread {
+  /**
+   * Resolves when the thread has ended. Rejects if the member could not start or stop, has failed,
+   * or if the thread has crashed.
+   */
+  readonly ended: Promise<void>;
+  readonly #worker: Worker;
+
+  /** @throws ConfigError if the package is not installed */
+  constructor(options: MemberOptions, logger: Logger) {
+    const heapFlags = process.execArgv.filter((flag) => HEAP_FLAG.test(flag));
+    const workerData: ThreadData = { options, heapFlags };
+    // A thread cannot start with some options of the process, such as --input-type.
+    const worker = new Worker(findProgram(), { workerData, execArgv: [] });
+    this.#worker = worker;
+    /** Undefined while the thread has not said how it ends. */
+    let failure: Error | null | undefined;
+    worker.on('error', (error: Error) => (failure ??= error));
+    worker.on('message', (message: FromThread) => {
+      if (message.kind === 'log') {
+        this.#send({ kind: 'logged' });
+        writeLine(logger, message.line);
+      } else {
+        failure = message.error && unpackError(message.error);
+        void worker.terminate();
+      }
+    });
+    this.ended = new Promise((resolve, reject) => {
+      worker.once('exit', (code) => {
+        if (failure === null) resolve();
+        else reject(failure ?? new Error(`its thread has exited with code ${code}`));
+      });
+    });
+  }
+
+  /** Stops the member, or cancels its start. `ended` follows. */
+  stop(): void {
+    this.#send({ kind: 'stop' });
+  }
+
+  /** The process may exit although the thread still runs. */
+  abandon(): void {
+    this.#worker.unref();
+  }
+
+  #send(message: ToThread): void {
+    this.#worker.postMessage(message);
+  }
+}
+
+function writeLine(logger: Logger, { level, bindings, fields, errors, message }: LogLine): void {
+  for (const [key, error] of Object.entries(errors)) fields[key] = unpackError(error);
+  const target = Object.keys(bindings).length === 0 ? logger : logger.child(bindings);
+  target[level](fields, message);
+}
+
+/**
+ * Looks in the package of this module. In a bundle, looks for an installed package, without
+ * `require.resolve` and `new URL`, which bundlers rewrite.
+ */
+function findProgram(): string {
+  // In a CommonJS bundle, `import.meta` is empty.
+  const here =
+    (import.meta.dirname as string | undefined) ??
+    (typeof __dirname === 'string' ? __dirname : process.cwd());
+  const installed = [here, process.cwd()]
+    .flatMap(withParents)
+    .map((directory) => join(directory, 'node_modules', 'raftkv'));
+  const found = [join(here, '..', '..'), ...installed]
+    .map((root) => join(root, PROGRAM))
+    .find((path) => existsSync(path));
+  if (found !== undefined) return found;
+  throw new ConfigError(
+    `cannot find node_modules/raftkv/${PROGRAM} from ${here}: the member runs in a thread, ` +
+      'which a bundle does not contain; run `npm install raftkv` beside the bundle',
+  );
+}
+
+function withParents(directory: string): string[] {
+  const parent = dirname(directory);
+  return parent === directory ? [directory] : [directory, ...withParents(parent)];
+}

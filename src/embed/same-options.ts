@@ -1,0 +1,44 @@
+import { ConfigError } from '../config/errors.js';
+import type { MemberOptions } from './node-options.js';
+
+/** Errors do not show their values. */
+const SECRET = /secret/i;
+
+/**
+ * Checks that a node asks for the member that already runs in its data directory.
+ * @throws ConfigError that names each option that differs
+ */
+export function requireSameOptions(own: MemberOptions, running: MemberOptions): void {
+  const [here, there] = [flatten(own), flatten(running)];
+  // Two paths can name one directory.
+  const keys = new Set([...here.keys(), ...there.keys()].filter((key) => key !== 'dataDir'));
+  const differences = [...keys]
+    .filter((key) => show(here.get(key)) !== show(there.get(key)))
+    .map((key) =>
+      SECRET.test(key)
+        ? key
+        : `${key} (${show(here.get(key))} here, ${show(there.get(key))} there)`,
+    );
+  if (differences.length === 0) return;
+  throw new ConfigError(
+    `the member in ${own.dataDir} already runs with other options: ${differences.join(', ')}; ` +
+      'use the same options, close all nodes of this directory first, or use another dataDir',
+  );
+}
+
+/** The values by their paths, such as `initialCluster.n1`. Functions cannot be compared. */
+function flatten(options: object, prefix = ''): Map<string, unknown> {
+  const values = new Map<string, unknown>();
+  for (const [key, value] of Object.entries(options) as [string, unknown][]) {
+    if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
+      for (const [path, inner] of flatten(value, `${prefix}${key}.`)) values.set(path, inner);
+    } else if (typeof value !== 'function') {
+      values.set(prefix + key, value);
+    }
+  }
+  return values;
+}
+
+function show(value: unknown): string {
+  return value === undefined ? 'not set' : JSON.stringify(value);
+}

@@ -1,0 +1,54 @@
+/** A member of the cluster, as `EmbeddedNode.status` lists it. */
+export interface ClusterMember {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  /** Empty until the first start of the member. */
+  readonly name: string;
+  /** A learner has all data, but no vote. */
+  readonly isLearner: boolean;
+  /** Where other members reach it. */
+  readonly peerUrls: readonly string[];
+  /** Where clients reach it. Empty without a client port. */
+  readonly clientUrls: readonly string[];
+}
+
+/** What the member of a node knows about itself and its cluster. */
+export interface NodeStatus {
+  /** The id of the member: 16 hexadecimal digits. */
+  readonly id: string;
+  /** The name of the member. */
+  readonly name: string;
+  /** 16 hexadecimal digits. */
+  readonly clusterId: string;
+  /** The role of the member in Raft. Learners and stopped members are followers. */
+  readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
+  /** The term of Raft. It rises with each election. */
+  readonly term: number;
+  /** The member has failed, the node is closed, or another process is taking the member over. */
+  readonly isStopped: boolean;
+  /** The id of the leader. Null: the member knows no leader. */
+  readonly leader: string | null;
+  /** The revision of the keys on this member. */
+  readonly revision: number;
+  /** The last entry of the log that the member knows to be committed. */
+  readonly commitIndex: number;
+  /** The last entry of the log that the member has applied. */
+  readonly appliedIndex: number;
+  /** The size of the key space on disk. */
+  readonly dbSizeBytes: number;
+  /** All members of the cluster, this one included. */
+  readonly members: readonly ClusterMember[];
+}
+
+/** The argument of the event `leader`. */
+export interface LeaderChange {
+  /** The id of the leader: 16 hexadecimal digits. Null: no leader. */
+  readonly id: string | null;
+  /**
+   * Whether the member of this node leads. It is the same in all processes that share the member:
+   * to select one process for a job, use `Coordinator.lead`.
+   */
+  readonly isSelf: boolean;
+  /** The term of Raft. */
+  readonly term: number;
+}

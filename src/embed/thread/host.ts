@@ -1,0 +1,109 @@
+import { once } from 'node:events';
+import { mkdir } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { LoadedConfig } from '../../config/server-config.js';
+import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import { identityAtStart, prepareDataDir } from '../../server/data-directory.js';
+import { startServer } from '../../server/server.js';
+import { lockDirectory } from '../../storage/directory-lock.js';
+import { DirectoryLockedError } from '../../storage/errors.js';
+import { connectToMember, listenForNodes, nodesDirectory } from '../member-socket.js';
+import { type MemberOptions, nodeConfig } from '../node-options.js';
+import { NodeServer } from './node-server.js';
+
+const RETRY_MS = 25;
+/** A thread that has the lock listens within moments, unless this user cannot reach its socket. */
+const MAX_UNREACHABLE_MS = 15_000;
+
+export interface HostParts {
+  readonly options: MemberOptions;
+  readonly logger: Logger;
+  /** Stops the member, or cancels its start. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Runs the member of a data directory until `signal` fires. Resolves at once if another thread or
+ * process runs it. Has released all locks and ports when it settles.
+ *
+ * @throws the error with which the member has failed, or could not start or stop
+ */
+export async function hostMember(parts: HostParts): Promise<void> {
+  const { options, logger, signal } = parts;
+  const loaded = nodeConfig(options);
+  const { config } = loaded;
+  await identityAtStart(config); // report errors before anything is created
+  prepareDataDir(config.dataDir, 'dataDir');
+  const unlock = await lockUnlessServed(config.dataDir, signal);
+  if (unlock === null) return;
+  try {
+    const nodes = new NodeServer(options, config, logger);
+    // Before the start, which can take long: other processes connect and wait.
+    const stopListening = await listenForNodes(config.dataDir, (socket) => nodes.accept(socket));
+    try {
+      await runMember(loaded, nodes, parts);
+    } finally {
+      await stopListening().finally(() => nodes.close());
+    }
+  } finally {
+    await unlock();
+  }
+}
+
+/**
+ * The member has a lock of its own, but takes it only after it has tried its ports.
+ * @returns null if another thread has the lock and listens, or if `signal` has fired
+ */
+async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
+  const directory = nodesDirectory(dataDir);
+  const deadline = performance.now() + MAX_UNREACHABLE_MS;
+  while (!signal.aborted) {
+    try {
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      return await lockDirectory(directory);
+    } catch (thrown) {
+      if (!(thrown instanceof DirectoryLockedError)) throw thrown;
+    }
+    const socket = await connectToMember(dataDir);
+    socket?.destroy();
+    if (socket !== null) break;
+    if (performance.now() > deadline) {
+      throw new DirectoryLockedError(dataDir, 'a process whose socket this user cannot reach');
+    }
+    await sleep(RETRY_MS);
+  }
+  return null;
+}
+
+async function runMember(
+  { config, warnings }: LoadedConfig,
+  nodes: NodeServer,
+  { logger, signal }: HostParts,
+): Promise<void> {
+  for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
+  const failed = new AbortController();
+  const server = await startServer(config, logger, {
+    signal,
+    onFailure: (error) => failed.abort(error),
+  }).catch((thrown: unknown) => {
+    if (!signal.aborted) throw thrown;
+  });
+  if (!server) return;
+  const over = AbortSignal.any([signal, failed.signal]);
+  if (!over.aborted) {
+    nodes.serve(server);
+    await once(over, 'abort');
+  }
+  if (failed.signal.aborted) {
+    const failure = asError(failed.signal.reason);
+    logger.error({ err: failure }, 'the member has failed');
+    nodes.fail(failure);
+    await server.stop().catch((thrown: unknown) => {
+      logger.error({ err: asError(thrown) }, 'failed to clean up after a failure');
+    });
+    throw failure;
+  }
+  await nodes.drain();
+  await server.stop();
+}

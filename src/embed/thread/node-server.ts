@@ -1,0 +1,148 @@
+import type { Socket } from 'node:net';
+import { SERVER_STOPPED } from '../../api/errors.js';
+import { LocalServices } from '../../api/local-channel.js';
+import type { ServerConfig } from '../../config/server-config.js';
+import { TICK_MS, TickClock } from '../../lib/clock.js';
+import { Condition } from '../../lib/condition.js';
+import { formatPaddedId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import { MemberError } from '../../member/errors.js';
+import type { Member } from '../../member/member.js';
+import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
+import type { Server } from '../../server/server.js';
+import { packError } from '../errors.js';
+import type { MemberOptions } from '../node-options.js';
+import { type MemberState, PROTOCOL_VERSION, TRANSFER_LEADERSHIP } from '../protocol.js';
+import { StateReader } from './member-state.js';
+import { Session } from './session.js';
+
+/** How long a member that is about to stop serves nodes that are closing too. */
+const CLOSING_WAIT_MS = 5_000;
+/** How long it then waits for calls in progress. Meanwhile new calls wait for the next process. */
+const DRAIN_WAIT_MS = 1_000;
+
+/** Serves the nodes of one member, in this process and in others. */
+export class NodeServer {
+  readonly #clock = new TickClock();
+  readonly #sessions = new Set<Session>();
+  readonly #phaseChanged = new Condition();
+  #reader: StateReader | null = null;
+  #services: LocalServices | null = null;
+  #state: MemberState | null = null;
+  /** Nodes that connect from now on wait for the next member. */
+  #isStopping = false;
+
+  constructor(
+    private readonly options: MemberOptions,
+    private readonly config: Pick<ServerConfig, 'name' | 'maxRequestBytes'>,
+    private readonly logger: Logger,
+  ) {}
+
+  accept(socket: Socket): void {
+    const session: Session = new Session(socket, {
+      services: () => this.#services as LocalServices,
+      whyNoLeader: () => this.#reader?.whyNoLeader() ?? '',
+      onPhase: () => {
+        if (session.phase === 'closed') this.#sessions.delete(session);
+        this.#phaseChanged.notifyAll();
+      },
+    });
+    this.#sessions.add(session);
+    session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options: this.options });
+    if (this.#state !== null && !this.#isStopping) session.sendState(this.#state);
+  }
+
+  /** Lets the nodes call the member of `server`, and keeps them informed of its state. */
+  serve(server: Server): void {
+    const { name, maxRequestBytes } = this.config;
+    const reader = new StateReader(server, name, this.#clock);
+    const tables = [...server.tables, this.#nodeService(server.member)];
+    this.#reader = reader;
+    this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
+    this.#publish();
+    void this.#publishAfterEach(reader, () => server.member.consensus.leadershipChange());
+    void this.#publishAfterEach(reader, () => this.#clock.sleep(TICK_MS));
+    void server.ready.then(() => {
+      reader.onReady();
+      this.#publish();
+    });
+  }
+
+  /**
+   * Prepares the nodes for the end of the member, so that no write has an unknown outcome.
+   * @returns whether a node remains, which will start the member again
+   */
+  async drain(): Promise<boolean> {
+    await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
+    this.#isStopping = true;
+    for (const session of this.#sessions) session.notify({ kind: 'stopping' });
+    await this.#untilAll(({ phase }) => phase === 'drained', DRAIN_WAIT_MS);
+    // Watches and renewals continue with the next member.
+    for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
+    return this.#sessions.size > 0;
+  }
+
+  /** The nodes fail too, and do not start the member again. */
+  fail(error: Error): void {
+    this.#isStopping = true;
+    for (const session of this.#sessions) {
+      session.notify({ kind: 'failed', error: packError(error) });
+    }
+  }
+
+  close(): void {
+    this.#isStopping = true;
+    for (const session of this.#sessions) session.close();
+  }
+
+  async #publishAfterEach(reader: StateReader, event: () => Promise<unknown>): Promise<void> {
+    while (!this.#isStopping && this.#reader === reader && !this.#state?.status.isStopped) {
+      await event();
+      this.#publish();
+    }
+  }
+
+  /** An idle member does not wake up its applications. */
+  #publish(): void {
+    if (this.#reader === null || this.#isStopping) return;
+    const state = this.#reader.read();
+    if (JSON.stringify(state) === JSON.stringify(this.#state)) return;
+    this.#state = state;
+    for (const session of this.#sessions) session.sendState(state);
+  }
+
+  async #untilAll(isDone: (session: Session) => boolean, timeoutMs: number): Promise<void> {
+    const done = new AbortController();
+    const late = this.#clock.sleep(timeoutMs, done.signal).then(() => done.abort(null));
+    while (!done.signal.aborted && ![...this.#sessions].every(isDone)) {
+      await Promise.race([this.#phaseChanged.wait(), late]);
+    }
+    done.abort(null);
+  }
+
+  #nodeService(member: Member): ServiceTable {
+    const transfer: UnaryHandler = (request, _call, reply) => {
+      void transferLeadership(member, request.toString())
+        .then(() => null, packError)
+        .then((outcome) => {
+          this.#publish();
+          reply(null, Buffer.from(JSON.stringify(outcome)));
+        });
+    };
+    return { unary: new Map([[TRANSFER_LEADERSHIP, transfer]]), streams: new Map() };
+  }
+}
+
+/** @param target an id or a name. Empty: the member with the most complete log */
+async function transferLeadership(member: Member, target: string): Promise<void> {
+  if (target === '') return member.transferLeadership();
+  const record = member
+    .members()
+    .find(({ id, name }) => name === target || formatPaddedId(id) === target);
+  if (record !== undefined || !member.isLeader) return member.transferLeadership(record?.id ?? 0n);
+  const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
+  throw new MemberError(
+    'MEMBER_BAD_TRANSFEREE',
+    `there is no member ${target}; there are ${names.join(', ')}`,
+  );
+}

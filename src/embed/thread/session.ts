@@ -1,0 +1,202 @@
+import type { Socket } from 'node:net';
+import { statusOf } from '../../api/errors.js';
+import { HAS_LEADER } from '../../api/interceptors/interceptors.js';
+import { type LocalServices, unknownMethod } from '../../api/local-channel.js';
+import { asError } from '../../lib/errors.js';
+import { RequestMap } from '../../lib/request-map.js';
+import { type Credentials, TRUSTED } from '../../member/api.js';
+import type { CallStatus, ServerStream, StreamListener, UnaryContext } from '../../rpc/handlers.js';
+import { EtcdError } from '../../rpc/status.js';
+import { FrameSocket } from '../frames.js';
+import {
+  type CallHead,
+  type MemberHead,
+  type MemberState,
+  NO_CALL,
+  type NodeHead,
+} from '../protocol.js';
+
+export interface SessionParts {
+  /** Nodes send no calls before they have received a state. */
+  services(): LocalServices;
+  whyNoLeader(): string;
+  /** `phase` has changed. */
+  onPhase(): void;
+}
+
+/**
+ * The member's end of the connection of one node. It passes calls to the same handlers as a network
+ * connection.
+ *
+ * What waits for a node that does not read is limited: streams pause, only the latest state is
+ * kept, and such a node starts no calls.
+ */
+export class Session {
+  /** `closing` and `drained` are what the node has last reported. */
+  phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
+  readonly #parts: SessionParts;
+  readonly #frames: FrameSocket<MemberHead, NodeHead>;
+  readonly #calls = new RequestMap<number, Call>();
+  /** Streams whose `send` has returned false. */
+  readonly #paused = new Set<Call>();
+  #unsentState: MemberState | null = null;
+
+  constructor(socket: Socket, parts: SessionParts) {
+    this.#parts = parts;
+    this.#frames = new FrameSocket(socket, {
+      onFrame: (id, head, body) => this.#onFrame(id, head, body),
+      onDrain: () => this.#onDrain(),
+      onClose: () => {
+        for (const [id] of this.#calls) this.#remove(id)?.cancel();
+        this.#enter('closed');
+      },
+    });
+  }
+
+  notify(head: MemberHead): void {
+    this.#frames.send(NO_CALL, head);
+  }
+
+  sendState(state: MemberState): void {
+    this.#unsentState = state;
+    if (!this.#frames.isFull) this.#sendUnsent();
+  }
+
+  /** Ends all open calls with `status`. */
+  cutOff(status: CallStatus): void {
+    for (const [id] of this.#calls) this.#end(id, status)?.cancel();
+  }
+
+  close(): void {
+    this.#frames.close();
+  }
+
+  #onFrame(id: number, head: NodeHead | null, body: Buffer): void {
+    if (head?.kind === 'closing' || head?.kind === 'drained') return this.#enter(head.kind);
+    const services = this.#parts.services();
+    try {
+      if (head === null) this.#onMessage(id, body, services);
+      else if (head.kind === 'unary') this.#startUnary(id, head, body, services);
+      else if (head.kind === 'stream') this.#startStream(id, head, services);
+      else if (head.kind === 'halfClose') this.#calls.get(id)?.listener?.onEnd();
+      else this.#remove(id)?.cancel();
+    } catch (thrown) {
+      this.#end(id, statusOf(asError(thrown), services.logger))?.cancel();
+    }
+  }
+
+  #startUnary(id: number, head: CallHead, request: Buffer, services: LocalServices): void {
+    const call = new Call(head);
+    this.#calls.add(id, call);
+    const handler = services.unary.get(head.path);
+    const refusal = services.limit.refusalOf(request);
+    if (!handler || refusal) return void this.#end(id, refusal ?? unknownMethod(head));
+    handler(request, call, (failure, response) => {
+      if (failure) this.#end(id, this.#explained(failure));
+      else if (this.#remove(id)) this.#frames.send(id, null, response);
+    });
+  }
+
+  #startStream(id: number, head: CallHead, services: LocalServices): void {
+    const call = new Call(head);
+    this.#calls.add(id, call);
+    const handler = services.streams.get(head.path);
+    if (!handler) return void this.#end(id, unknownMethod(head));
+    const stream: ServerStream = {
+      send: (message) => {
+        if (!this.#calls.get(id)) return true;
+        this.#frames.send(id, null, message);
+        if (this.#frames.isFull) this.#paused.add(call);
+        return !this.#frames.isFull;
+      },
+      onDrain: (listener) => (call.onDrain = listener),
+      end: (status) => void this.#end(id, status),
+    };
+    call.listener = handler(stream, call);
+  }
+
+  #onMessage(id: number, message: Buffer, services: LocalServices): void {
+    const refusal = services.limit.refusalOf(message);
+    if (refusal) this.#end(id, refusal)?.cancel();
+    else this.#calls.get(id)?.listener?.onMessage(message);
+  }
+
+  #explained({ code, message }: CallStatus): CallStatus {
+    if (message !== EtcdError.noLeader) return { code, message };
+    return { code, message: `${message}: ${this.#parts.whyNoLeader()}` };
+  }
+
+  /** Returns the call unless it had already ended. */
+  #end(id: number, status: CallStatus | null): Call | undefined {
+    const call = this.#remove(id);
+    if (call === undefined) return undefined;
+    // A status can be an error, whose message JSON would omit.
+    const plain = status && { code: status.code, message: status.message };
+    this.#frames.send(id, { kind: 'end', status: plain });
+    return call;
+  }
+
+  #remove(id: number): Call | undefined {
+    const call = this.#calls.get(id);
+    this.#calls.delete(id);
+    if (call?.onDrain) this.#paused.delete(call);
+    return call;
+  }
+
+  #onDrain(): void {
+    this.#sendUnsent();
+    // A stream that pauses again moves to the end, so each has its turn.
+    for (const call of this.#paused) {
+      if (this.#frames.isFull) return;
+      this.#paused.delete(call);
+      call.onDrain?.();
+    }
+  }
+
+  #sendUnsent(): void {
+    if (this.#unsentState) this.notify({ kind: 'state', state: this.#unsentState });
+    this.#unsentState = null;
+  }
+
+  #enter(phase: Session['phase']): void {
+    this.phase = phase;
+    this.#parts.onPhase();
+  }
+}
+
+/** An open call. The node cancels it at its deadline. */
+class Call implements UnaryContext {
+  readonly peerCommonName = null;
+  readonly peerAddress = 'local';
+  readonly caller: Credentials;
+  /** The handler of a stream. */
+  listener: StreamListener | null = null;
+  onDrain: (() => void) | null = null;
+  readonly #requireLeader: boolean;
+  readonly #deadline: number;
+  #onCancel: (() => void) | null = null;
+
+  constructor({ user, requireLeader = false, timeoutMs = Infinity }: CallHead) {
+    this.caller = user === undefined ? TRUSTED : { user, revision: null };
+    this.#requireLeader = requireLeader;
+    this.#deadline = performance.now() + timeoutMs;
+  }
+
+  get remainingMs(): number {
+    return this.#deadline - performance.now();
+  }
+
+  metadata(key: string): string | undefined {
+    return key === HAS_LEADER && this.#requireLeader ? 'true' : undefined;
+  }
+
+  onCancel(listener: (() => void) | null): void {
+    this.#onCancel = listener;
+  }
+
+  /** Tells the handler that the call has ended without it. */
+  cancel(): void {
+    this.#onCancel?.();
+    this.listener?.onCancel();
+  }
+}

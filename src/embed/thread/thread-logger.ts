@@ -1,0 +1,57 @@
+import { inspect } from 'node:util';
+import type { Logger } from '../../lib/logger.js';
+import { packError } from '../errors.js';
+import type { LogLevel, LogLine } from '../protocol.js';
+
+/** The number of lines that may wait for a blocked application. */
+export const MAX_WAITING_LINES = 1_000;
+
+/** Sends log lines to the application's thread. Drops them while too many wait there. */
+export class LogSender {
+  readonly logger = this.#loggerWith({});
+  #waiting = 0;
+  #dropped = 0;
+
+  constructor(private readonly send: (line: LogLine) => void) {}
+
+  /** The application has received a line. */
+  onLogged(): void {
+    this.#waiting--;
+    if (this.#dropped === 0 || this.#waiting > MAX_WAITING_LINES / 2) return;
+    const lines = this.#dropped;
+    this.#dropped = 0;
+    this.logger.warn({ lines }, 'dropped log lines while the application was blocked');
+  }
+
+  #loggerWith(bindings: Record<string, unknown>): Logger {
+    const at = (level: LogLevel) => (fields: object, message: string) =>
+      this.#write(level, bindings, fields, message);
+    return {
+      debug: at('debug'),
+      info: at('info'),
+      warn: at('warn'),
+      error: at('error'),
+      fatal: at('fatal'),
+      child: (more) => this.#loggerWith({ ...bindings, ...more }),
+    };
+  }
+
+  #write(level: LogLevel, bindings: LogLine['bindings'], all: object, message: string): void {
+    if (this.#waiting >= MAX_WAITING_LINES) {
+      this.#dropped++;
+      return;
+    }
+    const line: LogLine = { level, bindings, fields: {}, errors: {}, message };
+    for (const [key, value] of Object.entries(all)) {
+      if (value instanceof Error) line.errors[key] = packError(value);
+      else line.fields[key] = value;
+    }
+    this.#waiting++;
+    try {
+      this.send(line);
+    } catch {
+      // A value that cannot be cloned, such as a function, must not stop the member.
+      this.send({ ...line, fields: { fields: inspect(line.fields) } });
+    }
+  }
+}

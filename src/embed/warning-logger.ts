@@ -1,0 +1,43 @@
+import { emitProcessWarning, LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
+
+/** Each message is emitted at most once in this time. */
+const QUIET_MS = 10 * 60_000;
+
+/** Warnings that each deploy or busy moment causes, or that any client of a port can cause. */
+const ROUTINE = new Set([
+  'aborted a snapshot transfer',
+  'apply request took too long',
+  'authentication failed',
+  'closed a connection',
+  'deleting log entries that conflict with those of the leader',
+  'failed to connect to peer',
+  'failed to transfer the leadership',
+  'leadership was not transferred',
+  'no leader, serving only status and serializable reads',
+  'peer is unreachable',
+  'rejected a token',
+  'rejected connection',
+  'request took too long',
+  'this process did not run: suspended, or the machine is overloaded',
+]);
+
+/** For applications without a logger: errors and important warnings become process warnings. */
+export function warningLogger(): Logger {
+  const limited = new LimitedLog({ ...silentLogger, warn: emit }, undefined, QUIET_MS);
+  const write = (fields: object, message: string): void => {
+    if (ROUTINE.has(message)) return;
+    // All mistakes in the options have one message, and differ in `detail`.
+    const { detail = '' } = fields as { detail?: string };
+    limited.warn(message + detail, fields, message);
+  };
+  const logger = { ...silentLogger, warn: write, error: write, fatal: write, child: () => logger };
+  return logger;
+}
+
+function emit(fields: object, message: string): void {
+  const values = JSON.stringify(fields, (_key, value: unknown) => {
+    if (value instanceof Error) return value.message;
+    return typeof value === 'bigint' ? String(value) : value;
+  });
+  emitProcessWarning(values === '{}' ? message : `${message} ${values}`, 'RAFTKV_MEMBER');
+}

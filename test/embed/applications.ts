@@ -1,0 +1,88 @@
+import assert from 'node:assert/strict';
+import cluster, { type Worker } from 'node:cluster';
+import { once } from 'node:events';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { NodeOptions } from '../../src/index.js';
+import type { Commands } from './application-child.js';
+import { atEnd, folder } from './support.js';
+
+interface Answer {
+  readonly id: number;
+  readonly result?: unknown;
+  readonly error?: { readonly code: string; readonly message: string };
+}
+
+/** A process with an embedded node: a worker of node:cluster that runs application-child.ts. */
+export class Application {
+  /** Resolves to the exit code. */
+  readonly exited: Promise<unknown>;
+  readonly #worker: Worker;
+  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #listens: Promise<unknown>;
+  #lastId = 0;
+
+  constructor(options: NodeOptions, execArgv: string[] = []) {
+    // The compiled file, beside this one.
+    cluster.setupPrimary({ exec: join(import.meta.dirname, 'application-child.js'), execArgv });
+    this.#worker = cluster.fork({ NODE_UNDER_TEST: JSON.stringify(options) });
+    this.#listens = once(this.#worker, 'message');
+    this.#worker.on('message', (answer: Answer) => this.#waiting.get(answer.id)?.(answer));
+    this.exited = once(this.#worker, 'exit').then(([code]: unknown[]) => code);
+    atEnd(() => this.kill());
+  }
+
+  async ask<Name extends keyof Commands>(
+    name: Name,
+    ...values: Parameters<Commands[Name]>
+  ): Promise<Awaited<ReturnType<Commands[Name]>>> {
+    await this.#listens;
+    const id = ++this.#lastId;
+    const answered = new Promise<Answer>((resolve) => this.#waiting.set(id, resolve));
+    this.#worker.send([id, name, ...values]);
+    const { result, error } = await Promise.race([
+      answered,
+      this.exited.then(() => assert.fail(`the process has ended during ${name}`)),
+    ]);
+    if (error) throw Object.assign(new Error(error.message), error);
+    return result as Awaited<ReturnType<Commands[Name]>>;
+  }
+
+  /** Blocks its event loop until the returned function is called. */
+  async block(): Promise<() => void> {
+    const path = join(folder(), 'blocked');
+    writeFileSync(path, '');
+    await this.ask('blockWhile', path);
+    return () => rmSync(path);
+  }
+
+  /** Closes the node, and checks that the process then ends by itself. */
+  async close(): Promise<void> {
+    await this.ask('close');
+    this.#worker.process.disconnect();
+    assert.equal(await this.exited, 0);
+  }
+
+  async kill(): Promise<void> {
+    this.#worker.process.kill('SIGKILL');
+    await this.exited;
+  }
+}
+
+/** Starts one process for each of the options, and waits until all are ready. */
+export async function startApplications(all: readonly NodeOptions[]): Promise<Application[]> {
+  const applications = all.map((options) => new Application(options));
+  await Promise.all(applications.map((application) => application.ask('ready')));
+  return applications;
+}
+
+/** Moves the only application for which `isIt` holds to the front. */
+export async function withFirst(
+  applications: readonly Application[],
+  isIt: (application: Application) => Promise<boolean>,
+): Promise<[Application, Application, Application, ...Application[]]> {
+  const answers = await Promise.all(applications.map(isIt));
+  assert.equal(answers.filter(Boolean).length, 1);
+  const sorted = [true, false].flatMap((is) => applications.filter((_, at) => answers[at] === is));
+  return sorted as [Application, Application, Application];
+}

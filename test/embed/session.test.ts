@@ -1,0 +1,104 @@
+// The member's end of a connection, with a real socket and a node that does not read.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect, createServer, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { afterEach, test } from 'node:test';
+import { LocalServices } from '../../src/api/local-channel.js';
+import { FrameSocket } from '../../src/embed/frames.js';
+import type { CallHead, MemberHead, MemberState, NodeHead } from '../../src/embed/protocol.js';
+import { Session } from '../../src/embed/thread/session.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
+import { until } from '../until.js';
+import { atEnd, cleanUp, folder } from './support.js';
+
+afterEach(cleanUp);
+
+const MIB = 2 ** 20;
+
+async function connected(unary: UnaryHandler, stream: StreamHandler) {
+  const path = join(folder(), 'socket');
+  const server = createServer().listen(path);
+  const nodeSocket = connect(path);
+  const accepted = once(server, 'connection') as Promise<[Socket]>;
+  const [[memberSocket]] = await Promise.all([accepted, once(nodeSocket, 'connect')]);
+  server.close();
+  atEnd(() => nodeSocket.destroy());
+  const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
+  const services = new LocalServices([table], MIB, silentLogger);
+  const session = new Session(memberSocket, {
+    services: () => services,
+    whyNoLeader: () => '',
+    onPhase: () => undefined,
+  });
+  const received: { id: number; head: MemberHead | null; body: Buffer }[] = [];
+  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, {
+    onFrame: (id, head, body) => received.push({ id, head, body }),
+    onClose: () => undefined,
+  });
+  return { session, frames, received, nodeSocket, memberSocket };
+}
+
+function call(kind: CallHead['kind']): CallHead {
+  return { kind, path: '/a', timeoutMs: undefined, requireLeader: undefined, user: undefined };
+}
+
+const echo: UnaryHandler = (request, _call, reply) => reply(null, request);
+const ignore = () => undefined;
+const silent: StreamHandler = () => ({ onMessage: ignore, onEnd: ignore, onCancel: ignore });
+
+test('requests and responses of all sizes arrive unchanged, and too large ones are refused', async () => {
+  const { frames, received } = await connected(echo, silent);
+  const sizes = [0, 1, 65_500, 3, MIB, ...Array.from({ length: 500 }, (_, at) => at * 7)];
+  const requests = sizes.map((size, at) => Buffer.alloc(size, at));
+  for (const [at, request] of requests.entries()) frames.send(2 ** 32 + at, call('unary'), request);
+  frames.send(1, call('unary'), Buffer.alloc(2 * MIB));
+  await until('all are answered', () => received.length > requests.length);
+  assert.match(JSON.stringify(received.pop()?.head), /larger than max/);
+  assert.deepEqual(
+    received,
+    requests.map((body, at) => ({ id: 2 ** 32 + at, head: null, body })),
+  );
+});
+
+test('little waits for a node that does not read, and it gets the latest state later', async () => {
+  let sent = 0;
+  const flood: StreamHandler = (stream, context) => {
+    const send = (): void => {
+      while (sent < 2_000 && (sent++, stream.send(Buffer.alloc(10_000))));
+    };
+    stream.onDrain(send);
+    send();
+    return silent(stream, context);
+  };
+  const { session, frames, received, nodeSocket, memberSocket } = await connected(echo, flood);
+  nodeSocket.pause();
+  frames.send(1, call('stream'));
+  await until('the buffer of the kernel is full', () => memberSocket.writableLength > 0);
+  for (let number = 1; number <= 1_000; number++) {
+    session.sendState({ whyNoLeader: String(number).padEnd(2_000) } as MemberState);
+    await new Promise(setImmediate);
+  }
+  assert.ok(memberSocket.writableLength < MIB, `${memberSocket.writableLength} bytes wait`);
+
+  nodeSocket.resume();
+  await until('the stream continues', () => received.filter(({ id }) => id === 1).length === 2_000);
+  const states = received.flatMap(({ head }) => (head?.kind === 'state' ? [head.state] : []));
+  assert.equal(states.at(-1)?.whyNoLeader?.trim(), '1000');
+});
+
+test('cancels the calls of a node that cancels them or disconnects', async () => {
+  const cancelled: string[] = [];
+  const { frames } = await connected(
+    (request, context) => context.onCancel(() => cancelled.push(request.toString())),
+    () => ({ onMessage: ignore, onEnd: ignore, onCancel: () => cancelled.push('stream') }),
+  );
+  frames.send(1, call('unary'), Buffer.from('first'));
+  frames.send(2, call('unary'), Buffer.from('second'));
+  frames.send(3, call('stream'));
+  frames.send(2, { kind: 'cancel' });
+  frames.close();
+  await until('all are cancelled', () => cancelled.length === 3);
+  assert.deepEqual(cancelled, ['second', 'first', 'stream']);
+});
