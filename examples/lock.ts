@@ -28,14 +28,18 @@ const database = {
 };
 
 async function work(worker: string): Promise<void> {
-  await coordinator.withLock('jobs/invoices', { ttlMs: 10_000, waitMs: 30_000 }, async (lock) => {
-    console.log(`${worker} holds ${lock.name} with token ${lock.token}`);
-    await new Promise((resolve) => setTimeout(resolve, 100));
-    // The signal fires before another worker can get the lock. Check it in long operations, or pass
-    // it on.
-    lock.signal.throwIfAborted();
-    database.write(`written by ${worker}`, lock.token);
-  });
+  await coordinator.withLock(
+    'jobs/invoices',
+    async (lock) => {
+      console.log(`${worker} holds ${lock.name} with token ${lock.token}`);
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      // The signal fires before another worker can get the lock. Check it in long operations, or
+      // pass it on.
+      lock.signal.throwIfAborted();
+      database.write(`written by ${worker}`, lock.token);
+    },
+    { ttlMs: 10_000, waitMs: 30_000 },
+  );
 }
 
 await Promise.all(['anna', 'ben', 'cleo'].map(work));

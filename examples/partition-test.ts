@@ -40,8 +40,8 @@ async function survivesPartition(cluster: TestCluster): Promise<number> {
       await cluster.clock.sleep(50); // virtual time; the application must not use setTimeout
       running.delete(member);
     };
-    // Rejects when the cluster is closed.
-    runJobs(cluster.coordinator(member), member, job).catch(() => undefined);
+    // Runs until the cluster is closed.
+    void runJobs(cluster.coordinator(member), member, job);
   }
   await cluster.until(() => lastRunner !== '');
 

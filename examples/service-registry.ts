@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startNode } from 'raftkv';
+import { json, startNode } from 'raftkv';
 
 interface Instance {
   readonly url: string;
@@ -15,14 +15,14 @@ const dataDir = await mkdtemp(join(tmpdir(), 'raftkv-registry-'));
 const node = await startNode({ name: 'example', dataDir });
 await node.ready();
 
-const registry = node.coordinator({ namespace: 'services/', encoding: 'json' });
+const registry = node.coordinator().namespace('services/', { codec: json<Instance>() });
 const first = await registry.register('mail/1', { url: 'http://10.0.0.1:8025' }, { ttlMs: 5_000 });
 
 const stop = new AbortController();
 const instances = new Map<string, string>();
 const gone = new Set<string>();
 const balancing = (async () => {
-  for await (const event of registry.watch<Instance>('mail/', {
+  for await (const event of registry.watch('mail/', {
     from: 'snapshot',
     signal: stop.signal,
   })) {

@@ -11,5 +11,6 @@ export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';
 export type { Logger } from './lib/logger.js';
 export { ClientError, type ClientErrorCode } from './client/errors.js';
+export type { ClientErrorReason } from './client/reasons.js';
 export { MemberError, type MemberErrorCode } from './member/errors.js';
 export * from './coordination/index.js';

@@ -21,16 +21,20 @@ test('three processes serve puts, reads, watches and locks, also after the leade
   assert.equal((await client.get('greeting/1'))?.value, 'hello');
 
   const leader = await cluster.leader();
-  await client.withLock('deploy', { ttlMs: 60_000 }, async (lock) => {
-    await leader.kill();
-    await until('a write succeeds after the death of the leader', () =>
-      client.put('greeting/2', 'still here').then(
-        () => true,
-        () => false,
-      ),
-    );
-    lock.throwIfLost();
-  });
+  await client.withLock(
+    'deploy',
+    async (lock) => {
+      await leader.kill();
+      await until('a write succeeds after the death of the leader', () =>
+        client.put('greeting/2', 'still here').then(
+          () => true,
+          () => false,
+        ),
+      );
+      lock.throwIfLost();
+    },
+    { ttlMs: 60_000 },
+  );
 
   leader.start();
   await cluster.memberReady(leader);

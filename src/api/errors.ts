@@ -14,24 +14,24 @@ const STATUSES: Readonly<
   Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | MemberErrorCode, CallStatus>
 > = {
   KV_EMPTY_KEY: { code: Status.INVALID_ARGUMENT, message: EtcdError.emptyKey },
-  KV_KEY_NOT_FOUND: etcd(Status.INVALID_ARGUMENT, 'key not found'),
+  KV_KEY_NOT_FOUND: { code: Status.INVALID_ARGUMENT, message: EtcdError.keyNotFound },
   KV_VALUE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'value is provided'),
   KV_LEASE_PROVIDED: etcd(Status.INVALID_ARGUMENT, 'lease is provided'),
-  KV_TOO_MANY_OPERATIONS: etcd(Status.INVALID_ARGUMENT, 'too many operations in txn request'),
-  KV_TXN_TOO_COSTLY: etcd(Status.INVALID_ARGUMENT, 'request is too large'),
-  KV_DUPLICATE_KEY: etcd(Status.INVALID_ARGUMENT, 'duplicate key given in txn request'),
+  KV_TOO_MANY_OPERATIONS: { code: Status.INVALID_ARGUMENT, message: EtcdError.tooManyOperations },
+  KV_TXN_TOO_COSTLY: { code: Status.INVALID_ARGUMENT, message: EtcdError.requestTooLarge },
+  KV_DUPLICATE_KEY: { code: Status.INVALID_ARGUMENT, message: EtcdError.duplicateKey },
   KV_INVALID_SORT_OPTION: etcd(Status.INVALID_ARGUMENT, 'invalid sort option'),
   KV_COMPACTED: { code: Status.OUT_OF_RANGE, message: EtcdError.compacted },
   KV_FUTURE_REVISION: { code: Status.OUT_OF_RANGE, message: EtcdError.futureRevision },
   KV_LEASE_NOT_FOUND: { code: Status.NOT_FOUND, message: EtcdError.leaseNotFound },
   KV_LEASE_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.leaseExists },
-  KV_LEASE_TTL_TOO_LARGE: etcd(Status.OUT_OF_RANGE, 'too large lease TTL'),
+  KV_LEASE_TTL_TOO_LARGE: { code: Status.OUT_OF_RANGE, message: EtcdError.leaseTtlTooLarge },
   KV_USER_EMPTY: { code: Status.INVALID_ARGUMENT, message: EtcdError.userEmpty },
-  KV_USER_EXISTS: etcd(Status.FAILED_PRECONDITION, 'user name already exists'),
-  KV_USER_NOT_FOUND: etcd(Status.FAILED_PRECONDITION, 'user name not found'),
+  KV_USER_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.userExists },
+  KV_USER_NOT_FOUND: { code: Status.FAILED_PRECONDITION, message: EtcdError.userNotFound },
   KV_ROLE_EMPTY: etcd(Status.INVALID_ARGUMENT, 'role name is empty'),
   KV_ROLE_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.roleExists },
-  KV_ROLE_NOT_FOUND: etcd(Status.FAILED_PRECONDITION, 'role name not found'),
+  KV_ROLE_NOT_FOUND: { code: Status.FAILED_PRECONDITION, message: EtcdError.roleNotFound },
   KV_ROLE_NOT_GRANTED: etcd(Status.FAILED_PRECONDITION, 'role is not granted to the user'),
   KV_PERMISSION_NOT_GIVEN: etcd(Status.INVALID_ARGUMENT, 'permission not given'),
   KV_PERMISSION_NOT_GRANTED: etcd(
@@ -43,10 +43,7 @@ const STATUSES: Readonly<
   KV_ROOT_ROLE_NOT_GRANTED: { code: Status.FAILED_PRECONDITION, message: EtcdError.noRootRole },
   KV_INVALID_AUTH_MANAGEMENT: etcd(Status.INVALID_ARGUMENT, 'invalid auth management'),
   KV_AUTH_NOT_ENABLED: { code: Status.FAILED_PRECONDITION, message: EtcdError.authNotEnabled },
-  KV_AUTH_FAILED: etcd(
-    Status.INVALID_ARGUMENT,
-    'authentication failed, invalid user ID or password',
-  ),
+  KV_AUTH_FAILED: { code: Status.INVALID_ARGUMENT, message: EtcdError.authFailed },
   // etcd has no status of its own for it, and this is what it sends.
   KV_AUTH_NO_PASSWORD_USER: {
     code: Status.UNKNOWN,
@@ -57,7 +54,7 @@ const STATUSES: Readonly<
     message: 'auth: token signing attempted with verify-only key',
   },
   KV_AUTH_OLD_REVISION: { code: Status.INVALID_ARGUMENT, message: EtcdError.oldAuthRevision },
-  KV_NO_SPACE: etcd(Status.RESOURCE_EXHAUSTED, 'mvcc: database space exceeded'),
+  KV_NO_SPACE: { code: Status.RESOURCE_EXHAUSTED, message: EtcdError.noSpace },
   // The text of Go's gRPC, which fails to send such a response.
   KV_REPLY_TOO_LARGE: {
     code: Status.RESOURCE_EXHAUSTED,
@@ -74,7 +71,7 @@ const STATUSES: Readonly<
   MEMBER_NO_LEADER: { code: Status.UNAVAILABLE, message: EtcdError.noLeader },
   // etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends.
   MEMBER_TOO_MANY_REQUESTS: TOO_MANY_REQUESTS,
-  MEMBER_REQUEST_TOO_LARGE: etcd(Status.INVALID_ARGUMENT, 'request is too large'),
+  MEMBER_REQUEST_TOO_LARGE: { code: Status.INVALID_ARGUMENT, message: EtcdError.requestTooLarge },
   MEMBER_TOO_MANY_WATCHES: etcd(Status.RESOURCE_EXHAUSTED, 'too many watches'),
   MEMBER_STOPPED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_NOT_LEADER: etcd(Status.FAILED_PRECONDITION, 'not leader'),

@@ -27,7 +27,8 @@ export async function withClient<T>(
     const { sourceOf } = await import('../client/tls-options.js');
     await sourceOf(globals.tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
   }
-  const client = new RemoteClient(globals);
+  const { endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs } = globals;
+  const client = new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
   try {
     return await work(client);
   } finally {

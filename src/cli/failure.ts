@@ -108,13 +108,13 @@ function explainCall(failure: ClientError, globals?: ClientGlobals): string {
         `or a longer --command-timeout${outcome}`
       );
     case 'CLIENT_UNAVAILABLE':
-      if (message === EtcdError.unhealthyCluster) {
+      if (failure.reason === 'UNHEALTHY_CLUSTER') {
         return (
           `${endpoint}: ${message}; \`raftkv status\` shows the members that do not answer: ` +
           `restart them, or replace them with \`raftkv member replace\``
         );
       }
-      return `${endpoint}: ${message}${unavailableAdvice(message, globals)}${outcome}`;
+      return `${endpoint}: ${message}${unavailableAdvice(failure, globals)}${outcome}`;
     case 'CLIENT_REJECTED':
       return `${endpoint}: ${explainEndpoint(failure)}`;
     case 'CLIENT_FAILED':
@@ -122,13 +122,14 @@ function explainCall(failure: ClientError, globals?: ClientGlobals): string {
       return `${endpoint}: ${message}${outcome}`;
     case 'CLIENT_COMPACTED':
     case 'CLIENT_BAD_ENDPOINT':
+    case 'CLIENT_BAD_ARGUMENT':
       return message;
   }
 }
 
-function unavailableAdvice(message: string, globals: ClientGlobals | undefined): string {
+function unavailableAdvice({ reason }: ClientError, globals: ClientGlobals | undefined): string {
   const login =
-    message === EtcdError.noLeader && globals?.auth !== undefined ? '; a login needs a leader' : '';
+    reason === 'NO_LEADER' && globals?.auth !== undefined ? '; a login needs a leader' : '';
   // The client has already tried all endpoints.
   const more = (globals?.endpoints.length ?? 1) > 1 ? '' : ', or add more members to --endpoints';
   return `${login}; try \`raftkv status\`${more}`;

@@ -3,11 +3,12 @@ import { asError, withCaller } from '../lib/errors.js';
 import type { ResponseHeader } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
-import { EtcdError, Status } from '../rpc/status.js';
+import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { type Channel, type ChannelCall, ChannelError, type ChannelStream } from './channel.js';
 import type { Endpoints } from './endpoints.js';
 import { aborted, ClientError, fromStatus } from './errors.js';
+import { CALL, checkOptions } from './options.js';
 import { type Session, unlessAborted } from './session.js';
 import type { Answer, CallOptions } from './types.js';
 
@@ -53,6 +54,7 @@ export class Calls {
     message: Input<Message>,
     options: CallOptions = {},
   ): Promise<Answer<Response>> {
+    checkOptions('a call', options, CALL);
     const {
       timeoutMs = this.commandTimeoutMs,
       isIdempotent = method.readOnly,
@@ -137,7 +139,7 @@ export class Calls {
     } catch (thrown) {
       const failure = toClientError(thrown, channel.endpoint, !isIdempotent, signal);
       this.endpoints.onFailure(endpoint, failure);
-      if (!login || !this.session?.canRenew(failure.message, login)) throw failure;
+      if (!login || !this.session?.canRenew(failure, login)) throw failure;
       throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
         endpoint: channel.endpoint,
         retryable: true,
@@ -158,8 +160,8 @@ function canRepeat(thrown: unknown): thrown is ClientError {
   return thrown instanceof ClientError && thrown.retryable && thrown.code !== 'CLIENT_ABORTED';
 }
 
-function hasNoLeader({ message }: ClientError): boolean {
-  return message.startsWith(EtcdError.noLeader);
+function hasNoLeader({ reason }: ClientError): boolean {
+  return reason === 'NO_LEADER';
 }
 
 /** The header of a response from a server that sent none has no values. */

@@ -10,6 +10,7 @@ import {
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { deleteRequest, putRequest, rangeRequest } from './messages.js';
+import { checkOptions, TXN } from './options.js';
 import type {
   Answer,
   Bytes,
@@ -37,6 +38,10 @@ export abstract class Client {
     options?: CallOptions,
   ): Promise<Answer<Response>>;
 
+  /**
+   * Watches a key, or the range up to `rangeEnd`, until the watcher is closed.
+   * @throws {@link ClientError} `CLIENT_ABORTED` if the client is closed
+   */
   abstract watch(key: Bytes, options?: WatchRequestOptions): Watcher;
 
   /** Fires when the client is closed. */
@@ -45,12 +50,14 @@ export abstract class Client {
   /** Ends all watches, and rejects pending calls with CLIENT_ABORTED. */
   abstract close(): void;
 
-  get(key: Bytes, options: GetRequestOptions = {}, call?: CallOptions): Promise<GetResponse> {
+  /** Reads a key, or the range up to `rangeEnd`. Linearizable, unless `serializable` is set. */
+  async get(key: Bytes, options: GetRequestOptions = {}, call?: CallOptions): Promise<GetResponse> {
     const requireLeader = options.serializable !== true;
     return this.call(KVService.Range, rangeRequest(key, options), { requireLeader, ...call });
   }
 
-  put(
+  /** Writes a key. After an error with `maybeApplied`, the key may have been written. */
+  async put(
     key: Bytes,
     value: Bytes,
     options?: PutRequestOptions,
@@ -59,19 +66,30 @@ export abstract class Client {
     return this.call(KVService.Put, putRequest(key, value, options), call);
   }
 
-  del(key: Bytes, options?: DeleteRequestOptions, call?: CallOptions): Promise<DeleteResponse> {
+  /** Deletes a key, or the range up to `rangeEnd`. */
+  async del(
+    key: Bytes,
+    options?: DeleteRequestOptions,
+    call?: CallOptions,
+  ): Promise<DeleteResponse> {
     return this.call(KVService.DeleteRange, deleteRequest(key, options), call);
   }
 
-  txn(txn: Txn, call?: CallOptions): Promise<TxnResponse> {
+  /** Executes a transaction atomically, at one revision. */
+  async txn(txn: Txn, call?: CallOptions): Promise<TxnResponse> {
+    checkOptions('txn', txn, TXN);
     return this.call(KVService.Txn, txn, call);
   }
 
-  /** @param ID default: the server selects one. It also raises a TTL below its minimum */
+  /**
+   * Creates a lease, which expires unless it is renewed. The server raises a TTL below its minimum.
+   * @param ID default: the server selects one
+   */
   leaseGrant(ttlSeconds: number, ID = 0n, call?: CallOptions): Promise<Answer<LeaseGrantResponse>> {
     return this.call(LeaseService.LeaseGrant, { TTL: ttlSeconds, ID }, call);
   }
 
+  /** Deletes a lease and its keys. Rejects with the reason `LEASE_NOT_FOUND`. */
   leaseRevoke(ID: bigint, call?: CallOptions): Promise<Answer<LeaseRevokeResponse>> {
     return this.call(LeaseService.LeaseRevoke, { ID }, call);
   }

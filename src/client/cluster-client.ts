@@ -1,4 +1,5 @@
 import { type Clock, SystemClock } from '../lib/clock.js';
+import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
@@ -7,6 +8,7 @@ import type { Channel } from './channel.js';
 import { Client } from './client.js';
 import { Endpoints } from './endpoints.js';
 import { aborted } from './errors.js';
+import { AUTH, CALL, checkOptions, WATCH } from './options.js';
 import { Session } from './session.js';
 import type {
   Answer,
@@ -19,10 +21,11 @@ import type {
 } from './types.js';
 import { ResumingWatcher } from './watcher.js';
 
+/** The options of every client. */
 export interface ClusterClientOptions {
-  /** Timeout for connecting to one endpoint. Default: 2000. */
+  /** Timeout for connecting to one endpoint, in milliseconds. Default: 2000. */
   readonly dialTimeoutMs?: number;
-  /** Timeout of a call. Default: 5000. */
+  /** Timeout of a call, in milliseconds. Default: 5000. */
   readonly commandTimeoutMs?: number;
   /**
    * The user, if authentication is enabled. The client renews its token automatically. Or a token,
@@ -35,7 +38,15 @@ export interface ClusterClientOptions {
   readonly random?: Random;
 }
 
-/** The client, over any kind of channel. */
+export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
+  dialTimeoutMs: is.number,
+  commandTimeoutMs: is.number,
+  auth: AUTH,
+  clock: is.object,
+  random: is.object,
+};
+
+/** A client that continues at another member when one fails. */
 export class ClusterClient extends Client {
   readonly #channels: readonly Channel[];
   readonly #calls: Calls;
@@ -45,9 +56,11 @@ export class ClusterClient extends Client {
   /**
    * @param channels one per endpoint. The client closes them.
    * @throws ClientError CLIENT_BAD_ENDPOINT if there is none
+   * @internal
    */
   constructor(channels: readonly Channel[], options: ClusterClientOptions = {}) {
     super();
+    checkOptions('a client', options, CLUSTER_CLIENT);
     const {
       dialTimeoutMs = 2_000,
       commandTimeoutMs = 5_000,
@@ -77,17 +90,19 @@ export class ClusterClient extends Client {
    * must process them synchronously, because there is no flow control. Default: no timeout. Rejects
    * with ClientError, or with the error of `onResponse`.
    */
-  receive<Request, Response>(
+  async receive<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
     onResponse: (response: Response) => void,
     options: CallOptions = {},
   ): Promise<void> {
+    checkOptions('receive', options, CALL);
     const onMessage = (message: Buffer): void => onResponse(method.response.decode(message));
     return this.#calls.stream(method, options, sendOnly(method.request.encode(request)), onMessage);
   }
 
   override watch(key: Bytes, options: WatchRequestOptions = {}): Watcher {
+    checkOptions('watch', options, WATCH);
     if (this.closed.aborted) throw aborted('', undefined);
     return new ResumingWatcher(this.#calls, this.#random, this.closed, key, options);
   }

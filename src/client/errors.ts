@@ -1,7 +1,10 @@
 import { RaftkvError } from '../lib/errors.js';
 import { EtcdError, Status } from '../rpc/status.js';
+import { type ClientErrorReason, reasonOf } from './reasons.js';
 
 /**
+ * The kinds of failures of a call.
+ *
  * | code                | what happened                                    | was a write done? |
  * |---------------------|--------------------------------------------------|-------------------|
  * | CLIENT_UNREACHABLE  | no endpoint could be connected to                | no                |
@@ -12,6 +15,7 @@ import { EtcdError, Status } from '../rpc/status.js';
  * | CLIENT_COMPACTED    | the history that a watch needs was compacted     | no                |
  * | CLIENT_ABORTED      | the signal fired, or the client was closed       | see maybeApplied  |
  * | CLIENT_BAD_ENDPOINT | an endpoint is no host:port, or there is none    | no                |
+ * | CLIENT_BAD_ARGUMENT | an option is unknown, or has an invalid value    | no                |
  */
 export type ClientErrorCode =
   | 'CLIENT_UNREACHABLE'
@@ -21,11 +25,18 @@ export type ClientErrorCode =
   | 'CLIENT_FAILED'
   | 'CLIENT_COMPACTED'
   | 'CLIENT_ABORTED'
-  | 'CLIENT_BAD_ENDPOINT';
+  | 'CLIENT_BAD_ENDPOINT'
+  | 'CLIENT_BAD_ARGUMENT';
 
-/** A call that did not succeed. The message is the server's own text where there is one. */
+/**
+ * A call that did not succeed. Tell errors apart by `code` and `reason`. The message is for people:
+ * it is the server's own text where there is one.
+ */
 export class ClientError extends RaftkvError {
+  /** The kind of the failure. */
   readonly code: ClientErrorCode;
+  /** Why the member has refused the request, such as `PERMISSION_DENIED`. Null: another reason. */
+  readonly reason: ClientErrorReason | null;
   /** The last endpoint, as configured. All endpoints if none could be reached. */
   readonly endpoint: string;
   /** The call can be repeated safely and may succeed later. */
@@ -37,6 +48,7 @@ export class ClientError extends RaftkvError {
   /** For CLIENT_COMPACTED: the first revision that can still be watched. Otherwise 0. */
   readonly compactRevision: number;
 
+  /** @internal */
   constructor(
     code: ClientErrorCode,
     message: string,
@@ -51,6 +63,7 @@ export class ClientError extends RaftkvError {
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
+    this.reason = code === 'CLIENT_BAD_ARGUMENT' ? null : reasonOf(message);
     this.endpoint = details.endpoint;
     this.retryable = details.retryable ?? false;
     this.maybeApplied = details.maybeApplied ?? false;
@@ -114,17 +127,9 @@ const REJECTIONS = new Set<string>([
   '"leader" field must be provided',
 ]);
 
-/** Errors of a missing or expired token. The request was not executed. */
-const TOKEN_ERRORS = [EtcdError.invalidAuthToken, EtcdError.oldAuthRevision, EtcdError.userEmpty];
-
-/** Whether the request can succeed after authenticating again. */
-export function isTokenError(text: string): boolean {
-  return TOKEN_ERRORS.some((one) => text.endsWith(one));
-}
-
-/** Whether the server rejected a call with this text. */
-export function hasMessage(thrown: unknown, text: string): boolean {
-  return thrown instanceof ClientError && thrown.message === text;
+/** Whether a member has refused a call for one of these reasons. */
+export function hasReason(thrown: unknown, ...reasons: readonly ClientErrorReason[]): boolean {
+  return thrown instanceof ClientError && thrown.reason !== null && reasons.includes(thrown.reason);
 }
 
 /** Part of error messages: how to find the client port. */

@@ -2,6 +2,7 @@
 export { ClientError, type ClientErrorCode } from './errors.js';
 export { compare, keyOf, opDelete, opGet, opPut, opTxn } from './messages.js';
 export { pagesOf, prefixEnd } from './ranges.js';
+export type { ClientErrorReason } from './reasons.js';
 export { RemoteClient, type RemoteClientOptions } from './remote-client.js';
 export type { TlsOptions } from './tls-options.js';
 export type { CallOptions, Login, Token, Watcher } from './types.js';

@@ -11,6 +11,7 @@ import {
   type ResponseOp,
 } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
+import { checkOptions, DELETE, GET, PUT, TXN } from './options.js';
 import { toBuffer } from './ranges.js';
 import type {
   Bytes,
@@ -28,6 +29,7 @@ export function keyOf(key: Bytes): string {
 }
 
 export function rangeRequest(key: Bytes, options: GetRequestOptions = {}): Input<RangeRequest> {
+  checkOptions('get', options, GET);
   const { rangeEnd = '', sortOrder = 'NONE', sortTarget = 'KEY', ...rest } = options;
   return {
     ...rest,
@@ -43,31 +45,39 @@ export function putRequest(
   value: Bytes,
   options?: PutRequestOptions,
 ): Input<PutRequest> {
+  checkOptions('put', options, PUT);
   return { ...options, key: keyOf(key), value: toBuffer(value) };
 }
 
 export function deleteRequest(
   key: Bytes,
-  { rangeEnd = '', ...rest }: DeleteRequestOptions = {},
+  options: DeleteRequestOptions = {},
 ): Input<DeleteRangeRequest> {
+  checkOptions('del', options, DELETE);
+  const { rangeEnd = '', ...rest } = options;
   return { ...rest, key: keyOf(key), rangeEnd: keyOf(rangeEnd) };
 }
 
 /* The parts of a transaction, as in Go's clientv3. */
 
+/** An operation of a transaction that reads a key or a range. */
 export function opGet(key: Bytes, options?: GetRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestRange', value: rangeRequest(key, options) } };
 }
 
+/** An operation of a transaction that writes a key. */
 export function opPut(key: Bytes, value: Bytes, options?: PutRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestPut', value: putRequest(key, value, options) } };
 }
 
+/** An operation of a transaction that deletes a key or a range. */
 export function opDelete(key: Bytes, options?: DeleteRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestDeleteRange', value: deleteRequest(key, options) } };
 }
 
+/** An operation of a transaction that is a transaction itself. */
 export function opTxn(txn: Txn): Input<RequestOp> {
+  checkOptions('txn', txn, TXN);
   return { request: { case: 'requestTxn', value: txn } };
 }
 
@@ -84,7 +94,9 @@ const RELATIONS = {
   '<': Compare_CompareResult.LESS,
   '>': Compare_CompareResult.GREATER,
 };
-export type Relation = keyof typeof RELATIONS;
+
+/** How a comparison relates the stored field to the expected one. */
+export type Relation = '=' | '!=' | '<' | '>';
 
 /**
  * True if the field `target` of the key has this relation to `expected`. Revisions of a key that

@@ -1,11 +1,14 @@
+import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { AlarmType, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
-import { ClusterClient, type ClusterClientOptions } from './cluster-client.js';
+import { CLUSTER_CLIENT, ClusterClient, type ClusterClientOptions } from './cluster-client.js';
 import { ClientError } from './errors.js';
 import { type ChannelSecurity, GrpcChannel } from './grpc-channel.js';
 import { nameIn } from './messages.js';
-import { sourceOf, type TlsOptions } from './tls-options.js';
+import { checkOptions } from './options.js';
+import { sourceOf, TLS, type TlsOptions } from './tls-options.js';
 
+/** The options of {@link RemoteClient}. */
 export interface RemoteClientOptions extends ClusterClientOptions {
   /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
   readonly endpoints: readonly string[];
@@ -13,19 +16,40 @@ export interface RemoteClientOptions extends ClusterClientOptions {
   readonly tls?: TlsOptions | null;
 }
 
-/** A client over the network. */
+export const REMOTE_CLIENT: Rules<RemoteClientOptions> = {
+  endpoints: is.array,
+  tls: rule('an object', (value) => value === null || isObject(value)),
+  ...CLUSTER_CLIENT,
+};
+
+/**
+ * A client for the etcd API over the network.
+ *
+ * @example
+ * ```ts
+ * const client = new RemoteClient({ endpoints: ['127.0.0.1:2379'] });
+ * const { kvs } = await client.get('jobs/', { rangeEnd: prefixEnd('jobs/') });
+ * client.close();
+ * ```
+ */
 export class RemoteClient extends ClusterClient {
-  /** Connects at the first call. @throws ClientError CLIENT_BAD_ENDPOINT */
-  constructor({ endpoints, tls = null, ...options }: RemoteClientOptions) {
+  /**
+   * Connects at the first call.
+   * @throws {@link ClientError} `CLIENT_BAD_ENDPOINT` or `CLIENT_BAD_ARGUMENT`
+   */
+  constructor(options: RemoteClientOptions) {
+    checkOptions('RemoteClient', options, REMOTE_CLIENT);
+    const { endpoints = [], tls = null, ...others } = options;
     const security = tls && securityOf(tls);
     super(
       endpoints.map((endpoint) => new GrpcChannel(endpoint, security)),
-      options,
+      others,
     );
   }
 }
 
 function securityOf(tls: TlsOptions): ChannelSecurity {
+  checkOptions('tls', tls, TLS);
   return {
     source: sourceOf(tls),
     verifies: tls.insecureSkipVerify !== true,

@@ -2,7 +2,7 @@ import { onAbort } from '../lib/on-abort.js';
 import { AuthService } from '../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../rpc/status.js';
 import { type Channel, ChannelError } from './channel.js';
-import { aborted, fromStatus, isTokenError } from './errors.js';
+import { aborted, type ClientError, fromStatus, hasReason } from './errors.js';
 import type { Login, Token } from './types.js';
 
 /** The longest time for one authentication. */
@@ -27,8 +27,9 @@ export class Session {
    *
    * @param used the result of `token` for the call
    */
-  canRenew(error: string, used: Promise<string | undefined>): boolean {
-    if ('token' in this.login || !isTokenError(error)) return false;
+  canRenew(error: ClientError, used: Promise<string | undefined>): boolean {
+    const isTokenError = hasReason(error, 'INVALID_AUTH_TOKEN', 'AUTH_OLD_REVISION', 'USER_EMPTY');
+    if ('token' in this.login || !isTokenError) return false;
     if (used === this.#token) this.#token = null;
     return true;
   }

@@ -1,3 +1,4 @@
+import { is, type Rules } from '../lib/options.js';
 import {
   createMaterial,
   DEFAULT_RULES,
@@ -17,10 +18,13 @@ export interface TlsOptions {
   readonly ca?: string | Uint8Array;
   /** The client certificate, as PEM. Needs `key`. */
   readonly cert?: string | Uint8Array;
+  /** The private key of `cert`, as PEM. */
   readonly key?: string | Uint8Array;
-  /** The same as file paths. The client reads changed files before each connection. */
+  /** `ca` as the path of a file. The client reads changed files before each connection. */
   readonly caFile?: string;
+  /** `cert` as the path of a file. */
   readonly certFile?: string;
+  /** `key` as the path of a file. */
   readonly keyFile?: string;
   /**
    * The host name that the certificates of members must contain. Default: the host of the endpoint.
@@ -29,6 +33,17 @@ export interface TlsOptions {
   /** Accepts any certificate. Insecure: the connection can be intercepted. */
   readonly insecureSkipVerify?: boolean;
 }
+
+export const TLS: Rules<TlsOptions> = {
+  ca: is.bytes,
+  cert: is.bytes,
+  key: is.bytes,
+  caFile: is.string,
+  certFile: is.string,
+  keyFile: is.string,
+  serverName: is.string,
+  insecureSkipVerify: is.boolean,
+};
 
 /**
  * The certificates for these options. Files are opened at the first connection.

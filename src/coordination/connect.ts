@@ -1,41 +1,61 @@
-import { RemoteClient } from '../client/remote-client.js';
+import { REMOTE_CLIENT, RemoteClient } from '../client/remote-client.js';
 import type { TlsOptions } from '../client/tls-options.js';
 import type { Login } from '../client/types.js';
-import { type Coordinator, createCoordinator } from './coordinator.js';
-import type { Encoding } from './types.js';
+import { is, type Rules } from '../lib/options.js';
+import { checkArgument, checkOptions } from './arguments.js';
+import {
+  COORDINATOR,
+  type Coordinator,
+  type CoordinatorOptions,
+  createCoordinator,
+} from './coordinator.js';
 
-export interface ConnectOptions {
+/** The options of {@link connect}. `defaultTimeoutMs` also limits `connect` itself. */
+export interface ConnectOptions extends CoordinatorOptions {
   /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
   readonly endpoints: readonly string[];
   /** For https endpoints, and for endpoints without a scheme. */
   readonly tls?: TlsOptions;
   /** The user, if authentication is enabled. */
   readonly auth?: Login;
-  /** A prefix for all keys. Returned keys do not contain it. */
-  readonly namespace?: string;
-  /** The encoding of values, if a call does not set it. Default: `utf8`. */
-  readonly encoding?: Encoding;
-  /** The default timeout of calls, and of `connect` itself. Default: 5000. */
-  readonly defaultTimeoutMs?: number;
-  /** Timeout for connecting to one endpoint. Default: 2000. */
+  /** Timeout for connecting to one endpoint, in milliseconds. Default: 2000. */
   readonly dialTimeoutMs?: number;
   /** Aborts `connect`. Has no effect on a connected coordinator. */
   readonly signal?: AbortSignal;
 }
 
+const CONNECT: Rules<ConnectOptions> = {
+  endpoints: REMOTE_CLIENT.endpoints,
+  tls: REMOTE_CLIENT.tls,
+  auth: REMOTE_CLIENT.auth,
+  dialTimeoutMs: REMOTE_CLIENT.dialTimeoutMs,
+  signal: is.signal,
+  ...COORDINATOR,
+};
+
 /**
- * Connects to a cluster. Resolves when one endpoint has answered. Rejects with CLIENT_UNREACHABLE
- * if none can be connected in time, and with CLIENT_BAD_ENDPOINT if an endpoint is invalid.
+ * Connects to a cluster of raftkv or etcd. Resolves when one endpoint has answered.
+ *
+ * @throws {@link ClientError} `CLIENT_UNREACHABLE` if no endpoint can be connected in time;
+ *   `CLIENT_BAD_ENDPOINT` if an endpoint is invalid
+ * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for an unknown option
+ * @example
+ * ```ts
+ * const coordinator = await connect({ endpoints: ['127.0.0.1:2379'] });
+ * await coordinator.put('greeting', 'hello');
+ * await coordinator.close();
+ * ```
  */
 export async function connect(options: ConnectOptions): Promise<Coordinator> {
-  const { namespace, encoding, defaultTimeoutMs, signal, ...connection } = options;
-  const client = new RemoteClient(connection);
+  checkArgument('the options of connect', options, is.object);
+  checkOptions('connect', options, CONNECT);
+  const { namespace, defaultTimeoutMs, closeGraceMs, signal, ...connection } = options;
   const coordinator = createCoordinator({
-    client,
+    client: new RemoteClient(connection),
     ownsClient: true,
     namespace,
-    encoding,
     defaultTimeoutMs,
+    closeGraceMs,
   });
   try {
     await coordinator.status({ signal });

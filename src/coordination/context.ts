@@ -1,30 +1,34 @@
 import type { Client } from '../client/client.js';
-import { ClientError } from '../client/errors.js';
+import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
 import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
-import { EtcdError } from '../rpc/status.js';
+import type { Closing } from './closing.js';
 import { closed } from './errors.js';
-import type { Call, Encoding } from './types.js';
+import type { Call } from './types.js';
 
 /** The client and the settings that all recipes share. */
 export interface Context {
   /** Over the network, or in the process of a member. */
   readonly client: Client;
+  /** The namespace that `client` adds to keys. */
+  readonly prefix: string;
   readonly clock: Clock;
   readonly random: Random;
-  readonly encoding: Encoding;
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
-  /** Fires when the coordinator is closed, with COORDINATION_CLOSED. */
-  readonly closing: AbortSignal;
-  /**
-   * What the coordinator closes with itself: open leases, and the revocation of others. `close`
-   * must not reject.
-   */
-  readonly open: Set<{ close(): Promise<void> }>;
+  readonly closing: Closing;
+  /** Ends operations, with COORDINATION_CLOSED: `closing.begun`, unless made by `untilClosed`. */
+  readonly signal: AbortSignal;
+  /** The end of the latest addition to each counter that has one in progress, by full key. */
+  readonly additions: Map<string, Promise<void>>;
+}
+
+/** A context whose operations continue while closing waits for work. */
+export function untilClosed(context: Context): Context {
+  return { ...context, signal: context.closing.ended };
 }
 
 /** One call of the application. Its requests share a timeout, and end when a signal fires. */
@@ -46,10 +50,10 @@ export class Operation {
   ) {
     this.#context = context;
     this.#deadline = context.clock.now() + timeoutMs;
-    const signals = [...(signal === undefined ? [] : [signal]), ...others, context.closing];
+    const signals = [...(signal === undefined ? [] : [signal]), ...others, context.signal];
     // Hot path: most calls have no signal.
     if (signals.length === 1) {
-      this.signal = context.closing;
+      this.signal = context.signal;
     } else {
       const first = new AbortController();
       this.signal = first.signal;
@@ -79,7 +83,7 @@ export class Operation {
     if (!this.signal.aborted) return thrown;
     const { reason } = this.signal as { readonly reason: unknown };
     const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
-    return maybeApplied && reason === this.#context.closing.reason ? closed(true) : reason;
+    return maybeApplied && reason === this.#context.signal.reason ? closed(true) : reason;
   }
 
   end(): void {
@@ -141,8 +145,7 @@ export function iterate<T>(
       operation.signal.throwIfAborted();
       yield* body(operation);
     } catch (thrown) {
-      const isClosed =
-        context.closing.aborted && operation.signal.reason === context.closing.reason;
+      const isClosed = context.signal.aborted && operation.signal.reason === context.signal.reason;
       if (!returned.aborted && !isClosed) throw operation.errorFor(thrown);
     } finally {
       operation.end();
@@ -165,5 +168,5 @@ export function iterate<T>(
 
 /** The lease does not exist (any more). */
 export function isLeaseNotFound(thrown: unknown): boolean {
-  return thrown instanceof ClientError && thrown.message.includes(EtcdError.leaseNotFound);
+  return hasReason(thrown, 'LEASE_NOT_FOUND');
 }

@@ -3,222 +3,466 @@ import { BootClock, type Clock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { onAbort } from '../lib/on-abort.js';
+import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
-import { type Context, run } from './context.js';
-import { closed } from './errors.js';
-import { get, list, put, type PutOptions, remove, update } from './kv.js';
+import { CALL, checkArgument, checkOptions } from './arguments.js';
+import { Closing } from './closing.js';
+import { CODEC, type Codec, type StandardSchema, text, toCodec } from './codecs.js';
+import { type Context, run, untilClosed } from './context.js';
+import {
+  type DeleteResult,
+  get,
+  keys,
+  list,
+  type ListOptions,
+  put,
+  type PutOptions,
+  type PutResult,
+  type ReadOptions,
+  remove,
+  scan,
+  update,
+} from './kv.js';
 import { Lease } from './lease.js';
 import { NamespacedClient } from './namespaced-client.js';
 import { Barrier } from './recipes/barrier.js';
-import { type ElectedLeader, lead, leader, type LeaderTerm } from './recipes/election.js';
-import { type Lock, lock, ReadWriteLock, Semaphore, withLock } from './recipes/lock.js';
-import { type LiveMap, mirror } from './recipes/mirror.js';
+import { Counter } from './recipes/counter.js';
+import {
+  type ElectedLeader,
+  lead,
+  leader,
+  type LeaderTerm,
+  type LeadOptions,
+} from './recipes/election.js';
+import {
+  type Lock,
+  lock,
+  type LockOptions,
+  ReadWriteLock,
+  Semaphore,
+  tryLock,
+  type TryLockOptions,
+  withLock,
+} from './recipes/lock.js';
+import { type LiveMap, mirror, type MirrorOptions } from './recipes/mirror.js';
+import { type Claim, once, type OnceOptions, type OnceResult } from './recipes/once.js';
 import { Queue } from './recipes/queue.js';
-import { register, type Registration } from './recipes/registration.js';
-import { watch } from './recipes/watch.js';
-import { TxnBuilder } from './txn.js';
-import type {
-  Call,
-  ClusterStatus,
-  Encoding,
-  Entry,
-  Key,
-  LeadOptions,
-  ListOptions,
-  LockOptions,
-  MirrorOptions,
-  ReadOptions,
-  RegisterOptions,
-  WatchEvent,
-  WatchOptions,
-} from './types.js';
+import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
+import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
+import { type Transaction, txn, type TxnResult } from './txn.js';
+import type { Call, Cancellable, ClusterStatus, Entry, Key, Prefix } from './types.js';
 
+/** The options of every coordinator. */
 export interface CoordinatorOptions {
+  /** A prefix for all keys and names. Returned keys do not contain it. */
+  readonly namespace?: string | undefined;
+  /** The timeout of calls without `timeoutMs`, in milliseconds. Default: 5000. */
+  readonly defaultTimeoutMs?: number | undefined;
+  /**
+   * How long {@link Coordinator.close} waits until work has ended and locks are released, in
+   * milliseconds. Default: 5000.
+   */
+  readonly closeGraceMs?: number | undefined;
+}
+
+export const COORDINATOR: Rules<CoordinatorOptions> = {
+  namespace: is.string,
+  defaultTimeoutMs: is.number,
+  closeGraceMs: is.number,
+};
+
+/** The options of {@link createCoordinator}. */
+export interface CreateCoordinatorOptions extends CoordinatorOptions {
+  /** Sends the requests. Closing it closes the coordinator, without a grace time. */
   readonly client: Client;
+  /** Closing the coordinator closes the client too. Default: false. */
+  readonly ownsClient?: boolean;
   /** Default: the system clock. */
   readonly clock?: Clock;
   /** Default: the random numbers of the system. */
   readonly random?: Random;
-  /** A prefix for all keys. Returned keys do not contain it. */
-  readonly namespace?: string | undefined;
-  /** The encoding of values, if a call does not set it. Default: `utf8`. */
-  readonly encoding?: Encoding | undefined;
-  /** The default timeout of calls. Default: 5000. */
-  readonly defaultTimeoutMs?: number | undefined;
-  /** Closing the coordinator closes the client too. */
-  readonly ownsClient?: boolean;
 }
 
-export function createCoordinator(options: CoordinatorOptions): Coordinator {
-  const { client, clock = new BootClock(), random = new SystemRandom(), namespace = '' } = options;
-  const { encoding = 'utf8', defaultTimeoutMs = 5_000, ownsClient = false } = options;
-  const closing = new AbortController();
-  const open: Context['open'] = new Set();
-  const deadlines = new Deadlines(clock);
-  const context = {
+/** The options of {@link Coordinator.namespace}. */
+export interface NamespaceOptions<CodecOrSchema> {
+  /** Decides the type of the values. */
+  readonly codec: CodecOrSchema;
+}
+
+/**
+ * Creates a coordinator over a client that exists already. Most applications call `connect` or
+ * `node.coordinator()` instead.
+ * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT`
+ */
+export function createCoordinator(options: CreateCoordinatorOptions): Coordinator {
+  const {
     client,
+    ownsClient = false,
+    clock = new BootClock(),
+    random = new SystemRandom(),
+    ...settings
+  } = options;
+  checkOptions('a coordinator', settings, COORDINATOR);
+  const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
+  const closing = new Closing(client, clock, closeGraceMs);
+  const context: Context = {
+    client,
+    prefix: '',
     clock,
     random,
-    encoding,
     defaultTimeoutMs,
-    deadlines,
-    closing: closing.signal,
-    open,
-  };
-  const close = async (): Promise<void> => {
-    closing.abort(closed());
-    removeListener();
-    // Calls that end now can have leases to revoke.
-    await new Promise<void>((resolve) => clock.defer(resolve));
-    while (open.size > 0) await Promise.all([...open].map((one) => one.close()));
-    if (ownsClient) client.close();
+    deadlines: new Deadlines(clock),
+    closing,
+    signal: closing.begun,
+    additions: new Map(),
   };
   let end: Promise<void> | null = null;
+  let removeListener = (): void => undefined;
+  const close = async (): Promise<void> => {
+    await closing.run();
+    removeListener();
+    if (ownsClient) client.close();
+  };
   const closeOnce = () => (end ??= close());
   // Without the client, no operation can finish.
-  const removeListener = onAbort(client.closed, () => void closeOnce());
-  return new Coordinator(within(context, namespace), closeOnce);
+  removeListener = onAbort(client.closed, () => void closeOnce());
+  return new Coordinator(below(context, namespace), text, closeOnce);
 }
 
 /** The context for the keys below a prefix. */
-function within(context: Context, prefix: string, encoding: Encoding = context.encoding): Context {
-  const client = prefix === '' ? context.client : new NamespacedClient(context.client, prefix);
-  return { ...context, client, encoding };
+function below(context: Context, prefix: string): Context {
+  if (prefix === '') return context;
+  const client = new NamespacedClient(context.client, prefix);
+  return { ...context, client, prefix: context.prefix + prefix };
 }
 
 /**
  * Keys, locks, elections and other recipes. The same over the network (`connect`) and for an
- * embedded member (`startNode`). Every call ends, with a result or with an error that has
- * `retryable` and `maybeApplied`.
+ * embedded member (`startNode`).
+ *
+ * Every call can fail with a {@link ClientError}, if the cluster does not answer or refuses the
+ * request, and with a {@link CoordinationError}: `COORDINATION_BAD_ARGUMENT` for an unknown option,
+ * `COORDINATION_BAD_VALUE` for a value that the codec rejects, and `COORDINATION_CLOSED`. Both
+ * classes have `retryable` and `maybeApplied`. All times are in milliseconds.
+ *
+ * @typeParam T the type of the values. {@link Coordinator.namespace} selects another one
  */
-export class Coordinator implements AsyncDisposable {
+export class Coordinator<in out T = string> implements AsyncDisposable {
+  /** For calls that wait or begin something lasting. They end when closing begins. */
   readonly #context: Context;
+  /** For reads and writes, which work can use while closing waits for it. */
+  readonly #keys: Context;
+  readonly #codec: Codec<T>;
   readonly #close: () => Promise<void>;
 
   /** @internal */
-  constructor(context: Context, close: () => Promise<void>) {
+  constructor(context: Context, codec: Codec<T>, close: () => Promise<void>) {
     this.#context = context;
+    this.#keys = untilClosed(context);
+    this.#codec = codec;
     this.#close = close;
   }
 
-  get<T = string>(key: Key, options?: ReadOptions): Promise<Entry<T> | undefined> {
-    return get<T>(this.#context, key, options);
-  }
-
-  /** Reads in pages, all at the same revision. */
-  list<T = string>(prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
-    return list<T>(this.#context, prefix, options);
-  }
-
-  put(key: Key, value: unknown, options?: PutOptions): Promise<{ readonly revision: number }> {
-    return put(this.#context, key, value, options);
-  }
-
-  delete(
-    key: Key | { readonly prefix: Key },
-    call?: Call,
-  ): Promise<{ readonly deleted: number; readonly revision: number }> {
-    return remove(this.#context, key, call);
+  /**
+   * Reads a key. The result includes every write that was acknowledged before the call.
+   *
+   * @returns `undefined` if the key does not exist
+   * @example
+   * ```ts
+   * const greeting = (await coordinator.get('greeting'))?.value ?? 'hello';
+   * ```
+   */
+  get(key: Key, options?: ReadOptions): Promise<Entry<T> | undefined> {
+    return get(this.#keys, this.#codec, key, options);
   }
 
   /**
-   * Replaces the value with the result of `change`. Repeats this if another client has written in
-   * between.
+   * Reads all keys with a prefix at one revision, ordered by key.
+   *
+   * @example
+   * ```ts
+   * for (const { key, value } of await coordinator.list('services/')) console.log(key, value);
+   * ```
    */
-  update<T = string>(
-    key: Key,
-    change: (old: T | undefined) => T | Promise<T>,
-    options?: Call & { readonly encoding?: Encoding },
-  ): Promise<Entry<T>> {
-    return update<T>(this.#context, key, change, options);
+  list(prefix: Key, options?: ListOptions): Promise<Entry<T>[]> {
+    return list(this.#keys, this.#codec, prefix, options);
   }
 
-  txn(): TxnBuilder {
-    return new TxnBuilder(this.#context);
+  /** Like {@link Coordinator.list}, but reads no values. */
+  keys(prefix: Key, options?: ListOptions): Promise<string[]> {
+    return keys(this.#keys, prefix, options);
   }
 
-  watch<T = string>(
-    prefix: Key | { readonly key: Key },
-    options?: WatchOptions,
-  ): AsyncIterable<WatchEvent<T>> {
-    return watch<T>(this.#context, prefix, options);
+  /** Like {@link Coordinator.list}, but keeps only one page in memory. Use it with `for await`. */
+  scan(prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
+    return scan(this.#keys, this.#codec, prefix, options);
   }
 
-  mirror<T = string>(prefix: Key, options?: MirrorOptions): Promise<LiveMap<T>> {
-    return mirror<T>(this.#context, prefix, options);
+  /**
+   * Writes a key. Resolves when a majority of the members has it on disk. Without `ttlMs` or
+   * `lease` the key does not expire, even if it had a lease before.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_CONFLICT` if `ifRevision` or `ifAbsent` is
+   *   false; `COORDINATION_LEASE_LOST` if `lease` has ended
+   * @example
+   * ```ts
+   * await coordinator.put('sessions/anna', token, { ttlMs: 60_000 });
+   * ```
+   */
+  put(key: Key, value: T, options?: PutOptions): Promise<PutResult> {
+    return put(this.#keys, this.#codec, key, value, options);
   }
 
-  lease(ttlMs: number, call: Call = {}): Promise<Lease> {
+  /** Deletes a key, or with `{ prefix }` all keys with that prefix. A missing key is no error. */
+  delete(key: Key | Prefix, call?: Call): Promise<DeleteResult> {
+    return remove(this.#keys, key, call);
+  }
+
+  /**
+   * Replaces the value with the result of `change`, and returns the new entry. The key keeps its
+   * lease.
+   *
+   * @param change receives `undefined` if the key does not exist. Runs again if another client has
+   *   written in between. `timeoutMs` does not interrupt it
+   * @example
+   * ```ts
+   * const teams = coordinator.namespace('teams/', { codec: json<string[]>() });
+   * await teams.update('blue', (names = []) => [...names, 'anna']);
+   * ```
+   */
+  update(key: Key, change: (old: T | undefined) => T | Promise<T>, call?: Call): Promise<Entry<T>> {
+    return update(this.#keys, this.#codec, key, change, call);
+  }
+
+  /**
+   * Executes `then` if all comparisons of `if` are true, and otherwise `else`, atomically. A false
+   * comparison is no error: see `succeeded` of the result.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_LEASE_LOST` if the lease of a put has ended
+   * @example
+   * ```ts
+   * const { succeeded } = await coordinator.txn({
+   *   if: [{ key: lock.key, createRevision: lock.token }],
+   *   then: [{ put: 'report', value: report }, { delete: 'draft' }],
+   * });
+   * ```
+   */
+  txn(transaction: Transaction<T>, call?: Call): Promise<TxnResult<T>> {
+    return txn(this.#keys, this.#codec, transaction, call);
+  }
+
+  /** The counter in this key. */
+  counter(key: string): Counter {
+    return new Counter(this.#keys, key);
+  }
+
+  /**
+   * Watches all keys with a prefix, or with `{ key }` one key. Each change arrives once and in
+   * order, also when members fail. The watch starts with the iteration. It ends when the loop is
+   * left or the coordinator is closed, and throws the reason of its signal.
+   *
+   * @example
+   * ```ts
+   * for await (const event of coordinator.watch('jobs/', { from: 'snapshot' })) {
+   *   if (event.type === 'put') console.log(event.key, event.value);
+   * }
+   * ```
+   */
+  watch(prefix: Key | SingleKey, options?: WatchOptions): AsyncIterable<WatchEvent<T>> {
+    return watch(this.#context, this.#codec, prefix, options);
+  }
+
+  /**
+   * Keeps a copy of all keys with a prefix in memory. Resolves when it has the existing keys.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if that takes longer than `timeoutMs`
+   * @example
+   * ```ts
+   * const flags = await coordinator.namespace('flags/', { codec: json<boolean>() }).mirror('');
+   * if (flags.get('new-checkout')) showNewCheckout();
+   * ```
+   */
+  mirror(prefix: Key, options?: MirrorOptions): Promise<LiveMap<T>> {
+    return mirror(this.#context, this.#codec, prefix, options);
+  }
+
+  /**
+   * Creates a lease that renews itself until it is closed. Its keys end with it.
+   * @param ttlMs rounded up to seconds, and to the server's minimum of 2 seconds by default
+   */
+  async lease(ttlMs: number, call: Call = {}): Promise<Lease> {
+    checkArgument('ttlMs of lease', ttlMs, is.positive);
+    checkOptions('lease', call, CALL);
     return run(this.#context, call, (operation) => Lease.grant(this.#context, ttlMs, operation));
   }
 
-  register(key: Key, value: unknown, options: RegisterOptions): Promise<Registration> {
-    return register(this.#context, key, value, options);
+  /** Writes a key that exists as long as this process runs, and restores it after an outage. */
+  register(key: Key, value: T, options?: RegisterOptions): Promise<Registration<T>> {
+    return register(this.#context, this.#codec, key, value, options);
   }
 
+  /**
+   * Waits until this client owns the lock. Clients get it in the order of their calls. Do not store
+   * other keys below `<name>/`: they block the lock.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`
+   * @example
+   * ```ts
+   * await using lock = await coordinator.lock('locks/invoices', { waitMs: 60_000 });
+   * await writeInvoices({ signal: lock.signal, fence: lock.token });
+   * ```
+   */
   lock(name: string, options?: LockOptions): Promise<Lock> {
     return lock(this.#context, name, options);
   }
 
   /**
-   * Runs `work` while it owns the lock, and always releases the lock. Rejects with the error of
-   * `work`. If the lock was lost before `work` ended, rejects with COORDINATION_LEASE_LOST and
-   * `maybeApplied`.
+   * Like {@link Coordinator.lock}, but does not wait for another owner.
+   *
+   * @returns null if another client owns the lock or waits for it
+   * @example
+   * ```ts
+   * await using lock = await coordinator.tryLock('locks/cleanup');
+   * if (lock !== null) await cleanUp({ signal: lock.signal });
+   * ```
    */
-  withLock<R>(name: string, options: LockOptions, work: (lock: Lock) => Promise<R>): Promise<R> {
-    return withLock(this.#context, name, options, work);
+  tryLock(name: string, options?: TryLockOptions): Promise<Lock | null> {
+    return tryLock(this.#context, name, options);
+  }
+
+  /**
+   * Waits for the lock, runs `work`, and always releases the lock. Returns the result of `work`, or
+   * rejects with its error.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`;
+   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if the lock was lost before `work` returned
+   * @example
+   * ```ts
+   * await coordinator.withLock('locks/invoices', ({ signal }) => writeInvoices({ signal }));
+   * ```
+   */
+  withLock<R>(
+    name: string,
+    work: (lock: Lock) => R | Promise<R>,
+    options?: LockOptions,
+  ): Promise<R> {
+    return withLock(this.#context, name, work, options);
+  }
+
+  /**
+   * Runs `work` on one of the clients that call this with the same key. The others wait until it is
+   * done, and get `{ ran: false }`, as do all calls within `keepMs` afterwards.
+   *
+   * Only work that has returned counts as done. If it throws, this call rejects with its error. If
+   * it throws or its process dies, a waiting or later call runs it again, so `work` must tolerate
+   * the remains of an earlier attempt.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
+   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
+   *   run it too
+   * @example
+   * ```ts
+   * await coordinator.once('invoices/2026-12-24', ({ signal }) => sendInvoices({ signal }));
+   * ```
+   */
+  once<R>(
+    key: string,
+    work: (claim: Claim) => R | Promise<R>,
+    options?: OnceOptions,
+  ): Promise<OnceResult<R>> {
+    return once(this.#context, key, work, options);
   }
 
   /**
    * Campaigns and runs `work` while it leads. After a loss, waits until `work` has ended, ignores
-   * its result, and campaigns again. Ends like `work` if it ends while it leads, or with the
-   * signal.
+   * its result, and campaigns again.
+   *
+   * Ends like `work` if that ends while it leads. When `options.signal` fires or the coordinator is
+   * closed, it aborts `term.signal`, waits for `work`, resigns and resolves. Then it rejects only
+   * if `work` throws an error that is not caused by the abort.
+   *
+   * @example
+   * ```ts
+   * await coordinator.lead('scheduler', ({ signal }) => runScheduler({ signal }), { value: 'a' });
+   * ```
    */
   lead(
     name: string,
-    work: (term: LeaderTerm) => Promise<void>,
+    work: (term: LeaderTerm) => void | Promise<void>,
     options?: LeadOptions,
   ): Promise<void> {
     return lead(this.#context, name, work, options);
   }
 
-  /** The current leader and each change. `undefined`: no leader. */
-  leader(name: string, call?: Call): AsyncIterable<ElectedLeader> {
-    return leader(this.#context, name, call);
+  /**
+   * The current leader and each change, or `undefined` without a leader. Can skip values, but never
+   * the latest. Ends like {@link Coordinator.watch}.
+   */
+  leader(name: string, options?: Cancellable): AsyncIterable<ElectedLeader | undefined> {
+    return leader(this.#context, name, options);
   }
 
+  /** A lock with up to `permits` owners. All clients must use the same number. */
   semaphore(name: string, permits: number): Semaphore {
     return new Semaphore(this.#context, name, permits);
   }
 
+  /** A lock for many readers or one writer. */
   readWriteLock(name: string): ReadWriteLock {
     return new ReadWriteLock(this.#context, name);
   }
 
+  /** The barrier in the key `name`. */
   barrier(name: string): Barrier {
     return new Barrier(this.#context, name);
   }
 
-  queue<T = string>(name: string, options?: { readonly encoding?: Encoding }): Queue<T> {
-    return new Queue<T>(this.#context, name, options?.encoding);
+  /** The queue in the keys below `<name>/`. Its items are values of this namespace. */
+  queue(name: string): Queue<T> {
+    return new Queue(this.#context, this.#codec, name);
   }
 
-  /** A coordinator that adds a prefix to all keys and names. Closing it has no effect. */
-  namespace(prefix: string, options?: { readonly encoding?: Encoding }): Coordinator {
-    return new Coordinator(within(this.#context, prefix, options?.encoding), () =>
-      Promise.resolve(),
-    );
+  /**
+   * A view that adds a prefix to all keys and names. It has the same codec, and is closed with this
+   * coordinator: its own `close` has no effect.
+   */
+  namespace(prefix: string): Coordinator<T>;
+  /** A view whose codec is `json(schema)`. */
+  namespace<Input, U extends Input>(
+    prefix: string,
+    options: NamespaceOptions<StandardSchema<Input, U>>,
+  ): Coordinator<U>;
+  /**
+   * A view with a prefix, which can be empty, and with values of the type of `codec`.
+   *
+   * @example
+   * ```ts
+   * const Flag = z.object({ isOn: z.boolean() });
+   * const flags = coordinator.namespace('flags/', { codec: json(Flag) });
+   * await flags.put('new-checkout', { isOn: true });
+   * ```
+   */
+  namespace<U>(prefix: string, options: NamespaceOptions<Codec<U>>): Coordinator<U>;
+  namespace<U>(
+    prefix: string,
+    options?: NamespaceOptions<Codec<U> | StandardSchema<unknown, U>>,
+  ): Coordinator<T> | Coordinator<U> {
+    checkArgument('the prefix of namespace', prefix, is.string);
+    checkOptions('namespace', options, { codec: is.defined(CODEC) });
+    const context = below(this.#context, prefix);
+    const close = () => Promise.resolve();
+    return options?.codec === undefined
+      ? new Coordinator(context, this.#codec, close)
+      : new Coordinator(context, toCodec(options.codec), close);
   }
 
-  /** The cluster as one member sees it. */
-  status(call: Call = {}): Promise<ClusterStatus> {
-    return run(this.#context, call, async (operation) => {
-      const { members } = await this.#context.client.memberList(operation.request);
-      const {
-        header,
-        leader: leaderId,
-        raftTerm,
-      } = await this.#context.client.status(operation.request);
+  /** The cluster as one member sees it. Also works without a leader. */
+  async status(call: Call = {}): Promise<ClusterStatus> {
+    checkOptions('status', call, CALL);
+    const { client } = this.#keys;
+    return run(this.#keys, call, async (operation) => {
+      const { members } = await client.memberList(operation.request);
+      const { header, leader: leaderId, raftTerm } = await client.status(operation.request);
       return {
         clusterId: formatPaddedId(header.clusterId),
         leader: leaderId === 0n ? null : formatPaddedId(leaderId),
@@ -235,13 +479,17 @@ export class Coordinator implements AsyncDisposable {
   }
 
   /**
-   * Revokes all leases and ends all calls and watches. Takes at most two seconds. Can be called
-   * twice.
+   * Ends watches and waiting calls, and aborts the signals of locks, terms and claims. Then waits
+   * up to `closeGraceMs` until their work has ended and the locks are released; the work can still
+   * read and write keys. Finally revokes all leases, which takes at most two seconds.
+   *
+   * Never rejects, and can be called twice. Do not await it inside of `work`, which it waits for.
    */
   close(): Promise<void> {
     return this.#close();
   }
 
+  /** Calls {@link Coordinator.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -1,6 +1,8 @@
 import { RaftkvError } from '../lib/errors.js';
 
 /**
+ * The kinds of errors of a coordinator.
+ *
  * | code                      | what happened                                                  |
  * |---------------------------|----------------------------------------------------------------|
  * | COORDINATION_CLOSED       | the coordinator is closed, or was closed meanwhile             |
@@ -8,8 +10,8 @@ import { RaftkvError } from '../lib/errors.js';
  * | COORDINATION_CONFLICT     | `ifRevision`, `ifAbsent` or a registration failed: not applied |
  * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
- * | COORDINATION_BAD_VALUE    | a value does not fit its encoding                              |
- * | COORDINATION_BAD_ARGUMENT | arguments that contradict each other                           |
+ * | COORDINATION_BAD_VALUE    | the codec rejects a value                                      |
+ * | COORDINATION_BAD_ARGUMENT | an unknown option, or an invalid argument                      |
  */
 export type CoordinationErrorCode =
   | 'COORDINATION_CLOSED'
@@ -22,13 +24,16 @@ export type CoordinationErrorCode =
 
 /** An error of the coordinator. Errors of the cluster are passed on as ClientError. */
 export class CoordinationError extends RaftkvError {
+  /** The kind of the error. */
+  readonly code: CoordinationErrorCode;
   /** The call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
   /** The write may have been applied despite the error: read before you write again. */
   readonly maybeApplied: boolean;
 
+  /** @internal */
   constructor(
-    readonly code: CoordinationErrorCode,
+    code: CoordinationErrorCode,
     message: string,
     details: {
       readonly retryable?: boolean;
@@ -37,6 +42,7 @@ export class CoordinationError extends RaftkvError {
     } = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
+    this.code = code;
     this.retryable = details.retryable ?? false;
     this.maybeApplied = details.maybeApplied ?? false;
   }

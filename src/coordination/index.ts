@@ -1,13 +1,39 @@
-/** What `raftkv` and `raftkv/client` both export: the types of a coordinator, and its error. */
-export type { Coordinator } from './coordinator.js';
+/** What `raftkv` and `raftkv/client` both export: the coordinator's types, codecs and error. */
+export {
+  bytes,
+  type Codec,
+  json,
+  type SchemaIssue,
+  type SchemaResult,
+  type StandardSchema,
+  text,
+} from './codecs.js';
+export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordinator.js';
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
-export type { PutOptions } from './kv.js';
+export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
 export type { Barrier } from './recipes/barrier.js';
-export type { LeaderTerm } from './recipes/election.js';
-export type { Lock, ReadWriteLock, Semaphore } from './recipes/lock.js';
-export type { LiveMap } from './recipes/mirror.js';
+export type { Counter } from './recipes/counter.js';
+export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
+export type {
+  Lock,
+  LockOptions,
+  ReadWriteLock,
+  Semaphore,
+  TryLockOptions,
+} from './recipes/lock.js';
+export type { LiveMap, MirrorOptions } from './recipes/mirror.js';
+export type { Claim, OnceOptions, OnceResult } from './recipes/once.js';
 export type { Queue } from './recipes/queue.js';
-export type { Registration } from './recipes/registration.js';
-export type { TxnBuilder, TxnOperation } from './txn.js';
+export type { RegisterOptions, Registration } from './recipes/registration.js';
+export type {
+  DeleteEvent,
+  PutEvent,
+  SingleKey,
+  SyncEvent,
+  WaitOptions,
+  WatchEvent,
+  WatchOptions,
+} from './recipes/watch.js';
+export type { Comparison, OperationResult, Transaction, TxnOperation, TxnResult } from './txn.js';
 export type * from './types.js';

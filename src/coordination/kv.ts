@@ -1,12 +1,15 @@
 import { ClientError } from '../client/errors.js';
 import { compare, kvsOf, opGet, opPut } from '../client/messages.js';
 import { pagesOf } from '../client/ranges.js';
-import type { Bytes } from '../client/types.js';
+import type { Bytes, KeyValue } from '../client/types.js';
 import { formatPaddedId } from '../lib/ids.js';
+import { is, type Rules } from '../lib/options.js';
+import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
+import type { Codec } from './codecs.js';
 import { type Context, Operation, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
-import { grantOnce, type Lease, revoke } from './lease.js';
-import type { Call, Encoding, Entry, Key, ListOptions, ReadOptions } from './types.js';
+import { grantOnce, LEASE, type Lease, leaseIdOf, rethrowAsLost, revoke } from './lease.js';
+import type { Call, Entry, Key, Prefix } from './types.js';
 import {
   decodeValue,
   encodeValue,
@@ -17,50 +20,143 @@ import {
   toEntry,
 } from './values.js';
 
+/** The options of {@link Coordinator.get}. */
+export interface ReadOptions extends Call {
+  /** Reads local data of a member, which may be stale. Faster, and works without a quorum. */
+  readonly serializable?: boolean | undefined;
+  /**
+   * Reads the state at this revision. Rejects with the reason `COMPACTED` or `FUTURE_REVISION`.
+   * Default: the latest.
+   */
+  readonly revision?: number | undefined;
+}
+
+const READ: Rules<ReadOptions> = { serializable: is.boolean, revision: is.integerFrom(0), ...CALL };
+
+/** The options of {@link Coordinator.list}. `timeoutMs` applies to each page. */
+export interface ListOptions extends ReadOptions {
+  /** The largest number of keys per request. Default: 1000. */
+  readonly pageSize?: number | undefined;
+  /** The largest number of keys in all. Default: no limit. */
+  readonly limit?: number | undefined;
+  /** The order of the keys, by their bytes. Default: `ascending`. */
+  readonly order?: 'ascending' | 'descending' | undefined;
+}
+
+const LIST: Rules<ListOptions> = {
+  pageSize: is.integerFrom(1),
+  limit: is.number,
+  order: is.oneOf('ascending', 'descending'),
+  ...READ,
+};
+
+/** The options of {@link Coordinator.put}. */
 export interface PutOptions extends Call {
-  readonly encoding?: Encoding;
-  /** The key expires after this time. Rounded up to seconds, and to the server's minimum. */
-  readonly ttlMs?: number;
-  readonly lease?: Lease;
-  /** Writes only if the key has this revision. Otherwise rejects with COORDINATION_CONFLICT. */
+  /**
+   * The key expires after this time, in milliseconds. Rounded up to seconds, and to the server's
+   * minimum of 2 seconds by default.
+   */
+  readonly ttlMs?: number | undefined;
+  /** The key is deleted when this lease ends. Not together with `ttlMs`. */
+  readonly lease?: Lease | undefined;
+  /**
+   * Writes only if the key has this revision; 0 means that it does not exist. `undefined` is an
+   * error, so that `entry?.revision` cannot turn into a write without a condition.
+   */
   readonly ifRevision?: number;
-  /** Writes only if the key does not exist. Otherwise rejects with COORDINATION_CONFLICT. */
-  readonly ifAbsent?: boolean;
+  /** Writes only if the key does not exist. */
+  readonly ifAbsent?: boolean | undefined;
+}
+
+const PUT: Rules<PutOptions> = {
+  ttlMs: is.positive,
+  lease: LEASE,
+  ifRevision: is.defined(is.integerFrom(0)),
+  ifAbsent: is.boolean,
+  ...CALL,
+};
+
+/** The result of {@link Coordinator.put}. */
+export interface PutResult {
+  /** The revision of the write. */
+  readonly revision: number;
+}
+
+/** The result of {@link Coordinator.delete}. */
+export interface DeleteResult {
+  /** The number of deleted keys. */
+  readonly deleted: number;
+  /** The revision of the cluster after the call. */
+  readonly revision: number;
 }
 
 const DEFAULT_PAGE_SIZE = 1_000;
 
-export function get<T>(
+export async function get<T>(
   context: Context,
+  codec: Codec<T>,
   key: Key,
   options: ReadOptions = {},
 ): Promise<Entry<T> | undefined> {
-  const { serializable = false, revision = 0, encoding = context.encoding } = options;
+  checkArgument('the key of get', key, is.bytes);
+  checkOptions('get', options, READ);
+  const { serializable = false, revision = 0 } = options;
   return run(context, options, async ({ request }) => {
     const [kv] = (await context.client.get(key, { serializable, revision }, request)).kvs;
-    return kv && toEntry<T>(kv, encoding);
+    return kv && toEntry(kv, codec);
   });
 }
 
-/** Reads all pages at the same revision: the requested one, or that of the first page. */
-export async function* list<T>(
+export async function list<T>(
+  context: Context,
+  codec: Codec<T>,
+  prefix: Key,
+  options: ListOptions = {},
+): Promise<Entry<T>[]> {
+  checkListing('list', prefix, options);
+  return toArray(readAll(context, prefix, options, (kv) => toEntry(kv, codec)));
+}
+
+export async function keys(
   context: Context,
   prefix: Key,
   options: ListOptions = {},
-): AsyncGenerator<Entry<T>, void, undefined> {
-  const {
-    pageSize = DEFAULT_PAGE_SIZE,
-    limit = Infinity,
-    encoding = context.encoding,
-    keysOnly = false,
-  } = options;
-  const {
-    timeoutMs = context.defaultTimeoutMs,
-    revision = 0,
-    serializable = false,
-    order,
-  } = options;
-  if (!(pageSize >= 1)) throw badArgument(`a page of ${pageSize} keys holds none`);
+): Promise<string[]> {
+  checkListing('keys', prefix, options);
+  const withoutValues = { ...options, keysOnly: true };
+  return toArray(readAll(context, prefix, withoutValues, ({ key }) => key.toString('utf8')));
+}
+
+export function scan<T>(
+  context: Context,
+  codec: Codec<T>,
+  prefix: Key,
+  options: ListOptions = {},
+): AsyncIterable<Entry<T>> {
+  checkListing('scan', prefix, options);
+  return readAll(context, prefix, options, (kv) => toEntry(kv, codec));
+}
+
+function checkListing(owner: string, prefix: Key, options: ListOptions): void {
+  checkArgument(`the prefix of ${owner}`, prefix, is.bytes);
+  checkOptions(owner, options, LIST);
+}
+
+async function toArray<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+  const all = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+/** Reads all pages at the same revision: the requested one, or that of the first page. */
+async function* readAll<Item>(
+  context: Context,
+  prefix: Key,
+  options: ListOptions & { readonly keysOnly?: boolean },
+  toItem: (kv: KeyValue) => Item,
+): AsyncGenerator<Item, void, undefined> {
+  const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, keysOnly = false, order } = options;
+  const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false } = options;
   if (limit <= 0) return;
   const { key, rangeEnd } = prefixRange(prefix);
   // NONE is ascending, without sorting.
@@ -69,14 +165,9 @@ export async function* list<T>(
   const operation = new Operation(context, options);
   try {
     operation.signal.throwIfAborted();
-    for await (const { kvs } of pagesOf(
-      context.client,
-      key,
-      range,
-      { ...operation.request, timeoutMs },
-      pageSize,
-    )) {
-      for (const kv of kvs) yield toEntry<T>(kv, encoding, keysOnly);
+    const call = { ...operation.request, timeoutMs };
+    for await (const { kvs } of pagesOf(context.client, key, range, call, pageSize)) {
+      for (const kv of kvs) yield toItem(kv);
     }
   } catch (thrown) {
     throw operation.errorFor(thrown);
@@ -85,36 +176,32 @@ export async function* list<T>(
   }
 }
 
-export async function put(
+export async function put<T>(
   context: Context,
+  codec: Codec<T>,
   key: Key,
-  value: unknown,
+  value: T,
   options: PutOptions = {},
-): Promise<{ readonly revision: number }> {
-  const { lease, ttlMs, encoding = context.encoding } = options;
-  const bytes = encodeValue(value, encoding);
+): Promise<PutResult> {
+  checkArgument('the key of put', key, is.bytes);
+  checkOptions('put', options, PUT);
+  const { lease, ttlMs } = options;
+  const bytes = encodeValue(key, value, codec);
   if (ttlMs !== undefined && lease !== undefined) {
     throw badArgument('a key has one lease: give ttlMs or lease, not both');
   }
   return run(context, options, async (operation) => {
-    if (ttlMs === undefined) {
-      return putOnce(context, operation, key, bytes, leaseIdOf(lease), options);
-    }
-    const leaseId = await grantOnce(context, ttlMs, operation);
+    const leaseId =
+      ttlMs === undefined ? leaseIdOf(lease) : await grantOnce(context, ttlMs, operation);
     try {
       return await putOnce(context, operation, key, bytes, leaseId, options);
     } catch (thrown) {
       // If the put may have been applied, revoking the lease would delete the key.
-      if (!(thrown instanceof ClientError && thrown.maybeApplied)) void revoke(context, leaseId);
-      throw thrown;
+      const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
+      if (ttlMs !== undefined && !maybeApplied) void revoke(context, leaseId);
+      return rethrowAsLost(thrown);
     }
   });
-}
-
-/** @throws CoordinationError COORDINATION_LEASE_LOST */
-export function leaseIdOf(lease: Lease | undefined): bigint {
-  lease?.throwIfLost();
-  return lease?.leaseId ?? 0n;
 }
 
 async function putOnce(
@@ -124,7 +211,7 @@ async function putOnce(
   value: Bytes,
   lease: bigint,
   { ifRevision, ifAbsent = false }: PutOptions,
-): Promise<{ readonly revision: number }> {
+): Promise<PutResult> {
   if (!ifAbsent && ifRevision === undefined) {
     return { revision: (await client.put(key, value, { lease }, request)).header.revision };
   }
@@ -141,54 +228,65 @@ async function putOnce(
 
 export async function remove(
   context: Context,
-  keys: Key | { readonly prefix: Key },
+  target: Key | Prefix,
   call: Call = {},
-): Promise<{ readonly deleted: number; readonly revision: number }> {
-  const { key, rangeEnd } = rangeOf(keys);
+): Promise<DeleteResult> {
+  checkArgument('the key of delete', target, KEY_OR_PREFIX);
+  checkOptions('delete', call, CALL);
+  const { key, rangeEnd } = rangeOf(target);
   const { deleted, header } = await run(context, call, ({ request }) =>
     context.client.del(key, { rangeEnd }, request),
   );
   return { deleted, revision: header.revision };
 }
 
+export async function update<T>(
+  context: Context,
+  codec: Codec<T>,
+  key: Key,
+  change: (old: T | undefined) => T | Promise<T>,
+  call: Call = {},
+): Promise<Entry<T>> {
+  checkArgument('the key of update', key, is.bytes);
+  checkArgument('the change of update', change, is.function);
+  checkOptions('update', call, CALL);
+  return run(context, call, (operation) => swap(context, operation, codec, key, change));
+}
+
 /**
  * Compares and swaps until no other client has written in between. The key keeps its lease. Errors
  * with `maybeApplied` are not retried, because `change` could be applied twice.
  */
-export function update<T>(
-  context: Context,
+export async function swap<T>(
+  { client }: Context,
+  operation: Operation,
+  codec: Codec<T>,
   key: Key,
   change: (old: T | undefined) => T | Promise<T>,
-  options: Call & { readonly encoding?: Encoding } = {},
 ): Promise<Entry<T>> {
-  const { client } = context;
-  const { encoding = context.encoding } = options;
-  return run(context, options, async (operation) => {
-    let [old] = (await client.get(key, {}, operation.request)).kvs;
-    for (;;) {
-      const value = await change(old && decodeValue<T>(old, encoding));
-      const response = await client.txn(
-        {
-          compare: [compare(key, 'modRevision', '=', old?.modRevision ?? 0)],
-          success: [opPut(key, encodeValue(value, encoding), { ignoreLease: old !== undefined })],
-          failure: [opGet(key)],
-        },
-        operation.request,
-      );
-      if (!response.succeeded) {
-        [old] = kvsOf(response.responses[0]);
-        continue;
-      }
-      const { revision } = response.header;
-      const entry = {
-        key: keyText(key),
-        value,
-        revision,
-        createRevision: old?.createRevision ?? revision,
-      };
-      const lease =
-        old === undefined || old.lease === 0n ? {} : { lease: formatPaddedId(old.lease) };
-      return { ...entry, version: (old?.version ?? 0) + 1, ...lease };
+  let [old] = (await client.get(key, {}, operation.request)).kvs;
+  for (;;) {
+    const value = await change(old && decodeValue(old, codec));
+    const response = await client.txn(
+      {
+        compare: [compare(key, 'modRevision', '=', old?.modRevision ?? 0)],
+        success: [opPut(key, encodeValue(key, value, codec), { ignoreLease: old !== undefined })],
+        failure: [opGet(key)],
+      },
+      operation.request,
+    );
+    if (!response.succeeded) {
+      [old] = kvsOf(response.responses[0]);
+      continue;
     }
-  });
+    const { revision } = response.header;
+    const entry = {
+      key: keyText(key),
+      value,
+      revision,
+      createRevision: old?.createRevision ?? revision,
+    };
+    const lease = old === undefined || old.lease === 0n ? {} : { lease: formatPaddedId(old.lease) };
+    return { ...entry, version: (old?.version ?? 0) + 1, ...lease };
+  }
 }

@@ -1,5 +1,5 @@
-import type { Bounded } from '../lib/deadlines.js';
 import { formatPaddedId } from '../lib/ids.js';
+import { rule } from '../lib/options.js';
 import { type Context, isLeaseNotFound, type Operation } from './context.js';
 import { leaseLost } from './errors.js';
 
@@ -16,10 +16,15 @@ const RETRY_PAUSE_MS = 100;
 /** The longest time for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 
-/** A lease that renews itself until it is closed or lost. */
-export class Lease implements Bounded, AsyncDisposable {
+/** The TTL of locks, elections and registrations. */
+export const DEFAULT_TTL_MS = 10_000;
+
+/** A lease that renews itself until it is closed or lost. Its keys end with it. */
+export class Lease implements AsyncDisposable {
   /** 16 hexadecimal digits. */
   readonly id: string;
+  /** The same ID as the etcd API takes it. */
+  readonly leaseId: bigint;
   readonly #context: Context;
   readonly #over = new AbortController();
   #ttlMs: number;
@@ -29,22 +34,21 @@ export class Lease implements Bounded, AsyncDisposable {
   #lastFailure: unknown;
   #end: Promise<void> | null = null;
 
-  private constructor(
-    context: Context,
-    readonly leaseId: bigint,
-    ttlSeconds: number,
-    grantedAt: number,
-  ) {
+  private constructor(context: Context, leaseId: bigint, ttlSeconds: number, grantedAt: number) {
     this.#context = context;
+    this.leaseId = leaseId;
     this.id = formatPaddedId(leaseId);
     this.#ttlMs = ttlSeconds * 1_000;
     this.#renewedAt = grantedAt;
-    context.open.add(this);
+    context.closing.open.add(this);
     context.deadlines.add(this);
     void this.#renew();
   }
 
-  /** @param ttlMs rounded up to seconds, and to the server's minimum */
+  /**
+   * @param ttlMs rounded up to seconds, and to the server's minimum
+   * @internal
+   */
   static async grant(context: Context, ttlMs: number, operation: Operation): Promise<Lease> {
     for (;;) {
       const grantedAt = context.clock.now();
@@ -60,6 +64,7 @@ export class Lease implements Bounded, AsyncDisposable {
     }
   }
 
+  /** The TTL that the server has granted, in milliseconds. */
   get ttlMs(): number {
     return this.#ttlMs;
   }
@@ -89,25 +94,33 @@ export class Lease implements Bounded, AsyncDisposable {
     return (this.#end ??= this.#close());
   }
 
+  /** Calls {@link Lease.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  /** When the client considers the lease lost. Moves forward with each renewal. */
+  /**
+   * When the client considers the lease lost. Moves forward with each renewal.
+   * @internal
+   */
   get deadline(): number {
     return this.#renewedAt + this.#ttlMs * VALID_FRACTION;
   }
 
+  /** @internal */
   onDeadline(): void {
     this.lose(`lease ${this.id} could not be renewed in time`, this.#lastFailure);
   }
 
-  /** Marks the lease as lost. */
+  /**
+   * Marks the lease as lost.
+   * @internal
+   */
   lose(why: string, cause?: unknown): void {
     if (this.#over.signal.aborted) return;
     this.#over.abort(leaseLost(why, cause));
     this.#context.deadlines.delete(this);
-    this.#context.open.delete(this);
+    this.#context.closing.open.delete(this);
   }
 
   async #close(): Promise<void> {
@@ -151,6 +164,21 @@ export class Lease implements Bounded, AsyncDisposable {
   }
 }
 
+export const LEASE = rule('the result of lease()', (value) => value instanceof Lease);
+
+/** @throws CoordinationError COORDINATION_LEASE_LOST */
+export function leaseIdOf(lease: Lease | undefined): bigint {
+  lease?.throwIfLost();
+  return lease?.leaseId ?? 0n;
+}
+
+/** A write fails with the same code whether the client or the server notices the lost lease. */
+export function rethrowAsLost(thrown: unknown): never {
+  throw isLeaseNotFound(thrown)
+    ? leaseLost('the lease has run out or was revoked', thrown)
+    : thrown;
+}
+
 function secondsOf(ttlMs: number): number {
   return Math.max(1, Math.ceil(ttlMs / 1_000));
 }
@@ -165,7 +193,7 @@ export async function grantOnce(
 }
 
 /** Never rejects: otherwise the lease expires. The coordinator waits for this when it is closed. */
-export function revoke({ client, open }: Context, leaseId: bigint): Promise<void> {
+export function revoke({ client, closing: { open } }: Context, leaseId: bigint): Promise<void> {
   const call = { timeoutMs: REVOKE_TIMEOUT_MS, isIdempotent: true, waitForReady: true };
   const end = (): void => void open.delete(revocation);
   const revoked = client.leaseRevoke(leaseId, call).then(end, end);

@@ -1,97 +1,191 @@
-import { compare, kvsOf, opDelete, opGet, opPut } from '../client/messages.js';
-import type { Txn } from '../client/types.js';
+import { compare, kvsOf, opDelete, opGet, opPut, type Relation } from '../client/messages.js';
+import type { Txn, TxnResponse } from '../client/types.js';
+import { is, isObject, type Rule, type Rules } from '../lib/options.js';
+import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
+import type { Codec } from './codecs.js';
 import { type Context, run } from './context.js';
-import { badArgument } from './errors.js';
-import { leaseIdOf } from './kv.js';
-import type { Lease } from './lease.js';
-import type { Call, Comparison, Encoding, Key, TxnResult } from './types.js';
+import { badArgument, CoordinationError } from './errors.js';
+import { LEASE, type Lease, leaseIdOf, rethrowAsLost } from './lease.js';
+import type { Call, Entry, Key, Prefix } from './types.js';
 import { encodeValue, rangeOf, toEntry } from './values.js';
 
-export type TxnOperation =
-  | { readonly put: Key; readonly value: unknown; readonly lease?: Lease }
-  | { readonly delete: Key | { readonly prefix: Key } }
-  | { readonly get: Key | { readonly prefix: Key } };
+/**
+ * Comparisons and operations that the cluster executes atomically. It is plain data: `then` is an
+ * array, so `await` does not mistake it for a promise.
+ */
+export interface Transaction<T> {
+  /** The conditions. Default: none, which selects `then`. */
+  readonly if?: readonly Comparison<T>[];
+  /** Executed if all conditions are true. */
+  readonly then?: readonly TxnOperation<T>[];
+  /** Executed otherwise. */
+  readonly else?: readonly TxnOperation<T>[];
+}
 
 /**
- * A transaction. Repeated calls of `if`, `then` and `else` return a transaction with more parts.
- * commit() sends it.
+ * A condition on one property of a key. The revisions and the version of a key that does not exist
+ * are 0, and each comparison of its value is false.
  */
-export class TxnBuilder {
-  constructor(
-    private readonly context: Context,
-    private readonly comparisons: readonly Comparison[] = [],
-    private readonly success: readonly TxnOperation[] = [],
-    private readonly failure: readonly TxnOperation[] = [],
-  ) {}
-
-  if(...comparisons: readonly Comparison[]): TxnBuilder {
-    return new TxnBuilder(
-      this.context,
-      [...this.comparisons, ...comparisons],
-      this.success,
-      this.failure,
-    );
-  }
-
-  then(...operations: readonly TxnOperation[]): TxnBuilder {
-    // `await` treats every object with `then` as a promise, and would wait for this one forever.
-    const [, reject] = operations as readonly unknown[];
-    if (typeof reject === 'function') {
-      (reject as (error: Error) => void)(badArgument('a transaction is done by commit()'));
+export type Comparison<T> = {
+  /** The key. */
+  readonly key: Key;
+} & (
+  | {
+      /** Whether the key must exist or be absent. */
+      readonly exists: boolean;
     }
-    return new TxnBuilder(
-      this.context,
-      this.comparisons,
-      [...this.success, ...operations],
-      this.failure,
-    );
-  }
+  | ({
+      /** The stored property is on the left side. Default: `=`. */
+      readonly is?: Relation;
+    } & (
+      | {
+          /** Compares the encoded bytes, so with JSON the order of properties matters. */
+          readonly value: T;
+        }
+      | {
+          /** Compares the revision of the last change. */
+          readonly revision: number;
+        }
+      | {
+          /** Compares the revision of the creation. For the key of a lock, this is its token. */
+          readonly createRevision: number;
+        }
+      | {
+          /** Compares the number of puts since the creation. */
+          readonly version: number;
+        }
+    ))
+);
 
-  else(...operations: readonly TxnOperation[]): TxnBuilder {
-    return new TxnBuilder(this.context, this.comparisons, this.success, [
-      ...this.failure,
-      ...operations,
-    ]);
-  }
-
-  async commit(call: Call = {}): Promise<TxnResult> {
-    const { client, encoding } = this.context;
-    const txn: Txn = {
-      compare: this.comparisons.map((comparison) => toCompare(comparison, encoding)),
-      success: this.success.map((one) => toOperation(one, encoding)),
-      failure: this.failure.map((one) => toOperation(one, encoding)),
+/** One operation of a transaction. A branch can write each key only once. */
+export type TxnOperation<T> =
+  | {
+      /** The key to write. */
+      readonly put: Key;
+      /** Its new value. */
+      readonly value: T;
+      /** The key is deleted when this lease ends. */
+      readonly lease?: Lease;
+    }
+  | {
+      /** The keys to delete. */
+      readonly delete: Key | Prefix;
+    }
+  | {
+      /** The keys to read. The result includes the earlier writes of the transaction. */
+      readonly get: Key | Prefix;
     };
-    const { succeeded, header, responses } = await run(this.context, call, ({ request }) =>
-      client.txn(txn, request),
-    );
-    const results = responses.map((result) => ({
-      entries: kvsOf(result).map((kv) => toEntry(kv, encoding)),
-      deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
-    }));
-    return { succeeded, revision: header.revision, results };
+
+/** The result of a transaction. */
+export interface TxnResult<T> {
+  /** Whether all comparisons were true. */
+  readonly succeeded: boolean;
+  /** The revision of the cluster after the transaction. */
+  readonly revision: number;
+  /** One result per operation of the executed branch. */
+  readonly results: readonly OperationResult<T>[];
+}
+
+/** The result of a {@link TxnOperation}. */
+export interface OperationResult<T> {
+  /** What `get` has read. Otherwise empty. */
+  readonly entries: readonly Entry<T>[];
+  /** The number of keys that `delete` has deleted. Otherwise 0. */
+  readonly deleted: number;
+}
+
+// `if: undefined` would write without a condition.
+const TRANSACTION: Rules<Transaction<unknown>> = {
+  if: is.defined(is.array),
+  then: is.array,
+  else: is.array,
+};
+
+/** The forms of comparisons and operations, by the property that identifies each. */
+type Forms = Readonly<Record<string, Record<string, Rule>>>;
+
+const COMPARED = { key: is.bytes, is: is.oneOf('=', '!=', '<', '>') };
+const NUMBER = is.defined(is.integerFrom(0));
+const COMPARISONS: Forms = {
+  exists: { key: is.bytes, exists: is.defined(is.boolean) },
+  value: { ...COMPARED, value: is.anything },
+  revision: { ...COMPARED, revision: NUMBER },
+  createRevision: { ...COMPARED, createRevision: NUMBER },
+  version: { ...COMPARED, version: NUMBER },
+};
+const OPERATIONS: Forms = {
+  put: { put: is.defined(is.bytes), value: is.anything, lease: LEASE },
+  delete: { delete: is.defined(KEY_OR_PREFIX) },
+  get: { get: is.defined(KEY_OR_PREFIX) },
+};
+
+export async function txn<T>(
+  context: Context,
+  codec: Codec<T>,
+  transaction: Transaction<T>,
+  call: Call = {},
+): Promise<TxnResult<T>> {
+  checkArgument('the transaction', transaction, is.object);
+  checkOptions('a transaction', transaction, TRANSACTION);
+  checkOptions('txn', call, CALL);
+  const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
+  const request: Txn = {
+    compare: comparisons.map((one) => toCompare(one, codec)),
+    success: success.map((one) => toOperation(one, codec)),
+    failure: failure.map((one) => toOperation(one, codec)),
+  };
+  const response = await run(context, call, (operation) =>
+    context.client.txn(request, operation.request).catch(rethrowAsLost),
+  );
+  const { succeeded, header } = response;
+  try {
+    return { succeeded, revision: header.revision, results: resultsOf(response, codec) };
+  } catch (thrown) {
+    const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
+    if (!hasWritten || !(thrown instanceof CoordinationError)) throw thrown;
+    const message = `the transaction was applied, but ${thrown.message}`;
+    throw new CoordinationError(thrown.code, message, { maybeApplied: true, cause: thrown.cause });
   }
 }
 
-function toCompare(comparison: Comparison, encoding: Encoding) {
+function resultsOf<T>({ responses }: TxnResponse, codec: Codec<T>): OperationResult<T>[] {
+  return responses.map((result) => ({
+    entries: kvsOf(result).map((kv) => toEntry(kv, codec)),
+    deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
+  }));
+}
+
+/** @throws CoordinationError COORDINATION_BAD_ARGUMENT unless `part` has exactly one form */
+function checkForm(what: string, part: unknown, forms: Forms): void {
+  const found = Object.entries(forms).find(([name]) => isObject(part) && name in part);
+  if (found === undefined) {
+    throw badArgument(`${what} needs one of ${Object.keys(forms).join(', ')}`);
+  }
+  const [name, rules] = found;
+  checkOptions(`${what} with ${name}`, part, rules);
+}
+
+function toCompare<T>(comparison: Comparison<T>, codec: Codec<T>) {
+  checkForm('a comparison', comparison, COMPARISONS);
   const { key } = comparison;
+  checkArgument('the key of a comparison', key, is.bytes);
   if ('exists' in comparison) {
     return compare(key, 'createRevision', comparison.exists ? '>' : '=', 0);
   }
-  const { is = '=' } = comparison;
+  const { is: relation = '=' } = comparison;
   if ('value' in comparison) {
-    return compare(key, 'value', is, encodeValue(comparison.value, encoding));
+    return compare(key, 'value', relation, encodeValue(key, comparison.value, codec));
   }
-  if ('revision' in comparison) return compare(key, 'modRevision', is, comparison.revision);
-  if ('version' in comparison) return compare(key, 'version', is, comparison.version);
-  return compare(key, 'createRevision', is, comparison.createRevision);
+  if ('revision' in comparison) return compare(key, 'modRevision', relation, comparison.revision);
+  if ('version' in comparison) return compare(key, 'version', relation, comparison.version);
+  return compare(key, 'createRevision', relation, comparison.createRevision);
 }
 
-/** @throws CoordinationError COORDINATION_BAD_VALUE or COORDINATION_LEASE_LOST */
-function toOperation(operation: TxnOperation, encoding: Encoding) {
+function toOperation<T>(operation: TxnOperation<T>, codec: Codec<T>) {
+  checkForm('an operation', operation, OPERATIONS);
   if ('put' in operation) {
-    return opPut(operation.put, encodeValue(operation.value, encoding), {
-      lease: leaseIdOf(operation.lease),
-    });
+    const { put: key, value, lease } = operation;
+    return opPut(key, encodeValue(key, value, codec), { lease: leaseIdOf(lease) });
   }
   const { key, rangeEnd } = rangeOf('get' in operation ? operation.get : operation.delete);
   return 'get' in operation ? opGet(key, { rangeEnd }) : opDelete(key, { rangeEnd });

@@ -3,75 +3,47 @@ import { prefixRange } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
+import { isBytes } from '../lib/options.js';
+import type { Codec } from './codecs.js';
 import { CoordinationError } from './errors.js';
-import type { Encoding, Entry, Key } from './types.js';
+import type { Entry, Key, Prefix } from './types.js';
 
-/** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function encodeValue(value: unknown, encoding: Encoding): Bytes {
-  if (encoding === 'json') {
-    const text = jsonOf(value);
-    if (text === undefined) throw badValue(`${typeof value} has no JSON`);
-    return text;
-  }
-  if (value instanceof Uint8Array) return value;
-  if (encoding === 'utf8' && typeof value === 'string') return value;
-  const wanted = encoding === 'utf8' ? 'a string' : 'a Uint8Array';
-  const given = value === null ? 'null' : typeof value;
-  throw badValue(
-    `a value with encoding ${encoding} must be ${wanted}, not ${given}; ` +
-      `encoding 'json' accepts other values`,
-  );
-}
-
-function jsonOf(value: unknown): string | undefined {
+/** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
+export function encodeValue<T>(key: Key, value: T, codec: Codec<T>): Bytes {
   try {
-    return JSON.stringify(value);
+    const stored = codec.encode(value);
+    if (isBytes(stored)) return stored;
+    throw new TypeError('the codec has returned neither a string nor a Uint8Array');
   } catch (cause) {
-    throw badValue(`a value has no JSON: ${asError(cause).message.split('\n')[0] ?? ''}`, cause);
+    throw badValue(`the value for ${keyText(key)} cannot be encoded`, cause);
   }
 }
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
-export function decodeValue<T>(kv: KeyValue, encoding: Encoding): T {
-  if (encoding === 'bytes') return kv.value as T;
-  const text = kv.value.toString('utf8');
-  if (encoding === 'utf8') return text as T;
+export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Codec<T>): T {
   try {
-    return JSON.parse(text) as T;
+    return codec.decode(value);
   } catch (cause) {
-    throw badValue(
-      `the value of ${kv.key.toString()} at revision ${kv.modRevision} is no JSON`,
-      cause,
-    );
+    const what = `the value of ${key.toString()} at revision ${modRevision} cannot be decoded`;
+    throw badValue(what, cause);
   }
 }
 
-function badValue(why: string, cause?: unknown): CoordinationError {
-  return new CoordinationError('COORDINATION_BAD_VALUE', why, { cause });
+function badValue(what: string, cause: unknown): CoordinationError {
+  const [why = ''] = asError(cause).message.split('\n');
+  return new CoordinationError('COORDINATION_BAD_VALUE', `${what}: ${why}`, { cause });
 }
 
-/** @param keysOnly the response contains no value */
-export function toEntry<T>(kv: KeyValue, encoding: Encoding, keysOnly = false): Entry<T> {
-  const value = keysOnly ? emptyValue<T>(kv, encoding) : decodeValue<T>(kv, encoding);
+/** @throws CoordinationError COORDINATION_BAD_VALUE */
+export function toEntry<T>(kv: KeyValue, codec: Codec<T>): Entry<T> {
   const entry = {
     key: kv.key.toString('utf8'),
-    value,
+    value: decodeValue(kv, codec),
     revision: kv.modRevision,
     createRevision: kv.createRevision,
     version: kv.version,
   };
   return kv.lease === 0n ? entry : { ...entry, lease: formatPaddedId(kv.lease) };
-}
-
-function emptyValue<T>(kv: KeyValue, encoding: Encoding): T {
-  switch (encoding) {
-    case 'utf8':
-      return '' as T;
-    case 'json':
-      return undefined as T;
-    case 'bytes':
-      return kv.value.subarray(0, 0) as T;
-  }
 }
 
 /** A key or a range of keys. */
@@ -84,7 +56,7 @@ export interface KeySelector {
 export { prefixRange };
 
 /** Converts `key` or `{ prefix }`. */
-export function rangeOf(keys: Key | { readonly prefix: Key }): KeySelector {
+export function rangeOf(keys: Key | Prefix): KeySelector {
   return typeof keys === 'object' && 'prefix' in keys ? prefixRange(keys.prefix) : { key: keys };
 }
 

@@ -137,9 +137,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    *
    * @throws NodeError NODE_CLOSED, or ConfigError if `user` is not a name
    */
-  coordinator(
-    options: Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'> & AsUser = {},
-  ): Coordinator {
+  coordinator(options: CoordinatorOptions & AsUser = {}): Coordinator {
     const [user, rest] = splitUser(options);
     const [channel, client] = this.#connect(user, {});
     const coordinator = createCoordinator({

@@ -12,5 +12,5 @@ export function testCluster(options: TestClusterOptions = {}): Promise<TestClust
   return TestCluster.start(options);
 }
 
-export type { MemberName, TestCluster, TestClusterOptions } from './test-cluster.js';
+export type { MemberName, TestCluster, TestClusterOptions, TimeLimit } from './test-cluster.js';
 export { TestingError } from './test-cluster.js';

@@ -4,6 +4,7 @@ import { type CoordinatorOptions, createCoordinator } from '../coordination/coor
 import type { Coordinator } from '../coordination/index.js';
 import type { Clock } from '../lib/clock.js';
 import { RaftkvError } from '../lib/errors.js';
+import { is, problemWithOptions, type Rule, type Rules } from '../lib/options.js';
 import { defaultMemberOptions } from '../member/options.js';
 import { SimulationClock } from './simulation/clock.js';
 import { Links, type NetworkFaults, perfectNetwork } from './simulation/links.js';
@@ -13,22 +14,27 @@ import { Machine, Scheduler } from './simulation/scheduler.js';
 import { TestMember } from './test-member.js';
 
 /**
+ * An error of a test cluster.
+ *
  * | code              | meaning                                                                   |
  * |-------------------|---------------------------------------------------------------------------|
  * | TESTING_TOO_LONG  | a condition was not fulfilled within the limit of simulated time          |
- * | TESTING_BAD_CALL  | invalid call: an unknown member, or a second advance() during the first   |
+ * | TESTING_BAD_CALL  | an unknown member or option, or a second advance() during the first       |
  */
 export class TestingError extends RaftkvError {
-  constructor(
-    readonly code: 'TESTING_TOO_LONG' | 'TESTING_BAD_CALL',
-    message: string,
-  ) {
+  /** The kind of the error. */
+  readonly code: 'TESTING_TOO_LONG' | 'TESTING_BAD_CALL';
+
+  /** @internal */
+  constructor(code: TestingError['code'], message: string) {
     super(message);
+    this.code = code;
   }
 }
 
+/** The options of {@link testCluster}. */
 export interface TestClusterOptions {
-  /** Default: 3. */
+  /** The number of members. Default: 3. */
   readonly members?: number;
   /** Seed of all random decisions. Default: 1. */
   readonly seed?: number;
@@ -37,15 +43,50 @@ export interface TestClusterOptions {
    * duplicates.
    */
   readonly network?: {
+    /** The mean delay of a message, in milliseconds. */
     readonly meanDelayMs?: number;
+    /** The probability that a message is lost, from 0 to 1. */
     readonly loss?: number;
+    /** The probability that a message arrives twice, from 0 to 1. */
     readonly duplication?: number;
   };
-  /** Default: as in a real member, 1000 and 100. */
+  /** In milliseconds. Default: 1000, as in a real member. */
   readonly electionTimeoutMs?: number;
+  /** In milliseconds. Default: 100, as in a real member. */
   readonly heartbeatIntervalMs?: number;
   /** Receives a line for every event, for debugging. */
   readonly trace?: (line: string) => void;
+}
+
+const CLUSTER: Rules<TestClusterOptions> = {
+  members: is.integerFrom(1),
+  seed: is.integer,
+  network: is.object,
+  electionTimeoutMs: is.positive,
+  heartbeatIntervalMs: is.positive,
+  trace: is.function,
+};
+const NETWORK: Rules<NonNullable<TestClusterOptions['network']>> = {
+  meanDelayMs: is.number,
+  loss: is.number,
+  duplication: is.number,
+};
+
+/** The options of the calls that let time pass until something happens. */
+export interface TimeLimit {
+  /** Simulated milliseconds until `TESTING_TOO_LONG`. Default: 60,000. */
+  readonly limitMs?: number;
+}
+
+/** @throws TestingError TESTING_BAD_CALL */
+function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
+  const problem = problemWithOptions(owner, options, rules);
+  if (problem !== null) throw new TestingError('TESTING_BAD_CALL', problem);
+}
+
+function limitOf(options: TimeLimit = {}): number {
+  checkOptions('a wait', options, { limitMs: is.number });
+  return options.limitMs ?? LIMIT_MS;
 }
 
 /** A member by its position, from 0, or by its name, from `n1`. */
@@ -76,13 +117,9 @@ export class TestCluster implements AsyncDisposable {
   #made = 0;
 
   private constructor(options: TestClusterOptions) {
+    checkOptions('testCluster', options, CLUSTER);
     const { members = 3, seed = 1, network, trace } = options;
-    if (!Number.isInteger(members) || members < 1) {
-      throw new TestingError(
-        'TESTING_BAD_CALL',
-        `a cluster of ${members} members; give a whole number, at least 1`,
-      );
-    }
+    checkOptions('network', network, NETWORK);
     this.#random = new SeededRandom(BigInt(seed));
     this.#scheduler = new Scheduler({
       random: this.#random.fork('scheduler'),
@@ -94,7 +131,10 @@ export class TestCluster implements AsyncDisposable {
     this.#members = this.#build(members, options);
   }
 
-  /** Starts the members and waits for the first leader. */
+  /**
+   * Starts the members and waits for the first leader.
+   * @internal
+   */
   static async start(options: TestClusterOptions): Promise<TestCluster> {
     const cluster = new TestCluster(options);
     for (const member of cluster.#members) member.boot();
@@ -165,10 +205,7 @@ export class TestCluster implements AsyncDisposable {
    * A coordinator that uses only this member, like an application with an embedded member. Without
    * `member`, it uses all members, like a client over the network.
    */
-  coordinator(
-    member?: MemberName,
-    options: Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'> = {},
-  ): Coordinator {
+  coordinator(member?: MemberName, options: CoordinatorOptions = {}): Coordinator {
     const client = this.#connect(member);
     const random = this.#fork('coordinator');
     const coordinator = createCoordinator({
@@ -237,7 +274,8 @@ export class TestCluster implements AsyncDisposable {
    * Advances time until `work` is settled, and returns its result. Rejects with TESTING_TOO_LONG if
    * that takes more than `limitMs` of simulated time (default 60,000).
    */
-  async run<T>(work: Promise<T>, { limitMs = LIMIT_MS } = {}): Promise<T> {
+  async run<T>(work: Promise<T>, options?: TimeLimit): Promise<T> {
+    const limitMs = limitOf(options);
     let isSettled = false;
     const note = (): void => {
       isSettled = true;
@@ -254,7 +292,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG. */
-  async until(holds: () => boolean, { limitMs = LIMIT_MS } = {}): Promise<void> {
+  async until(holds: () => boolean, options?: TimeLimit): Promise<void> {
+    const limitMs = limitOf(options);
     const outcome = await this.#drive(limitMs, holds);
     if (outcome !== 'done') {
       throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
@@ -262,7 +301,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Advances time until there is a leader, and all running members that it can reach follow it. */
-  async settle(options: { readonly limitMs?: number } = {}): Promise<void> {
+  async settle(options?: TimeLimit): Promise<void> {
     await this.until(() => this.#isSettled(), options);
   }
 
@@ -279,6 +318,7 @@ export class TestCluster implements AsyncDisposable {
     for (const member of this.#members) if (member.isUp) member.crash();
   }
 
+  /** Calls {@link TestCluster.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -92,7 +92,7 @@ async function withEtcd3(cluster: Cluster, window: Window): Promise<number> {
 async function withCoordinator(cluster: Cluster, window: Window): Promise<number> {
   const coordinator = await connect({ endpoints: cluster.endpoints });
   try {
-    const takeAndRelease = () => coordinator.withLock('ours', {}, () => Promise.resolve());
+    const takeAndRelease = () => coordinator.withLock('ours', () => Promise.resolve());
     return (await rateOf(1, takeAndRelease, window)).perSecond;
   } finally {
     await coordinator.close();

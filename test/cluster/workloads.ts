@@ -134,7 +134,7 @@ export class Ownership {
 
 export function locks(client: Coordinator, owned: Ownership): Workload {
   const lock = () =>
-    client.withLock('lock', { ttlMs: LOCK_TTL_MS }, (held) => owned.hold(held, client.get('any')));
+    client.withLock('lock', (held) => owned.hold(held, client.get('any')), { ttlMs: LOCK_TTL_MS });
   return new Workload('locks', () => insist(lock, isOutage));
 }
 

@@ -30,7 +30,11 @@ before(async () => {
   cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs });
   browser = await startBrowser();
   // On a busy machine, an election can take longer than the default timeout.
-  client = await connect({ endpoints: cluster.endpoints, defaultTimeoutMs: 60_000 });
+  client = await connect({
+    endpoints: cluster.endpoints,
+    defaultTimeoutMs: 60_000,
+    closeGraceMs: 0,
+  });
   await client.put('/config/database', '{"host":"db.internal","id":9007199254740993}');
   await client.put('/config/motd', 'Welcome');
 });
@@ -192,10 +196,7 @@ test(
         put: `many/${String(first + i).padStart(6, '0')}`,
         value: '',
       }));
-      await client
-        .txn()
-        .then(...operations)
-        .commit();
+      await client.txn({ then: operations });
     }
     await open('keys');
     await page.getByRole('treeitem', { name: 'many/' }).click();

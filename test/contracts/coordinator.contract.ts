@@ -12,9 +12,6 @@ import { lockContract } from './coordinator/locks.js';
 import { recipeContract } from './coordinator/recipes.js';
 import { watchContract } from './coordinator/watches.js';
 
-/** Options of the coordinators in tests. */
-type Wishes = Pick<CoordinatorOptions, 'namespace' | 'encoding' | 'defaultTimeoutMs'>;
-
 /** How tests wait. The time of a cluster can be simulated, so they use no timer of their own. */
 interface Time {
   /** Lets time pass until `work` is settled. */
@@ -28,7 +25,7 @@ const REAL_TIME: Time = { run: (work) => work, sleep, until };
 /** A cluster under test. It can contain other keys, so each test uses its own names. */
 export interface CoordinatorFixture {
   /** Creates a coordinator, like that of another process. It is closed after the test. */
-  coordinator(wishes?: Wishes): Coordinator | Promise<Coordinator>;
+  coordinator(options?: CoordinatorOptions): Coordinator | Promise<Coordinator>;
   /** A direct client, to check the stored keys and to act as another client. */
   readonly rawClient: Client;
   /** Default: real time. */
@@ -39,7 +36,7 @@ export interface CoordinatorFixture {
 /** The objects of a test. */
 interface Scene extends Pick<Time, 'sleep' | 'until'> {
   /** See CoordinatorFixture.coordinator. */
-  readonly join: (wishes?: Wishes) => Promise<Coordinator>;
+  readonly join: (options?: CoordinatorOptions) => Promise<Coordinator>;
   readonly raw: Client;
   /** A unique name. */
   readonly name: string;
@@ -96,8 +93,9 @@ async function play(
 ): Promise<void> {
   const { run, sleep, until } = fixture.time ?? REAL_TIME;
   const joined: Coordinator[] = [];
-  const join = async (wishes?: Wishes): Promise<Coordinator> => {
-    const coordinator = await fixture.coordinator(wishes);
+  const join = async (options?: CoordinatorOptions): Promise<Coordinator> => {
+    // Tests can end with locks that they have not released.
+    const coordinator = await fixture.coordinator({ closeGraceMs: 0, ...options });
     joined.push(coordinator);
     return coordinator;
   };

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { json } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
@@ -27,7 +28,7 @@ test('calls without an answer end at their timeouts, with maybeApplied only for 
   const writes = [
     coordinator.put('k', 'v', { timeoutMs: 300 }),
     coordinator.delete('k', { timeoutMs: 300, signal }),
-    coordinator.txn().then({ put: 'k', value: 'v' }).commit({ timeoutMs: 300 }),
+    coordinator.txn({ then: [{ put: 'k', value: 'v' }] }, { timeoutMs: 300 }),
   ].map(watched);
   const read = watched(coordinator.get('k', { timeoutMs: 500 }));
   await clock.run(299);
@@ -79,7 +80,7 @@ test('a signal does not lose an item that is being taken, and an unreadable item
   const { cluster, join } = world();
   const { coordinator, client } = join();
   await coordinator.queue('q').add('not json');
-  await assert.rejects(coordinator.queue('q', { encoding: 'json' }).take(), {
+  await assert.rejects(coordinator.namespace('', { codec: json() }).queue('q').take(), {
     code: 'COORDINATION_BAD_VALUE',
   });
   let answer = (): void => undefined;
@@ -130,7 +131,7 @@ test('an incomplete list throws when its coordinator is closed', async () => {
   for (let key = 0; key < 10; key++) cluster.put(`k/${key}`, 'v');
   const seen: string[] = [];
   const reading = async () => {
-    for await (const { key } of coordinator.list('k/', { pageSize: 3 })) {
+    for await (const { key } of coordinator.scan('k/', { pageSize: 3 })) {
       seen.push(key);
       if (seen.length === 3) void coordinator.close();
     }
@@ -139,12 +140,19 @@ test('an incomplete list throws when its coordinator is closed', async () => {
   assert.equal(seen.length, 3);
 });
 
-test('awaiting a transaction without commit() rejects with an explanation', async () => {
-  const { coordinator } = world().join();
-  const forgotten = async () => {
-    await (coordinator.txn().then({ put: 'k', value: 'v' }) as unknown as Promise<void>);
-  };
-  await assert.rejects(forgotten(), { code: 'COORDINATION_BAD_ARGUMENT', message: /commit\(\)/ });
+test('concurrent additions to a counter take turns, and end at their own timeouts', async () => {
+  const { clock, join } = world();
+  const { coordinator, channel } = join();
+  await Promise.all(Array.from({ length: 50 }, () => coordinator.counter('n').add()));
+  assert.equal(channel.requests.length, 2 * 50);
+  channel.fate = () => 'stuck';
+  const add = (timeoutMs: number) => watched(coordinator.counter('n').add(1, { timeoutMs }));
+  const [stuck, hasty, patient] = [add(1_000), add(100), add(2_000)];
+  await clock.run(101);
+  assert.equal(codeOf(hasty.error), 'COORDINATION_TIMEOUT');
+  channel.fate = () => 'done';
+  await clock.run(1_000);
+  assert.deepEqual([codeOf(stuck.error), patient.value], ['CLIENT_TIMEOUT', 51]);
 });
 
 test('rejects arguments that contradict each other, and leases that are lost', async () => {
@@ -157,14 +165,14 @@ test('rejects arguments that contradict each other, and leases that are lost', a
   await lease.close();
   const lost = { code: 'COORDINATION_LEASE_LOST' };
   await assert.rejects(coordinator.put('k', 'v', { lease }), lost);
-  await assert.rejects(coordinator.txn().then({ put: 'k', value: 'v', lease }).commit(), lost);
+  await assert.rejects(coordinator.txn({ then: [{ put: 'k', value: 'v', lease }] }), lost);
 });
 
 test('completed calls leave no timer, watch or key', async () => {
   const { clock, cluster, join } = world();
   const { coordinator, channel } = join();
   const { signal } = new AbortController();
-  await coordinator.withLock('l', { signal }, () => Promise.resolve());
+  await coordinator.withLock('l', () => Promise.resolve(), { signal });
   await coordinator.lead('e', () => Promise.resolve(), { signal });
   await coordinator.barrier('b').wait({ signal });
   for await (const event of coordinator.watch('w', { signal })) if (event.type === 'synced') break;
@@ -187,7 +195,7 @@ test('the stack trace of an error contains the calling function of the applicati
     get: () => coordinator.get('k', { timeoutMs: 300 }),
     put: () => coordinator.put('k', 'v', { timeoutMs: 300, signal }),
     update: () => coordinator.update('k', () => 'v', { timeoutMs: 300 }),
-    commit: () => coordinator.txn().then({ put: 'k', value: 'v' }).commit({ timeoutMs: 300 }),
+    txn: () => coordinator.txn({ then: [{ put: 'k', value: 'v' }] }, { timeoutMs: 300 }),
     lock: () => coordinator.lock('l', { waitMs: 300, timeoutMs: 300 }),
   };
   async function placeAnOrder(call: () => Promise<unknown>): Promise<void> {

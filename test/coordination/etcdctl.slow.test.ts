@@ -43,11 +43,7 @@ test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
     return { child, output: () => output };
   };
 
-  const inLine = async (name: string) => {
-    const keys = [];
-    for await (const { key } of coordinator.list(`${name}/`)) keys.push(key);
-    return keys;
-  };
+  const inLine = (name: string) => coordinator.keys(`${name}/`);
 
   await suite.test('we wait for a lock that etcdctl holds, in the order of asking', async () => {
     const first = etcdctl('lock', 'jobs');

@@ -173,9 +173,9 @@ test('a wait ends when the application closes the client', async () => {
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 
-test('close() releases locks and rejects waiting calls', async () => {
+test('close() without a grace time releases locks and rejects waiting calls', async () => {
   const { cluster, join } = world();
-  const { coordinator } = join();
+  const { coordinator } = join({ closeGraceMs: 0 });
   const lock = await coordinator.lock('jobs');
   const waiting = watched(coordinator.lock('jobs'));
   const other = watched(join().coordinator.lock('jobs'));

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { WatchEvent } from '../../src/coordination/index.js';
+import { json, type WatchEvent } from '../../src/coordination/index.js';
 import type { LeaderTerm } from '../../src/coordination/recipes/election.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
@@ -46,13 +46,12 @@ test('a cancelled leader resigns only after its work has ended', async () => {
   await settle();
   const next = watched(join().coordinator.lead('e', () => Promise.resolve()));
   await settle();
-  const reason = new Error('stop');
-  stop.abort(reason);
+  stop.abort();
   await settle();
   assert.equal(next.isPending, true);
   end();
   await settle();
-  assert.equal(leading.error, reason);
+  assert.deepEqual([leading.isPending, leading.error], [false, undefined]);
   assert.equal(next.isPending, false);
   assert.deepEqual(cluster.keys(), []);
 });
@@ -179,7 +178,8 @@ test('a mirror reports unreadable values and omits their keys', async () => {
   here.cluster.put('m/b', '1');
   const told: string[] = [];
   const onUnreadable = (error: Error, key: string) => told.push(`${key}: ${codeOf(error)}`);
-  const map = await here.join().coordinator.mirror('m/', { encoding: 'json', onUnreadable });
+  const values = here.join().coordinator.namespace('', { codec: json() });
+  const map = await values.mirror('m/', { onUnreadable });
   assert.deepEqual(Object.fromEntries(map), { 'm/b': 1 });
   assert.deepEqual([...map.unreadable.keys()], ['m/a']);
   const events: string[] = [];

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
-import { type Coordinator, createCoordinator } from '../../src/coordination/coordinator.js';
+import {
+  type Coordinator,
+  type CoordinatorOptions,
+  createCoordinator,
+} from '../../src/coordination/coordinator.js';
 import { ManualClock } from '../manual-clock.js';
 import { FakeChannel, FakeCluster } from './fake-cluster.js';
 
@@ -11,7 +15,7 @@ import { FakeChannel, FakeCluster } from './fake-cluster.js';
 export interface World {
   readonly clock: ManualClock;
   readonly cluster: FakeCluster;
-  readonly join: () => {
+  readonly join: (options?: CoordinatorOptions) => {
     readonly coordinator: Coordinator;
     readonly channel: FakeChannel;
     readonly client: ClusterClient;
@@ -27,13 +31,13 @@ export function world(): World {
   return {
     clock,
     cluster,
-    join() {
+    join(options) {
       const channel = new FakeChannel(cluster, clock);
       const client = new ClusterClient([channel], { clock, random });
       return {
         channel,
         client,
-        coordinator: createCoordinator({ client, clock, random, ownsClient: true }),
+        coordinator: createCoordinator({ client, clock, random, ownsClient: true, ...options }),
       };
     },
   };

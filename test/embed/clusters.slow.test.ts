@@ -86,8 +86,7 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
     await node.coordinator().put(`from/${position}`, node.name);
   }
   for (const node of nodes) {
-    const found = [];
-    for await (const { value } of node.coordinator().list('from/')) found.push(value);
+    const found = (await node.coordinator().list('from/')).map(({ value }) => value);
     assert.deepEqual(found, ['n1', 'n2', 'n3']);
   }
 

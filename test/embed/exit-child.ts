@@ -9,7 +9,8 @@ node.once('leader', () => {
 await node.ready();
 const coordinator = node.coordinator();
 await coordinator.put('a', 'b');
-await coordinator.lock('l', { ttlMs: 60_000 });
+const lock = await coordinator.lock('l', { ttlMs: 60_000 });
+lock.signal.addEventListener('abort', () => void lock.release());
 const watching = (async () => {
   for await (const event of coordinator.watch('a')) void event;
 })().catch(() => undefined);

@@ -28,7 +28,7 @@ async function eventfulRun(seed: number): Promise<string[]> {
   })();
   await cluster.run(cluster.coordinator(leader).lock('job', { ttlMs: 5_000 }));
   cluster.partition([leader]);
-  await cluster.run(cluster.coordinator(others[0]).lock('job', { timeoutMs: 30_000 }));
+  const next = await cluster.run(cluster.coordinator(others[0]).lock('job', { timeoutMs: 30_000 }));
   cluster.heal();
   await cluster.settle();
   const follower = sides(cluster).others[0];
@@ -39,6 +39,7 @@ async function eventfulRun(seed: number): Promise<string[]> {
   await cluster.run(cluster.coordinator(follower).put('k2', 'v'));
   await cluster.until(() => seen.length === 2);
   assert.deepEqual(seen, ['k1', 'k2']);
+  await cluster.run(next.release());
   await cluster.close();
   await watching.catch(() => undefined);
   return lines;
@@ -111,6 +112,7 @@ test('a disconnected lock holder is warned before another client gets the lock',
       `seed ${seed}: warned at ${warnedAt}, taken at ${cluster.now}`,
     );
     assert.ok(lock.token > held.token);
+    await cluster.run(lock.release());
   }
 });
 
@@ -145,7 +147,7 @@ test('with message loss, a successful write was applied, and a failed one may ha
   const coordinator = cluster.coordinator();
   let [done, perhaps] = [0, 0];
   for (let number = 0; number < 40; number++) {
-    const counted = coordinator.update<string>('count', (old) => String(Number(old ?? 0) + 1));
+    const counted = coordinator.update('count', (old) => String(Number(old ?? 0) + 1));
     await cluster.run(counted).then(
       () => done++,
       (error: unknown) => {

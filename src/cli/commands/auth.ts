@@ -1,8 +1,7 @@
-import { hasMessage } from '../../client/errors.js';
+import { hasReason } from '../../client/errors.js';
 import { prefixEnd } from '../../client/ranges.js';
 import { type Permission, Permission_Type as Type } from '../../rpc/generated/authpb.js';
 import { type AuthRoleGetResponse, AuthService } from '../../rpc/generated/etcdserverpb.js';
-import { EtcdError } from '../../rpc/status.js';
 import type { Command } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
@@ -27,7 +26,7 @@ const authCommands = [
         .catch(() => ({ roles: [ROOT] }));
       if (!roles.includes(ROOT)) {
         await client.call(AuthService.RoleAdd, { name: ROOT }).catch((thrown: unknown) => {
-          if (!hasMessage(thrown, EtcdError.roleExists)) throw thrown;
+          if (!hasReason(thrown, 'ROLE_EXISTS')) throw thrown;
         });
         await client.call(AuthService.UserGrantRole, { user: ROOT, role: ROOT });
       }

@@ -172,6 +172,7 @@ export const elect = defineCommand({
           ttlMs,
           signal: AbortSignal.any([interrupted, over.signal]),
         });
+        if (!interrupted.aborted) over.signal.throwIfAborted();
       });
     } catch (thrown) {
       if (!interrupted.aborted || thrown !== interrupted.reason) throw thrown;

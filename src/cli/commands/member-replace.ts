@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hasMessage } from '../../client/errors.js';
+import { hasReason } from '../../client/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { ClusterService, type Member } from '../../rpc/generated/etcdserverpb.js';
-import { EtcdError } from '../../rpc/status.js';
 import { defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
 import { ExitCode, explain, Failure } from '../failure.js';
@@ -136,9 +135,7 @@ export const replaceMember = defineCommand({
           const result = await attempt();
           if (result !== undefined) return result;
         } catch (thrown) {
-          const isTooEarly = [EtcdError.unhealthyCluster, EtcdError.learnerNotReady].some((text) =>
-            hasMessage(thrown, text),
-          );
+          const isTooEarly = hasReason(thrown, 'UNHEALTHY_CLUSTER', 'LEARNER_NOT_READY');
           if (!isTooEarly) throw thrown;
         }
         if (performance.now() > deadline) {

@@ -1,29 +1,47 @@
 import { opPut } from '../../client/messages.js';
-import { type Context, run } from '../context.js';
+import { is } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { type Context, run, untilClosed } from '../context.js';
 import type { Call } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import { type WaitOptions, waitUntil } from './watch.js';
+import { WAIT, type WaitOptions, waitUntil } from './watch.js';
 
 /**
  * Blocks waiting clients until it is lifted. It is a key without a lease, so it remains after a
  * crash of its owner.
  */
 export class Barrier {
+  /** @internal */
   constructor(
     private readonly context: Context,
     private readonly name: string,
-  ) {}
+  ) {
+    checkArgument('the name of barrier', name, is.string);
+  }
 
+  /** Creates the key, unless it exists. */
   async hold(call: Call = {}): Promise<void> {
+    checkOptions('hold', call, CALL);
     const txn = { compare: [isCreatedAt(this.name, 0)], success: [opPut(this.name, '')] };
-    await run(this.context, call, ({ repeatable }) => this.context.client.txn(txn, repeatable));
+    await run(untilClosed(this.context), call, ({ repeatable }) =>
+      this.context.client.txn(txn, repeatable),
+    );
   }
 
+  /** Deletes the key, which lets all waiting clients continue. */
   async lift(call: Call = {}): Promise<void> {
-    await run(this.context, call, ({ request }) => this.context.client.del(this.name, {}, request));
+    checkOptions('lift', call, CALL);
+    await run(untilClosed(this.context), call, ({ request }) =>
+      this.context.client.del(this.name, {}, request),
+    );
   }
 
-  wait(options: WaitOptions = {}): Promise<void> {
+  /**
+   * Resolves when the barrier is not held.
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`
+   */
+  async wait(options: WaitOptions = {}): Promise<void> {
+    checkOptions('wait', options, WAIT);
     const { name } = this;
     const awaited = {
       what: `barrier ${name} was not lifted`,

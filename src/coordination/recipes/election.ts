@@ -1,70 +1,100 @@
 import { opPut } from '../../client/messages.js';
 import { onAbort } from '../../lib/on-abort.js';
-import { type Context, iterate, type Operation, run } from '../context.js';
-import { leaseLost } from '../errors.js';
-import type { Call, LeadOptions } from '../types.js';
+import { is, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { type Context, iterate, type Operation, run, untilClosed } from '../context.js';
+import { CoordinationError, leaseLost } from '../errors.js';
+import type { Call, Cancellable } from '../types.js';
 import { isCreatedAt, prefixRange } from '../values.js';
 import { acquire, type Lock } from './lock.js';
 import { exclusive } from './lock-queue.js';
 import { untilEvent } from './watch.js';
 
+/** The options of {@link Coordinator.lead}. */
+export interface LeadOptions {
+  /** The value that observers see. Default: empty. */
+  readonly value?: string | undefined;
+  /**
+   * How long the others wait after the leader has crashed, in milliseconds. The server has a
+   * minimum. Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+  /** Ends the campaign or the term. `lead` then resolves. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+const LEAD: Rules<LeadOptions> = { value: is.string, ttlMs: is.positive, signal: is.signal };
+
 export async function lead(
   context: Context,
   name: string,
-  work: (term: LeaderTerm) => Promise<void>,
+  work: (term: LeaderTerm) => void | Promise<void>,
   options: LeadOptions = {},
 ): Promise<void> {
-  for (;;) {
-    const lock = await acquire(context, name, exclusive(name), options.value ?? '', options);
+  checkArgument('the name of lead', name, is.string);
+  checkArgument('the second argument of lead', work, is.function);
+  checkOptions('lead', options, LEAD);
+  // If it resolved, a loop around it would never let the event loop run.
+  context.signal.throwIfAborted();
+  const { value = '', signal } = options;
+  const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
+  while (!isCancelled()) {
+    let lock: Lock;
+    try {
+      lock = await acquire(context, name, exclusive(name), value, options);
+    } catch (thrown) {
+      if (isCancelled()) return;
+      throw thrown;
+    }
     const term = new LeaderTerm(context, lock, options);
     try {
-      await work(term);
-      // `work` ended because of the signal. This does not end lead().
-      term.signal.throwIfAborted();
-      return;
+      if (!term.signal.aborted) await work(term);
+      if (!lock.lease.signal.aborted) return;
     } catch (thrown) {
-      if (term.isCancelled) throw isAbort(thrown, term.signal.reason) ? term.signal.reason : thrown;
-      if (!lock.signal.aborted) throw thrown;
+      const isExpected = isCancelled() && isAbort(thrown, term.signal.reason);
+      if (!isExpected && !lock.lease.signal.aborted) throw thrown;
     } finally {
-      term.end();
+      // The release ends the term too.
       await lock.release();
     }
   }
 }
 
-/** Aborted work throws the reason of the signal, or an AbortError as Node's APIs do. */
+/**
+ * Aborted work throws the reason of the signal, an AbortError as Node's APIs do, or the error of a
+ * call that the closing coordinator has ended.
+ */
 function isAbort(thrown: unknown, reason: unknown): boolean {
-  return thrown === reason || (thrown instanceof Error && thrown.name === 'AbortError');
+  if (thrown === reason) return true;
+  if (thrown instanceof CoordinationError) return thrown.code === 'COORDINATION_CLOSED';
+  // Libraries wrap the reason in errors of their own.
+  const { name, cause } = Object(thrown) as Partial<Error>;
+  return name === 'AbortError' || cause === reason;
 }
 
 /** The leadership of this client, until it is lost. */
 export class LeaderTerm {
+  /** The name of the election. */
   readonly name: string;
   /** The fencing token: greater than that of every earlier leader. */
   readonly token: number;
   readonly #context: Context;
   readonly #lock: Lock;
   readonly #over = new AbortController();
-  readonly #removeListeners: (() => void)[];
-  #isCancelled = false;
   #value: string;
 
+  /** @internal */
   constructor(context: Context, lock: Lock, { value = '', signal }: LeadOptions) {
     this.name = lock.name;
     this.token = lock.token;
-    this.#context = context;
+    this.#context = untilClosed(context);
     this.#lock = lock;
     this.#value = value;
-    const cancel = ({ reason }: AbortSignal): void => {
-      this.#isCancelled ||= !this.#over.signal.aborted;
-      this.#over.abort(reason);
-    };
-    this.#removeListeners = [
-      ...[context.closing, ...(signal ? [signal] : [])].map((one) =>
-        onAbort(one, () => cancel(one)),
-      ),
-      onAbort(lock.signal, () => this.#over.abort(lock.signal.reason)),
-    ];
+    const removeListener = signal && onAbort(signal, () => this.#over.abort(signal.reason));
+    onAbort(lock.signal, () => {
+      removeListener?.();
+      this.#over.abort(lock.signal.reason);
+    });
   }
 
   /** What observers see. */
@@ -72,13 +102,9 @@ export class LeaderTerm {
     return this.#value;
   }
 
-  /** Whether lead() must end, not only this term. */
-  get isCancelled(): boolean {
-    return this.#isCancelled;
-  }
-
   /**
-   * Fires when the leadership is lost, before its lease can expire, and when lead() is cancelled.
+   * Fires when the work must stop: when the leadership is lost, before its lease can expire, when
+   * the signal of `lead` fires, and when the coordinator is closed.
    */
   get signal(): AbortSignal {
     // Reading the lock's signal checks the clock, which may abort `#over`.
@@ -86,13 +112,18 @@ export class LeaderTerm {
     return this.#over.signal;
   }
 
-  /** See Lease.throwIfLost. */
+  /** See {@link Lease.throwIfLost}. */
   throwIfLost(): void {
     this.#lock.throwIfLost();
   }
 
-  /** Changes the value that observers see. */
+  /**
+   * Changes the value that observers see.
+   * @throws {@link CoordinationError} `COORDINATION_LEASE_LOST` if the term is over
+   */
   async proclaim(value: string, call: Call = {}): Promise<void> {
+    checkArgument('the value of proclaim', value, is.string);
+    checkOptions('proclaim', call, CALL);
     this.throwIfLost();
     const { key, token, lease } = this.#lock;
     const txn = {
@@ -105,23 +136,24 @@ export class LeaderTerm {
     if (!succeeded) throw leaseLost(`key ${key} was deleted`);
     this.#value = value;
   }
-
-  /** Called when `work` has ended. */
-  end(): void {
-    for (const removeListener of this.#removeListeners) removeListener();
-    this.#over.abort(leaseLost(`the term in ${this.name} is over`));
-  }
 }
 
-/** The leader as observers see it. Undefined: no leader. */
-export type ElectedLeader = { readonly value: string; readonly token: number } | undefined;
+/** The leader as observers see it. */
+export interface ElectedLeader {
+  /** The option `value` of `lead`, or what the leader has proclaimed since. */
+  readonly value: string;
+  /** The fencing token of its term. */
+  readonly token: number;
+}
 
 export function leader(
   context: Context,
   name: string,
-  call: Call = {},
-): AsyncIterable<ElectedLeader> {
-  return iterate(context, call, (operation) => observe(context, operation, name));
+  options: Cancellable = {},
+): AsyncIterable<ElectedLeader | undefined> {
+  checkArgument('the name of leader', name, is.string);
+  checkOptions('leader', options, { signal: is.signal });
+  return iterate(context, options, (operation) => observe(context, operation, name));
 }
 
 /** The owner of the oldest key leads. Can skip intermediate values, but never the latest. */
@@ -129,7 +161,7 @@ async function* observe(
   context: Context,
   operation: Operation,
   name: string,
-): AsyncGenerator<ElectedLeader, void, void> {
+): AsyncGenerator<ElectedLeader | undefined, void, void> {
   const range = prefixRange(exclusive(name).prefix);
   const oldest = {
     rangeEnd: range.rangeEnd,

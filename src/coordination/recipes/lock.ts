@@ -1,8 +1,11 @@
 import type { Bytes, KeyValue } from '../../client/types.js';
-import { type Context, isLeaseNotFound, Operation, run, within } from '../context.js';
-import { badArgument, CoordinationError, isLeaseLost, leaseLost } from '../errors.js';
-import { Lease } from '../lease.js';
-import type { LockOptions } from '../types.js';
+import { onAbort } from '../../lib/on-abort.js';
+import { is, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { type Context, isLeaseNotFound, Operation, run, untilClosed, within } from '../context.js';
+import { CoordinationError, isLeaseLost, leaseLost } from '../errors.js';
+import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import type { Call } from '../types.js';
 import {
   enqueue,
   exclusive,
@@ -19,48 +22,99 @@ import { untilEvent } from './watch.js';
  * clients can share them.
  */
 
+/** The options of {@link Coordinator.tryLock}. `signal` has no effect on a lock that is owned. */
+export interface TryLockOptions extends Call {
+  /**
+   * How long the lock remains after its owner has crashed, in milliseconds. The server has a
+   * minimum. Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+/**
+ * The options of {@link Coordinator.lock}. `timeoutMs` limits the creation of the lock's key,
+ * `waitMs` the wait for the lock.
+ */
+export interface LockOptions extends TryLockOptions {
+  /**
+   * How long to wait until `COORDINATION_LOCK_TIMEOUT`, in milliseconds. 0: one attempt. Default:
+   * no limit.
+   */
+  readonly waitMs?: number | undefined;
+  /**
+   * Called for each key without a lease that blocks the lock. No client owns such a key, and it
+   * does not expire.
+   */
+  readonly onPlainKey?: ((key: string) => void) | undefined;
+}
+
+const TRY_LOCK: Rules<TryLockOptions> = { ttlMs: is.positive, ...CALL };
+const LOCK: Rules<LockOptions> = { waitMs: is.number, onPlainKey: is.function, ...TRY_LOCK };
+
 /** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
 export class Lock implements AsyncDisposable {
+  /** The name under which it was acquired. */
+  readonly name: string;
+  /** The key that stands for this owner, in the namespace in which the lock was acquired. */
   readonly key: string;
   /**
    * The fencing token: greater than that of every earlier owner. Resources must reject writes with
    * a smaller token.
    */
   readonly token: number;
+  /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
+  readonly lease: Lease;
+  readonly #stop = new AbortController();
 
-  /** @param position the position of its key, which was read after the lease was granted */
+  /**
+   * @param position its key, and a revision at which it was read after the lease was granted
+   * @internal
+   */
   constructor(
     context: Context,
-    readonly name: string,
-    readonly lease: Lease,
-    position: QueuePosition,
+    name: string,
+    lease: Lease,
+    position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
   ) {
+    this.name = name;
     this.key = position.key.toString();
     this.token = position.createRevision;
-    void this.#watchKey(context, position.revision + 1);
+    this.lease = lease;
+    const { closing } = context;
+    const removeListener = onAbort(closing.begun, () => this.#stop.abort(closing.begun.reason));
+    onAbort(lease.signal, () => {
+      removeListener();
+      this.#stop.abort(lease.signal.reason);
+    });
+    closing.waitFor(this, lease.signal);
+    void this.#watchKey(untilClosed(context), position.revision + 1);
   }
 
   /**
-   * Fires when the lock is lost or released, and before its lease can expire. Reason:
-   * COORDINATION_LEASE_LOST.
+   * Fires when the work under the lock must stop. `COORDINATION_LEASE_LOST`: the lock is lost or
+   * released, or its lease can expire soon. `COORDINATION_CLOSED`: the coordinator is closing, and
+   * waits for the release.
    */
   get signal(): AbortSignal {
-    return this.lease.signal;
+    // Reading the lease's signal checks the clock, which may abort `#stop`.
+    void this.lease.signal;
+    return this.#stop.signal;
   }
 
-  /** See Lease.throwIfLost. */
+  /** See {@link Lease.throwIfLost}. Does not throw while closing waits for the release. */
   throwIfLost(): void {
     this.lease.throwIfLost();
   }
 
   /**
-   * Takes at most two seconds and never rejects: otherwise the lock is free after its TTL. Can be
-   * called twice.
+   * Hands the lock on. Takes at most two seconds and never rejects: otherwise the lock is free
+   * after its TTL. Can be called twice.
    */
   release(): Promise<void> {
     return this.lease.close();
   }
 
+  /** Calls {@link Lock.release}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
@@ -80,7 +134,7 @@ export class Lock implements AsyncDisposable {
       this.lease.lose(`key ${this.key} was deleted`);
     } catch (thrown) {
       // When the coordinator is closed, it revokes the lease.
-      if (!context.closing.aborted) {
+      if (!context.signal.aborted) {
         this.lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
       }
     } finally {
@@ -89,22 +143,43 @@ export class Lock implements AsyncDisposable {
   }
 }
 
-export function lock(context: Context, name: string, options?: LockOptions): Promise<Lock> {
+export async function lock(context: Context, name: string, options?: LockOptions): Promise<Lock> {
+  checkArgument('the name of lock', name, is.string);
+  checkOptions('lock', options, LOCK);
   return acquire(context, name, exclusive(name), '', options);
+}
+
+export async function tryLock(
+  context: Context,
+  name: string,
+  options: TryLockOptions = {},
+): Promise<Lock | null> {
+  checkArgument('the name of tryLock', name, is.string);
+  checkOptions('tryLock', options, TRY_LOCK);
+  try {
+    return await acquire(context, name, exclusive(name), '', { ...options, waitMs: 0 });
+  } catch (thrown) {
+    if (isLockTimeout(thrown)) return null;
+    throw thrown;
+  }
 }
 
 export async function withLock<R>(
   context: Context,
   name: string,
-  options: LockOptions,
-  work: (lock: Lock) => Promise<R>,
+  work: (lock: Lock) => R | Promise<R>,
+  options?: LockOptions,
 ): Promise<R> {
-  const held = await lock(context, name, options);
+  checkArgument('the name of withLock', name, is.string);
+  checkArgument('the second argument of withLock', work, is.function);
+  checkOptions('withLock', options, LOCK);
+  const held = await acquire(context, name, exclusive(name), '', options);
   try {
     const result = await work(held);
-    if (!held.signal.aborted) return result;
+    const lost = held.lease.signal;
+    if (!lost.aborted) return result;
     const message = `the work is done, but lock ${name} was lost before its end`;
-    const details = { maybeApplied: true, cause: held.signal.reason as unknown };
+    const details = { maybeApplied: true, cause: lost.reason as unknown };
     throw new CoordinationError('COORDINATION_LEASE_LOST', message, details);
   } finally {
     await held.release();
@@ -113,51 +188,54 @@ export async function withLock<R>(
 
 /** A lock with several owners. */
 export class Semaphore {
-  readonly #acquire: (options?: LockOptions) => Promise<Lock>;
-
-  constructor(context: Context, name: string, permits: number) {
-    if (!(permits >= 1)) throw badArgument(`a semaphore of ${permits} permits`);
-    this.#acquire = (options) =>
-      acquire(context, name, { ...exclusive(name), permits }, '', options);
+  /** @internal */
+  constructor(
+    private readonly context: Context,
+    private readonly name: string,
+    private readonly permits: number,
+  ) {
+    checkArgument('the name of semaphore', name, is.string);
+    checkArgument('the permits of semaphore', permits, is.integerFrom(1));
   }
 
-  /** Acquires one of the permits. */
-  acquire(options?: LockOptions): Promise<Lock> {
-    return this.#acquire(options);
+  /** Acquires one of the permits, like {@link Coordinator.lock}. */
+  async acquire(options?: LockOptions): Promise<Lock> {
+    checkOptions('acquire', options, LOCK);
+    const { context, name, permits } = this;
+    return acquire(context, name, { ...exclusive(name), permits }, '', options);
   }
 }
 
 /** Readers wait for earlier writers, writers wait for all earlier clients. */
 export class ReadWriteLock {
+  /** @internal */
   constructor(
     private readonly context: Context,
     private readonly name: string,
-  ) {}
-
-  read(options?: LockOptions): Promise<Lock> {
-    const { name } = this;
-    return acquire(
-      this.context,
-      name,
-      { prefix: `${name}/read/`, blockedBy: `${name}/write/`, permits: 1 },
-      '',
-      options,
-    );
+  ) {
+    checkArgument('the name of readWriteLock', name, is.string);
   }
 
-  write(options?: LockOptions): Promise<Lock> {
-    const { name } = this;
-    return acquire(
-      this.context,
-      name,
-      { prefix: `${name}/write/`, blockedBy: `${name}/`, permits: 1 },
-      '',
-      options,
-    );
+  /** Acquires the lock together with other readers, like {@link Coordinator.lock}. */
+  async read(options?: LockOptions): Promise<Lock> {
+    checkOptions('read', options, LOCK);
+    const { context, name } = this;
+    const rules = { prefix: `${name}/read/`, blockedBy: `${name}/write/`, permits: 1 };
+    return acquire(context, name, rules, '', options);
+  }
+
+  /** Acquires the lock alone, like {@link Coordinator.lock}. */
+  async write(options?: LockOptions): Promise<Lock> {
+    checkOptions('write', options, LOCK);
+    const { context, name } = this;
+    const rules = { prefix: `${name}/write/`, blockedBy: `${name}/`, permits: 1 };
+    return acquire(context, name, rules, '', options);
   }
 }
 
-const DEFAULT_TTL_MS = 10_000;
+function isLockTimeout(thrown: unknown): boolean {
+  return thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LOCK_TIMEOUT';
+}
 
 /**
  * Grants a lease, creates a key with it, and waits until the key is the oldest. If the lease is
@@ -189,15 +267,14 @@ export async function acquire(
         ? position.revision
         : await waitInQueue(context, name, rules, lease, position, { ...options, waitMs }, until);
       lease.throwIfLost();
+      context.signal.throwIfAborted();
       return new Lock(context, name, lease, { ...position, revision });
     } catch (thrown) {
       const leaving = lease.close();
       // The next attempt must not find this key.
-      if (thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LOCK_TIMEOUT') {
-        await leaving;
-      }
+      if (isLockTimeout(thrown)) await leaving;
       // The caller's signal can have the same reason: the loss of another lease.
-      const isCancelled = signal?.aborted === true || context.closing.aborted;
+      const isCancelled = signal?.aborted === true || context.signal.aborted;
       if (isCancelled || !(isLeaseLost(thrown) || isLeaseNotFound(thrown))) throw thrown;
     }
   }

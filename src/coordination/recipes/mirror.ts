@@ -1,25 +1,50 @@
 import type { KeyValue, KeyValueEvent, Watcher } from '../../client/types.js';
 import { Condition } from '../../lib/condition.js';
 import { emitProcessWarning } from '../../lib/logger.js';
+import { is, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import type { Codec } from '../codecs.js';
 import { type Context, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import type { Call, Encoding, Entry, Key, MirrorOptions, WatchEvent } from '../types.js';
+import type { Call, Entry, Key } from '../types.js';
 import { prefixRange, toEntry } from '../values.js';
-import { type ChangeEvent, changes, type Step, toEvent } from './watch.js';
+import {
+  type ChangeEvent,
+  changes,
+  type DeleteEvent,
+  type PutEvent,
+  type Step,
+  toEvent,
+} from './watch.js';
 
 /** The time between two progress requests of `waitFor`. It doubles up to the second value. */
 const FIRST_PROGRESS_INTERVAL_MS = 1;
 const MAX_PROGRESS_INTERVAL_MS = 100;
 
+/** The options of {@link Coordinator.mirror}. `signal` and `timeoutMs` concern only its start. */
+export interface MirrorOptions extends Call {
+  /**
+   * Called for each value that the codec rejects (`COORDINATION_BAD_VALUE`). The map does not
+   * contain its key. Default: emits a process warning.
+   */
+  readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
+}
+
+const MIRROR: Rules<MirrorOptions> = { onUnreadable: is.function, ...CALL };
+
 /** Opens a mirror and waits for its first snapshot. */
 export async function mirror<T>(
   context: Context,
+  codec: Codec<T>,
   prefix: Key,
   options: MirrorOptions = {},
 ): Promise<LiveMap<T>> {
-  const map = new LiveMap<T>(context, prefix, options);
+  checkArgument('the prefix of mirror', prefix, is.bytes);
+  checkOptions('mirror', options, MIRROR);
+  const { onUnreadable = warn, ...call } = options;
+  const map = new LiveMap(context, codec, prefix, onUnreadable);
   try {
-    await map.waitFor(0, options);
+    await map.waitFor(0, call);
     return map;
   } catch (thrown) {
     await map.close();
@@ -27,7 +52,7 @@ export async function mirror<T>(
   }
 }
 
-/** The keys that match the encoding, and the errors of the others. */
+/** The keys that the codec accepts, and the errors of the others. */
 interface Content<T> {
   readonly entries: Map<string, Entry<T>>;
   readonly unreadable: Map<string, CoordinationError>;
@@ -40,12 +65,12 @@ function emptyContent<T>(): Content<T> {
 /** A copy of all keys with a prefix, which is updated continuously. */
 export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
-  readonly #encoding: Encoding;
+  readonly #codec: Codec<T>;
   readonly #onUnreadable: NonNullable<MirrorOptions['onUnreadable']>;
   readonly #closed = new AbortController();
   readonly #over = new AbortController();
   readonly #changed = new Condition();
-  readonly #listeners = new Set<(event: WatchEvent<T>) => void>();
+  readonly #listeners = new Set<(event: ChangeEvent<T>) => void>();
   readonly #following: Promise<void>;
   #content = emptyContent<T>();
   /** An incomplete snapshot. Replaces `#content` when it is complete. */
@@ -53,13 +78,15 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #revision = 0;
   #watcher: Watcher | null = null;
 
+  /** @internal */
   constructor(
     context: Context,
+    codec: Codec<T>,
     prefix: Key,
-    { encoding = context.encoding, onUnreadable = warn }: MirrorOptions,
+    onUnreadable: NonNullable<MirrorOptions['onUnreadable']>,
   ) {
     this.#context = context;
-    this.#encoding = encoding;
+    this.#codec = codec;
     this.#onUnreadable = onUnreadable;
     this.#following = this.#follow(prefix);
   }
@@ -77,43 +104,52 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#over.signal;
   }
 
-  /** The keys that the map does not contain, because their values do not match the encoding. */
+  /** The keys that the map does not contain, because the codec rejects their values. */
   get unreadable(): ReadonlyMap<string, CoordinationError> {
     return this.#content.unreadable;
   }
 
+  /** The number of keys. */
   get size(): number {
     return this.#content.entries.size;
   }
 
+  /** The value of a key. Keys include the prefix of `mirror`, but not that of the namespace. */
   get(key: string): T | undefined {
     return this.#content.entries.get(key)?.value;
   }
 
+  /** The value of a key with its revisions. */
   entry(key: string): Entry<T> | undefined {
     return this.#content.entries.get(key);
   }
 
+  /** Whether the map contains the key. */
   has(key: string): boolean {
     return this.#content.entries.has(key);
   }
 
+  /** The keys, in no particular order. */
   keys(): MapIterator<string> {
     return this.#content.entries.keys();
   }
 
+  /** The values, in the order of the keys. */
   *values(): MapIterator<T> {
     for (const [, value] of this) yield value;
   }
 
+  /** Pairs of key and value. */
   *entries(): MapIterator<[string, T]> {
     for (const [key, { value }] of this.#content.entries) yield [key, value];
   }
 
+  /** The same as {@link LiveMap.entries}. */
   [Symbol.iterator](): MapIterator<[string, T]> {
     return this.entries();
   }
 
+  /** Calls `visit` for each key. */
   forEach(visit: (value: T, key: string, map: ReadonlyMap<string, T>) => void): void {
     for (const [key, value] of this) visit(value, key, this);
   }
@@ -122,14 +158,16 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
    * Calls `listener` after every change. Returns a function that removes it. Its errors become
    * uncaught exceptions.
    */
-  onChange(listener: (event: WatchEvent<T>) => void): () => void {
-    const own = (event: WatchEvent<T>) => listener(event);
+  onChange(listener: (event: PutEvent<T> | DeleteEvent<T>) => void): () => void {
+    const own = (event: ChangeEvent<T>) => listener(event);
     this.#listeners.add(own);
     return () => this.#listeners.delete(own);
   }
 
   /** Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT. */
-  waitFor(revision: number, call: Call = {}): Promise<void> {
+  async waitFor(revision: number, call: Call = {}): Promise<void> {
+    checkArgument('the revision of waitFor', revision, is.integerFrom(0));
+    checkOptions('waitFor', call, CALL);
     const { timeoutMs = this.#context.defaultTimeoutMs } = call;
     const { clock } = this.#context;
     const wait = async (operation: Operation): Promise<void> => {
@@ -158,11 +196,13 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return run(this.#context, call, wait, this.#over.signal);
   }
 
+  /** Ends the updates. The map keeps its last state. */
   async close(): Promise<void> {
     this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', 'the mirror was closed'));
     await this.#following;
   }
 
+  /** Calls {@link LiveMap.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -199,7 +239,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   #addEntry({ entries, unreadable }: Content<T>, kv: KeyValue): void {
-    const read = catchBadValue(() => toEntry<T>(kv, this.#encoding));
+    const read = catchBadValue(() => toEntry(kv, this.#codec));
     if (read instanceof CoordinationError) unreadable.set(kv.key.toString('utf8'), read);
     else entries.set(read.key, read);
   }
@@ -211,7 +251,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #replace(revision: number): void {
     const before = this.#content;
     const after = this.#incoming ?? before;
-    const events: WatchEvent<T>[] = [];
+    const events: ChangeEvent<T>[] = [];
     for (const [key, previous] of before.entries) {
       if (!after.entries.has(key)) events.push({ type: 'delete', key, revision, previous });
     }
@@ -228,9 +268,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
 
   /** Applies complete revisions before it calls the listeners. */
   #apply(raw: readonly KeyValueEvent[], revision: number): void {
-    const events: WatchEvent<T>[] = [];
+    const events: ChangeEvent<T>[] = [];
     for (const one of raw) {
-      const read = catchBadValue(() => toEvent<T>(one, this.#encoding));
+      const read = catchBadValue(() => toEvent(one, this.#codec));
       const event = read instanceof CoordinationError ? this.#removeUnreadable(one.kv, read) : read;
       if (event?.type === 'put') this.#content.entries.set(event.key, event.entry);
       else if (event?.type === 'delete') this.#content.entries.delete(event.key);
@@ -253,7 +293,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       : { type: 'delete', key, revision: kv.modRevision, previous };
   }
 
-  #notify(events: readonly WatchEvent<T>[]): void {
+  #notify(events: readonly ChangeEvent<T>[]): void {
     for (const event of events) {
       for (const listener of [...this.#listeners]) this.#call(() => listener(event));
     }

@@ -2,10 +2,13 @@ import { ClientError } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
-import { type Context, type Operation, run } from '../context.js';
-import type { Call, Encoding } from '../types.js';
+import { is } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import type { Codec } from '../codecs.js';
+import { type Context, type Operation, run, untilClosed } from '../context.js';
+import type { Call } from '../types.js';
 import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
-import { type WaitOptions, waitUntil } from './watch.js';
+import { WAIT, type WaitOptions, waitUntil } from './watch.js';
 
 /**
  * How many of the oldest items one request reads. If another client takes the first one, the next
@@ -17,25 +20,27 @@ const READ_ITEMS = 16;
  * A first-in, first-out queue. Each item is delivered at most once: it is lost if its receiver
  * crashes. Items are keys `<name>/<16 random hexadecimal digits>`, ordered by create revision.
  */
-export class Queue<T> {
+export class Queue<in out T> {
+  /** @internal */
   constructor(
     private readonly context: Context,
+    private readonly codec: Codec<T>,
     private readonly name: string,
-    private readonly encoding: Encoding = context.encoding,
-  ) {}
+  ) {
+    checkArgument('the name of queue', name, is.string);
+  }
 
+  /** Appends an item. After an error with `maybeApplied`, it may be in the queue. */
   async add(item: T, call: Call = {}): Promise<void> {
+    checkOptions('add', call, CALL);
     const { client, random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
+    const key = `${this.name}/${formatPaddedId(id)}`;
+    const value = encodeValue(key, item, this.codec);
     // Not repeated if the outcome is unknown: the item could have been taken already, and would be
     // delivered twice.
-    await run(this.context, call, async ({ request }) =>
-      client.put(
-        `${this.name}/${formatPaddedId(id)}`,
-        encodeValue(item, this.encoding),
-        {},
-        request,
-      ),
+    await run(untilClosed(this.context), call, ({ request }) =>
+      client.put(key, value, {}, request),
     );
   }
 
@@ -43,7 +48,8 @@ export class Queue<T> {
    * Waits for an item. Rejects with COORDINATION_TIMEOUT after `waitMs`. After an error with
    * `maybeApplied`, an item may be lost.
    */
-  take(options: WaitOptions = {}): Promise<T> {
+  async take(options: WaitOptions = {}): Promise<T> {
+    checkOptions('take', options, WAIT);
     const range = prefixRange(`${this.name}/`);
     const { key, rangeEnd } = range;
     const oldest = {
@@ -59,7 +65,7 @@ export class Queue<T> {
         if (kvs.length === 0) return { nothingAt: header.revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.
-          const found = decodeValue<T>(item, this.encoding);
+          const found = decodeValue(item, this.codec);
           if (await this.#isTaken(item, operation, options.timeoutMs)) return { found };
         }
         // Other clients took all of these. There may be more items.
@@ -81,7 +87,7 @@ export class Queue<T> {
       taking.signal.throwIfAborted();
       try {
         return (
-          await run(this.context, { timeoutMs }, ({ request }) =>
+          await run(untilClosed(this.context), { timeoutMs }, ({ request }) =>
             this.context.client.txn(txn, request),
           )
         ).succeeded;

@@ -1,24 +1,41 @@
 import { ClientError } from '../../client/errors.js';
 import { compare, opPut } from '../../client/messages.js';
 import type { Bytes, KeyValueEvent } from '../../client/types.js';
+import { is, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import type { Codec } from '../codecs.js';
 import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import { Lease } from '../lease.js';
-import type { Call, Encoding, Key, RegisterOptions } from '../types.js';
+import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import type { Call, Key } from '../types.js';
 import { encodeValue, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
 /** The pause of an update while the key is registered again. */
 const RETRY_PAUSE_MS = 100;
 
-export async function register(
+/** The options of {@link Coordinator.register}. */
+export interface RegisterOptions extends Call {
+  /**
+   * How long the key remains after this process has crashed, in milliseconds. The server has a
+   * minimum. Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+const REGISTER: Rules<RegisterOptions> = { ttlMs: is.positive, ...CALL };
+
+export async function register<T>(
   context: Context,
+  codec: Codec<T>,
   key: Key,
-  value: unknown,
-  options: RegisterOptions,
-): Promise<Registration> {
-  const { encoding = context.encoding, ttlMs } = options;
-  const bytes = encodeValue(value, encoding);
+  value: T,
+  options: RegisterOptions = {},
+): Promise<Registration<T>> {
+  checkArgument('the key of register', key, is.bytes);
+  checkOptions('register', options, REGISTER);
+  const { ttlMs = DEFAULT_TTL_MS } = options;
+  const bytes = encodeValue(key, value, codec);
   return run(context, options, async (operation) => {
     const lease = await Lease.grant(context, ttlMs, operation);
     try {
@@ -29,7 +46,7 @@ export async function register(
         { lease: lease.leaseId },
         operation.repeatable,
       );
-      return new Registration(context, key, { bytes, encoding, ttlMs }, lease, header.revision);
+      return new Registration(context, key, { bytes, codec, ttlMs }, lease, header.revision);
     } catch (thrown) {
       void lease.close();
       throw thrown;
@@ -37,9 +54,9 @@ export async function register(
   });
 }
 
-interface RegisteredValue {
+interface RegisteredValue<T> {
   bytes: Bytes;
-  readonly encoding: Encoding;
+  readonly codec: Codec<T>;
   readonly ttlMs: number;
 }
 
@@ -47,11 +64,12 @@ interface RegisteredValue {
  * A key that exists as long as this process. The latest registration of a key wins, so a restarted
  * process takes over its old key. A registration ends when another client puts its key.
  */
-export class Registration implements AsyncDisposable {
+export class Registration<in out T = string> implements AsyncDisposable {
+  /** The key, without the prefix of the namespace. */
   readonly key: string;
   readonly #context: Context;
   readonly #rawKey: Key;
-  readonly #value: RegisteredValue;
+  readonly #value: RegisteredValue<T>;
   readonly #over = new AbortController();
   readonly #finished: Promise<void>;
   #lease: Lease;
@@ -61,7 +79,14 @@ export class Registration implements AsyncDisposable {
    */
   readonly #ownLeases: Set<bigint>;
 
-  constructor(context: Context, key: Key, value: RegisteredValue, lease: Lease, revision: number) {
+  /** @internal */
+  constructor(
+    context: Context,
+    key: Key,
+    value: RegisteredValue<T>,
+    lease: Lease,
+    revision: number,
+  ) {
     this.key = keyText(key);
     this.#context = context;
     this.#rawKey = key;
@@ -80,10 +105,11 @@ export class Registration implements AsyncDisposable {
   }
 
   /** Writes a new value. Rejects with COORDINATION_CONFLICT if another client has put the key. */
-  async update(value: unknown, call: Call = {}): Promise<void> {
+  async update(value: T, call: Call = {}): Promise<void> {
+    checkOptions('update', call, CALL);
     const before = this.#value.bytes;
     // From now on, a repeated registration writes the new value, even if this update fails.
-    this.#value.bytes = encodeValue(value, this.#value.encoding);
+    this.#value.bytes = encodeValue(this.key, value, this.#value.codec);
     try {
       await run(this.#context, call, (operation) => this.#update(operation), this.#over.signal);
     } catch (thrown) {
@@ -94,6 +120,7 @@ export class Registration implements AsyncDisposable {
     }
   }
 
+  /** Deletes the key, unless another client has put it. Takes at most two seconds. */
   async close(): Promise<void> {
     this.#over.abort(
       new CoordinationError('COORDINATION_CLOSED', `registration ${this.key} is closed`),
@@ -101,6 +128,7 @@ export class Registration implements AsyncDisposable {
     await this.#finished;
   }
 
+  /** Calls {@link Registration.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -1,54 +1,121 @@
 import { ClientError } from '../../client/errors.js';
 import { pagesOf } from '../../client/ranges.js';
 import type { KeyValue, KeyValueEvent, Watcher, WatchRequestOptions } from '../../client/types.js';
-import { EtcdError } from '../../rpc/status.js';
+import { is, rule, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions, PREFIX_OR_KEY } from '../arguments.js';
+import type { Codec } from '../codecs.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import type { Call, Encoding, Entry, Key, WatchEvent, WatchOptions } from '../types.js';
+import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type KeySelector, prefixRange, toEntry } from '../values.js';
+
+/** One key, where a prefix is the default. */
+export interface SingleKey {
+  /** The key. */
+  readonly key: Key;
+}
+
+/** The options of {@link Coordinator.watch}. */
+export interface WatchOptions extends Cancellable {
+  /**
+   * `now` (default): changes from now on. `snapshot`: first all existing keys. A number: changes
+   * from this revision on.
+   */
+  readonly from?: 'now' | 'snapshot' | number | undefined;
+  /** Sets `previous` of events, unless that revision was compacted. */
+  readonly withPrevious?: boolean | undefined;
+}
+
+const WATCH: Rules<WatchOptions> = {
+  from: rule(
+    "'now', 'snapshot' or a revision",
+    (value) => value === 'now' || value === 'snapshot' || is.integerFrom(0).accepts(value),
+  ),
+  withPrevious: is.boolean,
+  signal: is.signal,
+};
+
+/** An event of a watch. Tell them apart by `type`. */
+export type WatchEvent<T> = PutEvent<T> | DeleteEvent<T> | SyncEvent;
+
+/** A key was written, or is part of a snapshot. */
+export interface PutEvent<T> {
+  /** The kind of the event. */
+  readonly type: 'put';
+  /** The key, without the prefix of the namespace. */
+  readonly key: string;
+  /** The new value. */
+  readonly value: T;
+  /** The revision of the write. */
+  readonly revision: number;
+  /** The new entry. */
+  readonly entry: Entry<T>;
+  /** The entry before the write, with `withPrevious`. */
+  readonly previous?: Entry<T>;
+}
+
+/** A key was deleted, or has expired. */
+export interface DeleteEvent<T> {
+  /** The kind of the event. */
+  readonly type: 'delete';
+  /** The key, without the prefix of the namespace. */
+  readonly key: string;
+  /** The revision of the deletion. */
+  readonly revision: number;
+  /** The deleted entry, with `withPrevious`. */
+  readonly previous?: Entry<T>;
+}
+
+/** The progress of a watch. */
+export interface SyncEvent {
+  /**
+   * `synced`: the watch has returned everything up to `revision`. Follows each snapshot, and is the
+   * first event of a watch from `now`.
+   *
+   * `resync`: revisions were compacted before the watch received them. Discard your state: a
+   * snapshot follows, then `synced`.
+   */
+  readonly type: 'synced' | 'resync';
+  /** For `resync`, the oldest revision that the cluster still has. */
+  readonly revision: number;
+}
 
 export function watch<T>(
   context: Context,
-  target: Key | { readonly key: Key },
+  codec: Codec<T>,
+  target: Key | SingleKey,
   options: WatchOptions = {},
 ): AsyncIterable<WatchEvent<T>> {
-  const {
-    encoding = context.encoding,
-    keysOnly = false,
-    from = 'now',
-    withPrevious = false,
-  } = options;
+  checkArgument('the prefix of watch', target, PREFIX_OR_KEY);
+  checkOptions('watch', options, WATCH);
+  const { from = 'now', withPrevious = false } = options;
   const range =
     typeof target === 'object' && 'key' in target ? { key: target.key } : prefixRange(target);
   return iterate(context, options, async function* (operation) {
     for await (const step of changes(context, operation, range, { from, prevKv: withPrevious })) {
       if (step.type === 'page') {
-        for (const kv of step.kvs) yield toPut(toEntry<T>(kv, encoding, keysOnly));
+        for (const kv of step.kvs) yield toPut(toEntry(kv, codec));
       } else if (step.type !== 'changes') {
         yield step;
       } else {
-        for (const event of step.events) yield toEvent<T>(event, encoding, keysOnly);
+        for (const event of step.events) yield toEvent(event, codec);
       }
     }
   });
 }
 
-function toPut<T>(entry: Entry<T>): WatchEvent<T> & { readonly type: 'put' } {
+function toPut<T>(entry: Entry<T>): PutEvent<T> {
   return { type: 'put', key: entry.key, value: entry.value, revision: entry.revision, entry };
 }
 
 /** A change of one key. */
-export type ChangeEvent<T> = Extract<WatchEvent<T>, { readonly type: 'put' | 'delete' }>;
+export type ChangeEvent<T> = PutEvent<T> | DeleteEvent<T>;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function toEvent<T>(
-  { type, kv, prevKv }: KeyValueEvent,
-  encoding: Encoding,
-  keysOnly = false,
-): ChangeEvent<T> {
-  const previous = prevKv && { previous: toEntry<T>(prevKv, encoding, keysOnly) };
+export function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Codec<T>): ChangeEvent<T> {
+  const previous = prevKv && { previous: toEntry(prevKv, codec) };
   return type === 'put'
-    ? { ...toPut(toEntry<T>(kv, encoding, keysOnly)), ...previous }
+    ? { ...toPut(toEntry(kv, codec)), ...previous }
     : { type, key: kv.key.toString('utf8'), revision: kv.modRevision, ...previous };
 }
 
@@ -60,7 +127,7 @@ export type Step =
       readonly events: readonly KeyValueEvent[];
       readonly revision: number;
     }
-  | { readonly type: 'synced' | 'resync'; readonly revision: number };
+  | SyncEvent;
 
 export interface ChangesOptions {
   readonly from: 'now' | 'snapshot' | number;
@@ -111,7 +178,7 @@ export async function* changes(
 
 /** The first revision that is left. Null: the error has another reason. */
 function compactRevisionOf(thrown: unknown): number | null {
-  return thrown instanceof ClientError && thrown.message.includes(EtcdError.compacted)
+  return thrown instanceof ClientError && thrown.reason === 'COMPACTED'
     ? thrown.compactRevision
     : null;
 }
@@ -138,8 +205,16 @@ export async function untilEvent(
   throw signal.reason;
 }
 
-/** `waitMs`: no limit by default. 0: one attempt. */
-export type WaitOptions = Call & { readonly waitMs?: number };
+/** The options of a call that waits for other clients. */
+export interface WaitOptions extends Call {
+  /**
+   * How long to wait until `COORDINATION_TIMEOUT`, in milliseconds. 0: one attempt. Default: no
+   * limit.
+   */
+  readonly waitMs?: number | undefined;
+}
+
+export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
 
 /** The result of a read, or the revision at which nothing was found. */
 export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Coordinator } from '../../../src/coordination/index.js';
 import type { Behaves } from '../coordinator.contract.js';
-import { Collected, keysUnder } from './support.js';
+import { Collected, keysUnder, later } from './support.js';
 
 async function isClosed(call: Promise<unknown>): Promise<void> {
   await assert.rejects(call, { code: 'COORDINATION_CLOSED' });
@@ -14,12 +14,16 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
     isClosed(coordinator.put('k', 'v')),
     isClosed(coordinator.delete('k')),
     isClosed(coordinator.update('k', () => 'v')),
-    isClosed(coordinator.txn().commit()),
+    isClosed(coordinator.txn({})),
     isClosed(coordinator.mirror('k')),
     isClosed(coordinator.lease(1_000)),
     isClosed(coordinator.register('k', 'v', { ttlMs: 1_000 })),
+    isClosed(coordinator.list('k')),
+    isClosed(coordinator.counter('k').add()),
+    isClosed(coordinator.once('k', () => 0)),
+    isClosed(coordinator.tryLock('k')),
     isClosed(coordinator.lock('k')),
-    isClosed(coordinator.withLock('k', {}, () => Promise.resolve())),
+    isClosed(coordinator.withLock('k', () => Promise.resolve())),
     isClosed(coordinator.lead('k', () => Promise.resolve())),
     isClosed(coordinator.semaphore('k', 1).acquire()),
     isClosed(coordinator.queue('k').take()),
@@ -37,6 +41,24 @@ export function closingContract(behaves: Behaves): void {
     await coordinator.close();
     await everythingIsClosed(coordinator);
   });
+
+  behaves(
+    'close() hands a lock on only after its work has ended',
+    async ({ join, name, sleep }) => {
+      const [closing, other] = [await join({ closeGraceMs: 60_000 }), await join()];
+      const begun = later();
+      const working = closing.withLock(name, async ({ signal }) => {
+        begun.resolve();
+        await new Promise((resolve) => signal.addEventListener('abort', resolve));
+        await sleep(100);
+        await closing.put(`${name}-progress`, 'saved');
+      });
+      await begun.promise;
+      const next = other.withLock(name, () => other.get(`${name}-progress`));
+      await Promise.all([closing.close(), working]);
+      assert.equal((await next)?.value, 'saved');
+    },
+  );
 
   behaves(
     'close() releases locks and leases, and ends waiting calls',
@@ -62,12 +84,11 @@ export function closingContract(behaves: Behaves): void {
         termReason = signal.reason;
       });
       await until('it leads', () => leader.items.length === 2);
+      const campaigning = whole.lead(`${name}/office`, () => Promise.resolve());
       const waiting = [
         whole.lock(`${name}/kept`),
-        whole.lead(`${name}/office`, () => Promise.resolve()),
         whole.queue(`${name}/queue`).take(),
         whole.barrier(`${name}-barrier`).wait(),
-        leading,
       ].map(isClosed);
       await until(
         'all have come',
@@ -75,7 +96,7 @@ export function closingContract(behaves: Behaves): void {
       );
 
       await whole.close();
-      await Promise.all(waiting);
+      await Promise.all([...waiting, leading, campaigning]);
       assert.equal(await watch.ended, null);
       assert.equal(await leader.ended, null);
       for (const { signal } of [lock, lease, registration, map]) assert.equal(signal.aborted, true);

@@ -1,14 +1,8 @@
 import assert from 'node:assert/strict';
-import type { Entry } from '../../../src/coordination/index.js';
+import { bytes, json, type Transaction } from '../../../src/coordination/index.js';
 import { LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { keysUnder } from './support.js';
-
-async function all<T>(entries: AsyncIterable<Entry<T>>): Promise<Entry<T>[]> {
-  const found = [];
-  for await (const entry of entries) found.push(entry);
-  return found;
-}
 
 /** The key space: reading, writing, transactions, namespaces. */
 export function keyContract(behaves: Behaves): void {
@@ -30,24 +24,31 @@ export function keyContract(behaves: Behaves): void {
     assert.equal((await coordinator.delete({ prefix: name })).deleted, 0);
   });
 
-  behaves('converts values according to their encoding', async ({ join, name }) => {
-    const coordinator = await join({ encoding: 'json' });
-    await coordinator.put(name, { list: [1, null, 'ü'] });
-    assert.deepEqual((await coordinator.get(name))?.value, { list: [1, null, 'ü'] });
-    assert.equal(
-      (await coordinator.get(name, { encoding: 'utf8' }))?.value,
-      '{"list":[1,null,"ü"]}',
-    );
-    await coordinator.put(name, Uint8Array.of(0, 255), { encoding: 'bytes' });
-    assert.deepEqual(
-      (await coordinator.get(name, { encoding: 'bytes' }))?.value,
-      Buffer.of(0, 255),
-    );
-    await assert.rejects(coordinator.get(name), { code: 'COORDINATION_BAD_VALUE' });
-    await assert.rejects(coordinator.put(name, undefined), { code: 'COORDINATION_BAD_VALUE' });
-    await assert.rejects(coordinator.put(name, 5, { encoding: 'utf8' }), {
-      code: 'COORDINATION_BAD_VALUE',
-    });
+  behaves('converts values with the codec of the namespace', async ({ join, name }) => {
+    const strings = await join();
+    const objects = strings.namespace('', { codec: json() });
+    const binary = strings.namespace('', { codec: bytes });
+    await objects.put(name, { list: [1, null, 'ü'] });
+    assert.deepEqual((await objects.get(name))?.value, { list: [1, null, 'ü'] });
+    assert.equal((await strings.get(name))?.value, '{"list":[1,null,"ü"]}');
+    await binary.put(name, Uint8Array.of(0, 255));
+    assert.deepEqual((await binary.get(name))?.value, Buffer.of(0, 255));
+    await assert.rejects(objects.get(name), { code: 'COORDINATION_BAD_VALUE' });
+    await assert.rejects(objects.put(name, undefined), { code: 'COORDINATION_BAD_VALUE' });
+  });
+
+  behaves('errors are told apart by their code and reason', async ({ join, raw, name }) => {
+    const coordinator = await join();
+    const lease = await coordinator.lease(60_000);
+    await raw.leaseRevoke(lease.leaseId);
+    const lost = { code: 'COORDINATION_LEASE_LOST', maybeApplied: false };
+    await assert.rejects(coordinator.put(name, '', { lease }), lost);
+    await assert.rejects(coordinator.txn({ then: [{ put: name, value: '', lease }] }), lost);
+    const rejected = (reason: string) => ({ code: 'CLIENT_REJECTED', reason });
+    await assert.rejects(raw.leaseRevoke(lease.leaseId), rejected('LEASE_NOT_FOUND'));
+    await assert.rejects(coordinator.get(name, { revision: 2 ** 52 }), rejected('FUTURE_REVISION'));
+    const twice = coordinator.txn({ then: [{ put: name, value: '' }, { delete: name }] });
+    await assert.rejects(twice, rejected('DUPLICATE_KEY'));
   });
 
   behaves('a conditional put is applied only if its condition is true', async ({ join, name }) => {
@@ -87,7 +88,7 @@ export function keyContract(behaves: Behaves): void {
     const keys = Array.from({ length: 25 }, (_, number) => `k${String(number).padStart(2, '0')}`);
     for (const key of keys) await coordinator.put(key, `of ${key}`);
     const listed: string[] = [];
-    for await (const { key } of coordinator.list('k', { pageSize: 10 })) {
+    for await (const { key } of coordinator.scan('k', { pageSize: 10 })) {
       // The list does not contain these changes, because they follow the first page.
       if (listed.length === 5) await coordinator.delete({ prefix: 'k1' });
       if (listed.length === 6) await coordinator.put('k99', 'new');
@@ -95,30 +96,27 @@ export function keyContract(behaves: Behaves): void {
     }
     assert.deepEqual(listed, keys);
     const left = [...keys.filter((key) => !key.startsWith('k1')), 'k99'];
-    const now = await all(coordinator.list('', { pageSize: 4, order: 'descending' }));
+    const now = await coordinator.list('', { pageSize: 4, order: 'descending' });
     assert.deepEqual(
       now.map(({ key }) => key),
       left.toReversed(),
     );
-    const some = await all(coordinator.list('k', { pageSize: 3, limit: 7, keysOnly: true }));
-    assert.deepEqual(
-      some.map(({ key, value }) => [key, value]),
-      left.slice(0, 7).map((key) => [key, '']),
-    );
-    assert.deepEqual(await all(coordinator.list('none')), []);
+    assert.deepEqual(await coordinator.keys('k', { pageSize: 3, limit: 7 }), left.slice(0, 7));
+    assert.deepEqual(await coordinator.list('none'), []);
   });
 
   behaves('concurrent updates are all applied', async ({ join, name }) => {
-    const parties = await Promise.all(Array.from({ length: 4 }, () => join({ encoding: 'json' })));
+    const parties = await Promise.all(Array.from({ length: 4 }, () => join()));
+    const numbers = parties.map((party) => party.namespace('', { codec: json<number>() }));
     const add = (old: number | undefined): number => (old ?? 0) + 1;
     await Promise.all(
-      parties.map(async (party) => {
+      numbers.map(async (party) => {
         for (let step = 0; step < 4; step++) {
-          await party.update<number>(name, add, { timeoutMs: 30_000 });
+          await party.update(name, add, { timeoutMs: 30_000 });
         }
       }),
     );
-    const entry = await parties[0]?.get<number>(name);
+    const entry = await numbers[0]?.get(name);
     assert.equal(entry?.value, 16);
     assert.equal(entry.version, 16);
   });
@@ -139,12 +137,17 @@ export function keyContract(behaves: Behaves): void {
   behaves('a transaction executes one of its branches', async ({ join, name }) => {
     const coordinator = (await join()).namespace(`${name}/`);
     await coordinator.put('a', '1');
-    const txn = coordinator
-      .txn()
-      .if({ key: 'a', value: '1' }, { key: 'b', exists: false }, { key: 'a', version: 1 })
-      .then({ put: 'b', value: '2' }, { get: { prefix: '' } })
-      .else({ delete: 'a' }, { get: 'b' });
-    const first = await txn.commit();
+    // Although it has `then`, it can be the result of a promise.
+    const txn = await Promise.resolve<Transaction<string>>({
+      if: [
+        { key: 'a', value: '1' },
+        { key: 'b', exists: false },
+        { key: 'a', version: 1 },
+      ],
+      then: [{ put: 'b', value: '2' }, { get: { prefix: '' } }],
+      else: [{ delete: 'a' }, { get: 'b' }],
+    });
+    const first = await coordinator.txn(txn);
     assert.equal(first.succeeded, true);
     assert.deepEqual(
       first.results[1]?.entries.map(({ key, value, revision }) => [
@@ -157,7 +160,7 @@ export function keyContract(behaves: Behaves): void {
         ['b', '2', true],
       ],
     );
-    const second = await txn.commit();
+    const second = await coordinator.txn(txn);
     assert.equal(second.succeeded, false);
     assert.deepEqual(
       second.results.map(({ deleted, entries }) => [deleted, entries.length]),
@@ -166,20 +169,23 @@ export function keyContract(behaves: Behaves): void {
         [0, 1],
       ],
     );
-    const compared = coordinator
-      .txn()
-      .if({ key: 'b', revision: first.revision }, { key: 'b', createRevision: 1, is: '>' });
-    assert.equal((await compared.commit()).succeeded, true);
+    const compared = await coordinator.txn({
+      if: [
+        { key: 'b', revision: first.revision },
+        { key: 'b', createRevision: 1, is: '>' },
+      ],
+    });
+    assert.equal(compared.succeeded, true);
   });
 
   behaves('a namespace isolates its keys, also when nested', async ({ join, raw, name }) => {
     const coordinator = await join({ namespace: `${name}/` });
-    const inner = coordinator.namespace('in/', { encoding: 'json' });
+    const inner = coordinator.namespace('in/', { codec: json<number[]>() });
     await inner.put('key', [1]);
     assert.deepEqual(await keysUnder(raw, `${name}/`), ['in/key']);
     assert.equal((await coordinator.get('in/key'))?.value, '[1]');
-    assert.deepEqual(await all(inner.list<number[]>('')), [await inner.get<number[]>('key')]);
-    await inner.withLock('lock', {}, async () => {
+    assert.deepEqual(await inner.list(''), [await inner.get('key')]);
+    await inner.withLock('lock', async () => {
       const [, key = ''] = await keysUnder(raw, `${name}/in/`);
       assert.match(key, /^lock\/[0-9a-f]+$/);
     });
@@ -208,7 +214,7 @@ export function keyContract(behaves: Behaves): void {
     await assert.rejects(coordinator.get(name, { signal }), reason);
     await assert.rejects(coordinator.put(name, '', { signal }), reason);
     await assert.rejects(coordinator.lock(name, { signal }), reason);
-    await assert.rejects(all(coordinator.list(name, { signal })), reason);
+    await assert.rejects(coordinator.list(name, { signal }), reason);
     assert.equal(await coordinator.get(name), undefined);
   });
 }

@@ -14,7 +14,7 @@ export function lockContract(behaves: Behaves): void {
       await Promise.all(
         parties.map(async (party) => {
           for (let round = 0; round < 2; round++) {
-            await party.withLock(name, {}, async (lock) => {
+            await party.withLock(name, async (lock) => {
               assert.equal(++inside, 1);
               tokens.push(lock.token);
               await sleep(2);
@@ -37,13 +37,13 @@ export function lockContract(behaves: Behaves): void {
     'withLock reports a lock that was lost during its work',
     async ({ join, raw, name, until }) => {
       const coordinator = await join();
-      const lost = coordinator.withLock(name, {}, async (lock) => {
+      const lost = coordinator.withLock(name, async (lock) => {
         await raw.del(lock.key);
         await until('the loss is noticed', () => lock.signal.aborted);
       });
       await assert.rejects(lost, { code: 'COORDINATION_LEASE_LOST', maybeApplied: true });
       await assert.rejects(
-        coordinator.withLock(name, {}, () => Promise.reject(new Error('of the work'))),
+        coordinator.withLock(name, () => Promise.reject(new Error('of the work'))),
         /of the work/,
       );
       assert.deepEqual(await keysUnder(raw, `${name}/`), []);
@@ -56,6 +56,19 @@ export function lockContract(behaves: Behaves): void {
     const next = await (await join()).lock(name);
     assert.equal(next.signal.aborted, false);
   });
+
+  behaves(
+    'tryLock returns null while another client owns the lock',
+    async ({ join, raw, name }) => {
+      const [one, other] = [await join(), await join()];
+      const lock = await one.tryLock(name);
+      assert.ok(lock !== null);
+      assert.equal(await other.tryLock(name), null);
+      assert.equal((await keysUnder(raw, `${name}/`)).length, 1);
+      await lock.release();
+      assert.notEqual(await other.tryLock(name), null);
+    },
+  );
 
   behaves('a semaphore has as many owners as permits', async ({ join, raw, name, until }) => {
     const semaphore = async () => (await join()).semaphore(name, 3);

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { json } from '../../../src/coordination/index.js';
 import type { Behaves } from '../coordinator.contract.js';
 
-/** Barriers and queues. */
+/** Barriers, counters, queues and work that runs once. */
 export function recipeContract(behaves: Behaves): void {
   behaves('a barrier blocks all waiting clients until it is lifted', async ({ join, name }) => {
     const [one, two] = [(await join()).barrier(name), (await join()).barrier(name)];
@@ -19,9 +20,47 @@ export function recipeContract(behaves: Behaves): void {
     await two.lift();
   });
 
+  behaves('once runs the work of each key on one client', async ({ join, name, sleep }) => {
+    const parties = await Promise.all(Array.from({ length: 4 }, () => join()));
+    // One key is a prefix of the other.
+    for (const key of [`${name}/day`, name]) {
+      let runs = 0;
+      const work = () => sleep(5).then(() => ++runs);
+      const results = await Promise.all(parties.map((party) => party.once(key, work)));
+      assert.deepEqual(
+        results.filter(({ ran }) => ran),
+        [{ ran: true, value: 1 }],
+      );
+      assert.deepEqual(await (await join()).once(key, work), { ran: false });
+      assert.equal(runs, 1);
+    }
+  });
+
+  behaves('once lets a waiting client run work that has thrown', async ({ join, name, sleep }) => {
+    const parties = await Promise.all(Array.from({ length: 3 }, () => join()));
+    let runs = 0;
+    const work = async () => {
+      await sleep(5);
+      if (++runs === 1) throw new Error('of the work');
+    };
+    const results = parties.map((party) => party.once(name, work).then(({ ran }) => ran, String));
+    assert.deepEqual((await Promise.all(results)).sort(), ['Error: of the work', false, true]);
+  });
+
+  behaves('a counter returns each sum once', async ({ join, name }) => {
+    const [one, other] = [await join({ defaultTimeoutMs: 30_000 }), await join()];
+    assert.equal(await one.counter(name).get(), 0);
+    const adding = [one, one, one, other, other].map((party) => party.counter(name).add());
+    assert.deepEqual((await Promise.all(adding)).sort(), [1, 2, 3, 4, 5]);
+    assert.equal(await other.counter(name).add(-7), -2);
+    assert.equal((await one.get(name))?.value, '-2');
+    await one.put(name, '1.5');
+    await assert.rejects(one.counter(name).add(), { code: 'COORDINATION_BAD_VALUE' });
+  });
+
   behaves('a queue returns its items in order', async ({ join, name }) => {
     const coordinator = await join();
-    const queue = coordinator.queue<number>(name, { encoding: 'json' });
+    const queue = coordinator.namespace('', { codec: json<number>() }).queue(name);
     for (let item = 0; item < 20; item++) await queue.add(item);
     const taken = [];
     for (let item = 0; item < 20; item++) taken.push(await queue.take());

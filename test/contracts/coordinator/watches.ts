@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { WatchEvent } from '../../../src/coordination/index.js';
+import { json, type WatchEvent } from '../../../src/coordination/index.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { Behaves } from '../coordinator.contract.js';
 import { Collected } from './support.js';
@@ -24,7 +24,12 @@ export function watchContract(behaves: Behaves): void {
       assert.equal(begun.type, 'synced');
       await coordinator.put('other', 'x');
       for (let number = 1; number <= 20; number++) await coordinator.put('k', String(number));
-      await coordinator.txn().then({ put: 'ka', value: '1' }, { put: 'kb', value: '2' }).commit();
+      await coordinator.txn({
+        then: [
+          { put: 'ka', value: '1' },
+          { put: 'kb', value: '2' },
+        ],
+      });
       const { revision } = await coordinator.delete('k');
       const last = await seen.at(23);
       assert.deepEqual(seen.items.slice(1).map(short), [
@@ -64,11 +69,11 @@ export function watchContract(behaves: Behaves): void {
     await coordinator.put('a', '1');
     const { revision } = await coordinator.put('a', '2');
     await coordinator.delete('a');
-    const seen = new Collected(coordinator.watch({ key: 'a' }, { from: revision, keysOnly: true }));
+    const seen = new Collected(coordinator.watch({ key: 'a' }, { from: revision }));
     await coordinator.put('ab', 'of another key');
     await coordinator.put('a', '3');
     await seen.at(2);
-    assert.deepEqual(seen.items.map(short), ['+a=', '-a', '+a=']);
+    assert.deepEqual(seen.items.map(short), ['+a=2', '-a', '+a=3']);
   });
 
   behaves(
@@ -119,7 +124,7 @@ export function watchContract(behaves: Behaves): void {
   behaves(
     'a mirror contains the existing keys and follows all changes',
     async ({ join, name, hasHastyMarks, until }) => {
-      const coordinator = (await join()).namespace(`${name}/`, { encoding: 'json' });
+      const coordinator = (await join()).namespace(`${name}/`, { codec: json() });
       await coordinator.put('a', 1);
       const { revision } = await coordinator.put('b', { n: 2 });
       const map = await coordinator.mirror('');

@@ -1,0 +1,46 @@
+import {
+  is,
+  isBytes,
+  isObject,
+  problemWith,
+  problemWithOptions,
+  type Rule,
+  rule,
+  type Rules,
+} from '../lib/options.js';
+import { badArgument } from './errors.js';
+import type { Call } from './types.js';
+
+/*
+ * Each public method checks its arguments before it sends a request. The rules of its options stand
+ * beside their interface.
+ */
+
+/** @throws CoordinationError COORDINATION_BAD_ARGUMENT */
+export function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
+  const problem = problemWithOptions(owner, options, rules);
+  if (problem !== null) throw badArgument(problem);
+}
+
+/**
+ * @param what for example `the key of put`
+ * @throws CoordinationError COORDINATION_BAD_ARGUMENT
+ */
+export function checkArgument(what: string, value: unknown, expected: Rule): void {
+  const problem = problemWith(what, value, expected);
+  if (problem !== null) throw badArgument(problem);
+}
+
+export const CALL: Rules<Call> = { signal: is.signal, timeoutMs: is.number };
+
+/** A key, or an object with a key in its only property. */
+function keyOr(property: string): Rule {
+  return rule(`a string, a Uint8Array or { ${property} }`, (value) => {
+    if (isBytes(value)) return true;
+    if (!isObject(value) || Object.keys(value).join() !== property) return false;
+    return isBytes(Object.values(value)[0]);
+  });
+}
+
+export const KEY_OR_PREFIX = keyOr('prefix');
+export const PREFIX_OR_KEY = keyOr('key');

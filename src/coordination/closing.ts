@@ -1,0 +1,86 @@
+import type { Client } from '../client/client.js';
+import type { Clock } from '../lib/clock.js';
+import { Condition } from '../lib/condition.js';
+import { emitProcessWarning } from '../lib/logger.js';
+import { onAbort } from '../lib/on-abort.js';
+import { closed } from './errors.js';
+
+/** A lock, a leadership or a claim of `once`. */
+interface Held {
+  readonly name: string;
+}
+
+/**
+ * Closes a coordinator in three steps:
+ *
+ * 1. `begun` fires. Calls that wait end, and the signals of locks tell their owners to stop.
+ * 2. The owners release their locks. Meanwhile leases are renewed, and reads and writes work.
+ * 3. `ended` fires. All other calls end, and the remaining leases are revoked.
+ *
+ * Invariant: no lock is handed on before its owner has released it or the grace time has passed.
+ */
+export class Closing {
+  /** What step 3 closes: open leases, and the revocation of others. `close` must not reject. */
+  readonly open = new Set<{ close(): Promise<void> }>();
+  readonly #begun = new AbortController();
+  readonly #ended = new AbortController();
+  readonly #held = new Set<Held>();
+  readonly #changed = new Condition();
+
+  constructor(
+    private readonly client: Pick<Client, 'closed'>,
+    private readonly clock: Clock,
+    private readonly graceMs: number,
+  ) {}
+
+  /** Fires with COORDINATION_CLOSED. */
+  get begun(): AbortSignal {
+    return this.#begun.signal;
+  }
+
+  /** Fires with the same reason as `begun`. */
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Step 2 waits for `held` until `over` fires: it was released or lost. */
+  waitFor(held: Held, over: AbortSignal): void {
+    this.#held.add(held);
+    onAbort(over, () => {
+      this.#held.delete(held);
+      this.#changed.notifyAll();
+    });
+  }
+
+  /** Call it once. Never rejects. */
+  async run(): Promise<void> {
+    const reason = closed();
+    this.#begun.abort(reason);
+    if (this.#held.size > 0 && this.graceMs > 0) await this.#untilReleased();
+    this.#ended.abort(reason);
+    // Calls that end now can have leases to revoke.
+    await new Promise<void>((resolve) => this.clock.defer(resolve));
+    while (this.open.size > 0) await Promise.all([...this.open].map((one) => one.close()));
+  }
+
+  async #untilReleased(): Promise<void> {
+    const over = new AbortController();
+    const giveUp = (): void => {
+      over.abort(null);
+      this.#changed.notifyAll();
+    };
+    void this.clock.sleep(this.graceMs, over.signal).then(giveUp);
+    // Without its client, the coordinator can neither renew nor hand on a lock.
+    const removeListener = onAbort(this.client.closed, giveUp);
+    while (this.#held.size > 0 && !over.signal.aborted) await this.#changed.wait();
+    removeListener();
+    over.abort(null);
+    if (this.#held.size === 0 || this.client.closed.aborted) return;
+    const names = [...this.#held].map(({ name }) => name).join(', ');
+    emitProcessWarning(
+      `close() releases ${names} after ${this.graceMs} ms, although the work may still run: ` +
+        'stop the work and release the lock when its signal fires, or raise closeGraceMs',
+      'COORDINATION_CLOSED',
+    );
+  }
+}

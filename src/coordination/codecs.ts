@@ -1,0 +1,173 @@
+import { isBytes, isObject, problemWith, rule } from '../lib/options.js';
+
+/**
+ * Converts between values of the type `T` and stored bytes. The codec of a namespace decides the
+ * type of its values. An error that a codec throws becomes the `cause` of `COORDINATION_BAD_VALUE`.
+ *
+ * @example
+ * ```ts
+ * const dates: Codec<Date> = {
+ *   encode: (date) => date.toISOString(),
+ *   decode: (stored) => new Date(text.decode(stored)),
+ * };
+ * const lastRuns = coordinator.namespace('last-runs/', { codec: dates });
+ * ```
+ */
+export interface Codec<T> {
+  /** Returns what is stored. A string is stored as UTF-8. Throws if `value` is no `T`. */
+  readonly encode: (value: T) => string | Uint8Array;
+  /** Returns the value. Throws if the bytes are no `T`. */
+  readonly decode: (stored: Uint8Array) => T;
+}
+
+/**
+ * A schema of zod, valibot, ArkType or another library that implements version 1 of
+ * {@link https://standardschema.dev | Standard Schema}.
+ */
+export interface StandardSchema<Input, Output> {
+  /** The properties that the standard defines. */
+  readonly '~standard': {
+    /** The version of the standard. */
+    readonly version: 1;
+    /** Checks a value. raftkv does not support schemas that return a promise. */
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+    /** Exists only for the compiler. */
+    readonly types?:
+      | {
+          /** What the schema accepts. */
+          readonly input: Input;
+          /** What it returns. */
+          readonly output: Output;
+        }
+      | undefined;
+  };
+}
+
+/** The result of a {@link StandardSchema}. */
+export type SchemaResult<Output> =
+  | {
+      /** The valid value. */
+      readonly value: Output;
+      /** Absent for a valid value. */
+      readonly issues?: undefined;
+    }
+  | {
+      /** Why the value is invalid. */
+      readonly issues: readonly SchemaIssue[];
+    };
+
+/** One reason why a {@link StandardSchema} rejects a value. */
+export interface SchemaIssue {
+  /** What is wrong. */
+  readonly message: string;
+  /** The properties that lead to the invalid part of the value. */
+  readonly path?: readonly (PropertyKey | Readonly<Record<'key', PropertyKey>>)[] | undefined;
+}
+
+/** Strings, stored as UTF-8. The default codec. */
+export const text: Codec<string> = {
+  encode(value) {
+    if (typeof value === 'string') return value;
+    throw new TypeError(
+      `expected a string, not ${typeOf(value)}; ` +
+        'for other values use namespace(prefix, { codec }) with json() or bytes',
+    );
+  },
+  decode: (stored) => utf8(stored),
+};
+
+/** Bytes, stored as they are. */
+export const bytes: Codec<Uint8Array> = {
+  encode(value) {
+    if (ArrayBuffer.isView(value)) return value;
+    throw new TypeError(`expected a Uint8Array, not ${typeOf(value)}`);
+  },
+  decode: (stored) => stored,
+};
+
+/**
+ * Values stored as JSON. Only the compiler checks `T`: a value that another program has written can
+ * have any type. Pass a schema to check the values too.
+ *
+ * @example
+ * ```ts
+ * const limits = coordinator.namespace('limits/', { codec: json<number>() });
+ * await limits.update('uploads', (old = 0) => old + 1);
+ * ```
+ */
+export function json<T = unknown>(): Codec<T>;
+/**
+ * Values stored as JSON. The schema checks each value that is written or read. It must be
+ * synchronous, and accept its own output, because that is what the application writes back.
+ *
+ * @example
+ * ```ts
+ * const Flag = z.object({ isOn: z.boolean(), percent: z.number().default(100) });
+ * const flags = coordinator.namespace('flags/', { codec: json(Flag) });
+ * ```
+ */
+export function json<Input, T extends Input>(schema: StandardSchema<Input, T>): Codec<T>;
+export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): Codec<unknown> {
+  if (schemas.length === 0) {
+    return { encode: stringify, decode: (stored) => JSON.parse(utf8(stored)) as unknown };
+  }
+  const [schema] = schemas;
+  if (!isSchema(schema)) throw new TypeError(problemWith('the schema', schema, SCHEMA) ?? '');
+  return {
+    encode(value) {
+      const stored = stringify(value);
+      // Checks what readers will get: JSON turns a Date into a string, and NaN into null.
+      validate(schema, JSON.parse(stored));
+      return stored;
+    },
+    decode: (stored) => validate(schema, JSON.parse(utf8(stored))),
+  };
+}
+
+const SCHEMA = rule('a Standard Schema', isSchema);
+
+export const CODEC = rule('a codec, such as json(), or a Standard Schema', (value) => {
+  const { encode, decode } = Object(value) as Partial<Codec<unknown>>;
+  return isSchema(value) || (typeof encode === 'function' && typeof decode === 'function');
+});
+
+/** A schema stands for `json(schema)`, also if it has `encode` and `decode`, as those of zod. */
+export function toCodec<T>(codec: Codec<T> | StandardSchema<unknown, T>): Codec<T> {
+  return '~standard' in codec ? json(codec) : codec;
+}
+
+/** The schemas of ArkType are functions. */
+function isSchema(value: unknown): value is StandardSchema<unknown, unknown> {
+  return (isObject(value) || typeof value === 'function') && '~standard' in value;
+}
+
+function validate<T>(schema: StandardSchema<unknown, T>, value: unknown): T {
+  const result = schema['~standard'].validate(value);
+  if ('then' in result) {
+    // The error below reports the schema. Its result must not become an unhandled rejection.
+    result.catch(() => undefined);
+    throw new TypeError('the schema is asynchronous or has thrown an error; use a synchronous one');
+  }
+  if (result.issues === undefined) return result.value;
+  throw new TypeError(result.issues.map(describeIssue).join('; '), { cause: result.issues });
+}
+
+function describeIssue({ message, path = [] }: SchemaIssue): string {
+  const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
+  return names.length === 0 ? message : `${names.join('.')}: ${message}`;
+}
+
+function stringify(value: unknown): string {
+  const stored = JSON.stringify(value) as string | undefined;
+  if (stored === undefined) throw new TypeError(`${typeOf(value)} has no JSON`);
+  return stored;
+}
+
+function utf8(stored: Uint8Array): string {
+  return Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).toString('utf8');
+}
+
+function typeOf(value: unknown): string {
+  if (value === null) return 'null';
+  return typeof value === 'object' && isBytes(value) ? 'bytes' : typeof value;
+}

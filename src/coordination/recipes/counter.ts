@@ -1,0 +1,82 @@
+import { unlessAborted } from '../../client/session.js';
+import { is } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { type Codec, text } from '../codecs.js';
+import { type Context, type Operation, run, within } from '../context.js';
+import { CoordinationError } from '../errors.js';
+import { get, swap } from '../kv.js';
+import type { Call } from '../types.js';
+
+/** Safe integers as decimal text. */
+const DECIMAL: Codec<number> = {
+  encode(value) {
+    if (Number.isSafeInteger(value)) return String(value);
+    throw new RangeError(`${value} is no safe integer`);
+  },
+  decode(stored) {
+    const digits = text.decode(stored);
+    if (/^-?\d+$/.test(digits) && Number.isSafeInteger(Number(digits))) return Number(digits);
+    throw new TypeError('a counter must be a safe integer in decimal digits');
+  },
+};
+
+/**
+ * An integer that many clients change without losing an update. It begins at 0, and is stored as
+ * decimal text, whatever the codec of the namespace. Delete the key to reset it.
+ */
+export class Counter {
+  readonly #context: Context;
+  readonly #key: string;
+
+  /** @internal */
+  constructor(context: Context, key: string) {
+    checkArgument('the key of counter', key, is.string);
+    this.#context = context;
+    this.#key = key;
+  }
+
+  /**
+   * Returns the current value.
+   * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer
+   */
+  async get(call: Call = {}): Promise<number> {
+    checkOptions('get of a counter', call, CALL);
+    return (await get(this.#context, DECIMAL, this.#key, call))?.value ?? 0;
+  }
+
+  /**
+   * Adds to the value and returns the sum. Each call takes a read and a write, and the calls of one
+   * coordinator take turns. After an error with `maybeApplied`, the amount may have been added.
+   *
+   * @param amount an integer, which can be negative. Default: 1
+   * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer or the
+   *   sum is no safe integer; `COORDINATION_TIMEOUT` if earlier calls take up `timeoutMs`
+   */
+  async add(amount = 1, call: Call = {}): Promise<number> {
+    checkArgument('the amount of add', amount, is.integer);
+    checkOptions('add', call, CALL);
+    const context = this.#context;
+    // Of n concurrent swaps only one succeeds, so without turns they would take n² requests.
+    const { additions, prefix } = context;
+    const id = prefix + this.#key;
+    const earlier = additions.get(id);
+    const adding = run(context, call, async (operation) => {
+      if (earlier !== undefined) await this.#waitFor(earlier, operation);
+      return swap(context, operation, DECIMAL, this.#key, (old = 0) => old + amount);
+    });
+    const ended = Promise.allSettled([earlier, adding]).then(() => {
+      if (additions.get(id) === ended) additions.delete(id);
+    });
+    additions.set(id, ended);
+    return (await adding).value;
+  }
+
+  #waitFor(earlier: Promise<void>, { signal, leftMs }: Operation): Promise<void> {
+    const message = `earlier additions to counter ${this.#key} have not ended within the timeout`;
+    const timeout = () =>
+      new CoordinationError('COORDINATION_TIMEOUT', message, { retryable: true });
+    return within(this.#context, leftMs, timeout, (late) =>
+      run(this.#context, { signal }, (wait) => unlessAborted(earlier, wait.signal), late),
+    );
+  }
+}

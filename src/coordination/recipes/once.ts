@@ -1,0 +1,192 @@
+import { kvsOf, opGet, opPut } from '../../client/messages.js';
+import type { KeyValue } from '../../client/types.js';
+import { asError } from '../../lib/errors.js';
+import { is, type Rules } from '../../lib/options.js';
+import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
+import { CoordinationError } from '../errors.js';
+import { DEFAULT_TTL_MS, grantOnce, Lease } from '../lease.js';
+import type { Call } from '../types.js';
+import { isCreatedAt } from '../values.js';
+import { Lock } from './lock.js';
+import { type ReadResult, waitUntil } from './watch.js';
+
+/*
+ * One key holds the state of the work:
+ *
+ *   absent ── a client claims it ──▶ `running` ── work returns ──▶ `done` ── keepMs ──▶ absent
+ *                                        └── work throws, or the lease expires ──▶ absent
+ *
+ * `running` has the lease of the client that runs the work, `done` a lease that nobody renews.
+ */
+
+const RUNNING = 'running';
+const DONE = 'done';
+/** Outlasts a key that is named after a date, in all time zones. */
+const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
+/** The longest TTL of etcd. */
+const MAX_KEEP_MS = 9e12;
+
+/** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
+export interface OnceOptions extends Call {
+  /**
+   * How long the cluster remembers that the work is done, in milliseconds. A later call runs it
+   * again. Each record is a key and a lease. Default: 48 hours.
+   */
+  readonly keepMs?: number | undefined;
+  /**
+   * How long the others wait after the client that runs the work has died, in milliseconds. The
+   * work itself can take any time. Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+  /**
+   * How long to wait for another client that runs the work, in milliseconds, until
+   * `COORDINATION_TIMEOUT`. Default: no limit.
+   */
+  readonly waitMs?: number | undefined;
+}
+
+const ONCE: Rules<OnceOptions> = {
+  keepMs: {
+    expected: `a number above 0, at most ${MAX_KEEP_MS}`,
+    accepts: (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
+  },
+  ttlMs: is.positive,
+  waitMs: is.number,
+  ...CALL,
+};
+
+/** The right to run the work of {@link Coordinator.once}. */
+export interface Claim {
+  /** The key of `once`. */
+  readonly key: string;
+  /** The fencing token: greater than that of every earlier attempt. */
+  readonly token: number;
+  /**
+   * Fires when the work must stop: with `COORDINATION_LEASE_LOST` before another client can take
+   * over, and with `COORDINATION_CLOSED`. Work that stops early must throw.
+   */
+  readonly signal: AbortSignal;
+  /** See {@link Lease.throwIfLost}. */
+  throwIfLost(): void;
+}
+
+/** The result of {@link Coordinator.once}. In both cases the work is done. */
+export type OnceResult<R> =
+  | {
+      /** This call has run the work. */
+      readonly ran: true;
+      /** What the work has returned. */
+      readonly value: R;
+    }
+  | {
+      /** Another call has run the work. */
+      readonly ran: false;
+    };
+
+export async function once<R>(
+  context: Context,
+  key: string,
+  work: (claim: Claim) => R | Promise<R>,
+  options: OnceOptions = {},
+): Promise<OnceResult<R>> {
+  checkArgument('the key of once', key, is.string);
+  checkArgument('the work of once', work, is.function);
+  checkOptions('once', options, ONCE);
+  const { ttlMs = DEFAULT_TTL_MS } = options;
+  const awaited = { what: `another client has not finished ${key}`, range: { key }, filter: {} };
+  const claim = await waitUntil(context, options, awaited, (operation) =>
+    claimOrRead(context, operation, key, ttlMs),
+  );
+  if (claim === null) return { ran: false };
+  try {
+    const value = await work(claim);
+    const { aborted: wasLost, reason } = claim.lease.signal as {
+      aborted: boolean;
+      reason: unknown;
+    };
+    // Also after a loss. Otherwise work that blocks the event loop would run on every client.
+    await recordAsDone(context, key, options);
+    if (wasLost) throw mayRunTwice(key, 'its claim was lost before', reason);
+    return { ran: true, value };
+  } finally {
+    await claim.release();
+  }
+}
+
+/** Finds the claim of this client, or null if the work is done. */
+async function claimOrRead(
+  context: Context,
+  operation: Operation,
+  key: string,
+  ttlMs: number,
+): Promise<ReadResult<Lock | null>> {
+  for (;;) {
+    const { header, kvs } = await context.client.get(key, {}, operation.request);
+    const [kv] = kvs;
+    if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: header.revision };
+    const claim = await tryToClaim(context, operation, key, ttlMs);
+    if (claim !== null) return { found: claim };
+  }
+}
+
+function isDone({ key, value }: KeyValue): boolean {
+  const state = value.toString();
+  if (state === DONE || state === RUNNING) return state === DONE;
+  throw new CoordinationError(
+    'COORDINATION_BAD_VALUE',
+    `key ${key.toString()} has a value that once has not written: use another key`,
+  );
+}
+
+/** Null: another client was faster, or the lease was lost meanwhile. */
+async function tryToClaim(
+  context: Context,
+  operation: Operation,
+  key: string,
+  ttlMs: number,
+): Promise<Lock | null> {
+  const lease = await Lease.grant(context, ttlMs, operation);
+  try {
+    const create = opPut(key, RUNNING, { lease: lease.leaseId });
+    const { header, responses } = await context.client.txn(
+      { compare: [isCreatedAt(key, 0)], success: [create, opGet(key)], failure: [opGet(key)] },
+      operation.repeatable,
+    );
+    operation.signal.throwIfAborted();
+    // The lease identifies the claim, also if the request was repeated after a lost response.
+    const [kv] = kvsOf(responses.at(-1));
+    if (kv?.lease === lease.leaseId && !lease.signal.aborted) {
+      return new Lock(context, key, lease, { ...kv, revision: header.revision });
+    }
+  } catch (thrown) {
+    if (!isLeaseNotFound(thrown)) {
+      void lease.close();
+      throw thrown;
+    }
+  }
+  void lease.close();
+  return null;
+}
+
+/**
+ * Replaces the claim with the record. Waits for an unavailable cluster like the other clients:
+ * giving up would make one of them repeat the work.
+ */
+async function recordAsDone(context: Context, key: string, options: OnceOptions): Promise<void> {
+  const { keepMs = DEFAULT_KEEP_MS, waitMs = Infinity } = options;
+  const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
+  try {
+    await run(untilClosed(context), { timeoutMs }, async (operation) => {
+      const lease = await grantOnce(context, keepMs, operation);
+      await context.client.put(key, DONE, { lease }, operation.repeatable);
+    });
+  } catch (thrown) {
+    throw mayRunTwice(key, `this could not be recorded (${asError(thrown).message})`, thrown);
+  }
+}
+
+function mayRunTwice(key: string, why: string, cause: unknown): CoordinationError {
+  const message = `the work of ${key} is done, but ${why}: another client may run it too`;
+  return new CoordinationError('COORDINATION_LEASE_LOST', message, { maybeApplied: true, cause });
+}

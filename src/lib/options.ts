@@ -1,0 +1,104 @@
+/*
+ * Checks the arguments of the public API. The compiler does not see callers in JavaScript, nor the
+ * excess properties of an object in a variable, and an option that is ignored can do harm.
+ */
+
+/** The values that an argument or an option accepts. */
+export interface Rule {
+  /** Completes "must be ...". */
+  readonly expected: string;
+  readonly accepts: (value: unknown) => boolean;
+  /** An option that is present must not be `undefined`. Otherwise that selects the default. */
+  readonly rejectsUndefined?: boolean;
+}
+
+/** One rule for each property of `Options`. The compiler keeps the two in step. */
+export type Rules<Options> = { readonly [Name in keyof Options]-?: Rule };
+
+export function rule(expected: string, accepts: (value: unknown) => boolean): Rule {
+  return { expected, accepts };
+}
+
+/** The usual rules. */
+export const is = {
+  anything: rule('anything', () => true),
+  boolean: rule('true or false', (value) => typeof value === 'boolean'),
+  string: rule('a string', (value) => typeof value === 'string'),
+  function: rule('a function', (value) => typeof value === 'function'),
+  array: rule('an array', Array.isArray),
+  object: rule('an object', isObject),
+  bytes: rule('a string or a Uint8Array', isBytes),
+  // Not `instanceof`: test environments have their own class.
+  signal: rule('an AbortSignal', (value) => isObject(value) && 'aborted' in value),
+  number: rule('a number', (value) => typeof value === 'number' && !Number.isNaN(value)),
+  positive: rule('a finite number above 0', (value) => Number.isFinite(value) && Number(value) > 0),
+  integer: rule('a safe integer', Number.isSafeInteger),
+  integerFrom: (least: number): Rule =>
+    rule(
+      `a whole number, at least ${least}`,
+      (value) => Number.isSafeInteger(value) && Number(value) >= least,
+    ),
+  oneOf: (...values: readonly string[]): Rule =>
+    rule(`one of ${values.map(describe).join(', ')}`, (value) => values.includes(value as string)),
+  defined: (others: Rule): Rule => ({ ...others, rejectsUndefined: true }),
+};
+
+export function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Not `instanceof`: test environments have their own Uint8Array. */
+export function isBytes(value: unknown): value is string | Uint8Array {
+  return typeof value === 'string' || ArrayBuffer.isView(value);
+}
+
+/**
+ * What is wrong with a value, for the message of an error. Null: nothing.
+ * @param what for example `the key of put`
+ */
+export function problemWith(what: string, value: unknown, { accepts, expected }: Rule) {
+  return accepts(value) ? null : `${what} must be ${expected}, not ${describe(value)}`;
+}
+
+/**
+ * What is wrong with the options of `owner`, for the message of an error. Null: nothing.
+ * @param options `undefined` is correct
+ */
+export function problemWithOptions(
+  owner: string,
+  options: unknown,
+  rules: Readonly<Record<string, Rule>>,
+): string | null {
+  if (options === undefined) return null;
+  if (!isObject(options)) return problemWith(`the options of ${owner}`, options, is.object);
+  for (const name in options) {
+    const own = Object.hasOwn(rules, name) ? rules[name] : undefined;
+    if (own === undefined) {
+      return `${name} is not an option of ${owner}; it has ${Object.keys(rules).join(', ')}`;
+    }
+    const value = (options as Record<string, unknown>)[name];
+    if (value === undefined ? own.rejectsUndefined === true : !own.accepts(value)) {
+      return `option ${name} of ${owner} must be ${own.expected}, not ${describe(value)}`;
+    }
+  }
+  return null;
+}
+
+/** Longer strings are not shown: they may be data or secrets. */
+const MAX_SHOWN_LENGTH = 12;
+
+function describe(value: unknown): string {
+  switch (typeof value) {
+    case 'string':
+      return value.length <= MAX_SHOWN_LENGTH ? `'${value}'` : 'a string';
+    case 'function':
+      return 'a function';
+    case 'bigint':
+      return `${value}n`;
+    case 'object':
+      if (value === null) return 'null';
+      return Array.isArray(value) ? 'an array' : 'an object';
+    default:
+      return String(value);
+  }
+}

@@ -1,0 +1,105 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Claim } from '../../src/client.js';
+import { settle } from '../manual-clock.js';
+import { codeOf, watched, world } from './support.js';
+
+const HOUR_MS = 3_600_000;
+const never = () => new Promise<never>(() => undefined);
+
+test('the others wait for work that takes longer than the TTL, at most for waitMs', async () => {
+  const { clock, cluster, join } = world();
+  const first = watched(join().coordinator.once('k', () => clock.sleep(30_000).then(() => 42)));
+  await settle();
+  const patient = watched(join().coordinator.once('k', () => 0));
+  const hasty = watched(join().coordinator.once('k', () => 0, { waitMs: 1_000 }));
+  await clock.run(29_000);
+  assert.deepEqual([patient.isPending, codeOf(hasty.error)], [true, 'COORDINATION_TIMEOUT']);
+  await clock.run(1_001);
+  assert.deepEqual([first.value, patient.value], [{ ran: true, value: 42 }, { ran: false }]);
+  assert.equal(cluster.leases.size, 1);
+});
+
+test('the record expires after keepMs, by default after 48 hours', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator } = join();
+  await coordinator.once('short', () => 0, { keepMs: HOUR_MS });
+  await coordinator.once('long', () => 0);
+  await coordinator.close();
+  const keysAfter = (hours: number) => {
+    clock.jump(hours * HOUR_MS);
+    cluster.expire();
+    return cluster.keys();
+  };
+  assert.deepEqual(keysAfter(0.9), ['long', 'short']);
+  assert.deepEqual(keysAfter(47), ['long']);
+  assert.deepEqual(keysAfter(0.2), []);
+  assert.equal(cluster.leases.size, 0);
+});
+
+test('a waiting client takes over from one that is cut off, after its signal has fired', async () => {
+  const { clock, join } = world();
+  const { coordinator, channel } = join();
+  const claims: Claim[] = [];
+  void coordinator.once('k', (claim) => (claims.push(claim), never()), { ttlMs: 5_000 });
+  await settle();
+  channel.fate = () => 'stuck';
+  const next = watched(join().coordinator.once('k', (claim) => claims.push(claim)));
+  await clock.run(4_600);
+  assert.deepEqual([claims.length, claims[0]?.signal.aborted], [1, true]);
+  await clock.run(1_000);
+  assert.deepEqual(next.value, { ran: true, value: 2 });
+  assert.ok((claims[1]?.token ?? 0) > (claims[0]?.token ?? Infinity));
+});
+
+test('work that returns after its claim was lost is recorded, and reports the loss', async () => {
+  const { clock, join } = world();
+  const blocking = watched(join().coordinator.once('k', () => clock.jump(20_000)));
+  await clock.run(100);
+  assert.equal(codeOf(blocking.error), 'COORDINATION_LEASE_LOST');
+  assert.equal((blocking.error as { maybeApplied: boolean }).maybeApplied, true);
+  assert.deepEqual(await join().coordinator.once('k', () => 0), { ran: false });
+});
+
+test('runs the work once although responses are lost', async () => {
+  for (const method of ['LeaseGrant', 'Txn', 'Put']) {
+    const { clock, cluster, join } = world();
+    const { coordinator, channel } = join();
+    let [requests, runs] = [0, 0];
+    channel.fate = (request) => (request === method && ++requests === 1 ? 'lost' : 'done');
+    const result = watched(coordinator.once('k', () => ++runs));
+    await clock.run(1_000);
+    assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
+  }
+});
+
+test('the record is written when the cluster is back, or its absence is reported', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator, channel } = join();
+  const work = () => clock.sleep(10).then(() => (channel.fate = () => 'noLeader'));
+  const patient = watched(coordinator.once('a', work, { ttlMs: 60_000 }));
+  const hasty = watched(coordinator.once('b', work, { ttlMs: 60_000, waitMs: 1_000 }));
+  await clock.run(10_000);
+  assert.match(String(hasty.error), /the work of b is done, but this could not be recorded/);
+  assert.equal(codeOf(hasty.error), 'COORDINATION_LEASE_LOST');
+  channel.fate = () => 'done';
+  await clock.run(1_000);
+  assert.deepEqual([patient.value?.ran, cluster.valueOf('a')], [true, 'done']);
+});
+
+test('close() waits for the work and its record, so no other client repeats it', async () => {
+  const { clock, join } = world();
+  const { coordinator } = join();
+  const first = watched(coordinator.once('k', () => clock.sleep(3_000)));
+  await settle();
+  const other = watched(join().coordinator.once('k', () => 0));
+  const closing = watched(coordinator.close());
+  await clock.run(3_001);
+  assert.deepEqual([first.value?.ran, other.value?.ran, closing.isPending], [true, false, false]);
+});
+
+test('does not mistake another value for its record', async () => {
+  const { cluster, join } = world();
+  cluster.put('k', 'data');
+  await assert.rejects(join().coordinator.once('k', never), { code: 'COORDINATION_BAD_VALUE' });
+});
