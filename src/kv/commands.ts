@@ -37,7 +37,8 @@ export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
  * the rule.
  *
  * Version 1 has the behaviour of etcd 3.4, version 2 that of etcd 3.7. Version 3 limits the
- * cost of a transaction. Version 4 has checkpoints of leases.
+ * cost of a transaction. Version 4 has checkpoints of leases, and the membership changes of a
+ * self-managed cluster.
  */
 export const COMMAND_VERSION = 4;
 

@@ -3,7 +3,7 @@ import {
   MemberChange as MemberChangeCommand,
   MemberChange_Kind as Kind,
 } from '../rpc/generated/raftkv.commands.js';
-import { Member, type Start } from '../rpc/generated/raftkv.store.js';
+import { type Management, Member, type Start } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
@@ -26,6 +26,8 @@ export interface MemberRecord {
   readonly commandVersion?: number;
   /** The latest start that the member has published. */
   readonly start?: Start | undefined;
+  /** Present if the autopilot manages the member. */
+  readonly management?: Management | undefined;
 }
 
 /**
@@ -72,16 +74,26 @@ function encodeTombstone(id: bigint): Buffer {
  * A membership change. It is the command for the state machine; the same log entry contains the new
  * voters.
  */
-export type MemberChange =
+export type MemberChange = {
+  /** Why a self-managed cluster makes the change. Absent if it is made by hand. */
+  readonly reason?: string;
+} & (
   | {
       readonly kind: 'add';
       readonly id: bigint;
       readonly peerURLs: readonly string[];
       readonly isLearner: boolean;
+      readonly management?: Management;
     }
   | { readonly kind: 'promote'; readonly id: bigint }
+  | { readonly kind: 'demote'; readonly id: bigint }
   | { readonly kind: 'remove'; readonly id: bigint }
-  | { readonly kind: 'update'; readonly id: bigint; readonly peerURLs: readonly string[] };
+  | { readonly kind: 'update'; readonly id: bigint; readonly peerURLs: readonly string[] }
+  | { readonly kind: 'announce'; readonly id: bigint; readonly management: Management | undefined }
+);
+
+/** The command version that has `demote`, `announce` and `management`. */
+export const SELF_MANAGEMENT_VERSION = 4;
 
 /** Why a membership change is not possible. */
 export type ChangeProblem =
@@ -93,7 +105,13 @@ export interface MemberList {
   readonly removed: ReadonlySet<bigint>;
 }
 
-/** Checks whether a change is possible; null if it is. The order of the checks is that of etcd. */
+/**
+ * Checks whether a change is possible; null if it is. The order of the checks is that of etcd.
+ *
+ * A self-managed member may have the URL of another member, because addresses are reused.
+ *
+ * @param maxLearners limits the learners that are managed in the same way as the new one
+ */
 export function problemOf(
   change: MemberChange,
   { members, removed }: MemberList,
@@ -103,18 +121,20 @@ export function problemOf(
   const known = members.find((member) => member.id === change.id);
   if (change.kind === 'add') {
     if (known) return 'idExists';
-    if (hasAnyOf(members, change.peerURLs)) return 'urlExists';
-    const learners = members.filter((member) => member.isLearner).length;
+    if (!change.management && hasAnyOf(members, change.peerURLs)) return 'urlExists';
+    const alike = members.filter(({ management }) => !management === !change.management);
+    const learners = alike.filter((member) => member.isLearner).length;
     return change.isLearner && learners >= maxLearners ? 'tooManyLearners' : null;
   }
   if (!known) return 'notFound';
   if (change.kind === 'promote') return known.isLearner ? null : 'notLearner';
-  if (change.kind === 'remove') return null;
+  if (change.kind !== 'update' || known.management) return null;
   const others = members.filter((member) => member.id !== change.id);
   return hasAnyOf(others, change.peerURLs) ? 'urlExists' : null;
 }
 
-function hasAnyOf(members: readonly MemberRecord[], urls: readonly string[]): boolean {
+/** Whether one of `members` has one of these peer URLs. */
+export function hasAnyOf(members: readonly MemberRecord[], urls: readonly string[]): boolean {
   return members.some((member) => member.peerURLs.some((url) => urls.includes(url)));
 }
 
@@ -124,30 +144,42 @@ export function changedMembers(
   change: MemberChange,
 ): MemberRecord[] {
   const { id } = change;
+  const changed = (fields: Partial<MemberRecord>) =>
+    members.map((member) => (member.id === id ? { ...member, ...fields } : member));
   switch (change.kind) {
     case 'add': {
-      const { peerURLs, isLearner } = change;
-      return [...members, { id, name: '', peerURLs, clientURLs: [], isLearner }];
+      const { peerURLs, isLearner, management } = change;
+      return [...members, { id, name: '', peerURLs, clientURLs: [], isLearner, management }];
     }
     case 'promote':
-      return members.map((member) => (member.id === id ? { ...member, isLearner: false } : member));
+      return changed({ isLearner: false });
+    case 'demote':
+      return changed({ isLearner: true });
     case 'remove':
       return members.filter((member) => member.id !== id);
     case 'update':
-      return members.map((member) =>
-        member.id === id ? { ...member, peerURLs: change.peerURLs } : member,
-      );
+      return changed({ peerURLs: change.peerURLs });
+    case 'announce':
+      return changed({ management: change.management });
   }
 }
 
-const KINDS = { add: Kind.ADD, promote: Kind.PROMOTE, remove: Kind.REMOVE, update: Kind.UPDATE };
+const KINDS = {
+  add: Kind.ADD,
+  promote: Kind.PROMOTE,
+  demote: Kind.DEMOTE,
+  remove: Kind.REMOVE,
+  update: Kind.UPDATE,
+  announce: Kind.ANNOUNCE,
+};
 
 /** Encodes the request of `CommandKind.changeMember`. */
 export function encodeMemberChange(change: MemberChange): Buffer {
   return MemberChangeCommand.encode(memberChangeMessage(change));
 }
 
-export function memberChangeMessage({ kind, ...member }: MemberChange): MemberChangeCommand {
+export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
+  const { kind, reason = '', ...member } = change;
   const unused = {
     name: '',
     peerURLs: [],
@@ -156,8 +188,9 @@ export function memberChangeMessage({ kind, ...member }: MemberChange): MemberCh
     isRemoved: false,
     commandVersion: 0,
     start: undefined,
+    management: undefined,
   };
-  return { kind: KINDS[kind], member: { ...unused, ...member } };
+  return { kind: KINDS[kind], member: { ...unused, ...member }, reason };
 }
 
 /** @throws MalformedMessageError, KvError KV_NOT_CAPABLE for an unknown kind */
@@ -166,16 +199,25 @@ export function decodeMemberChange(request: Uint8Array): MemberChange {
 }
 
 /** @throws KvError KV_NOT_CAPABLE for an unknown kind */
-export function memberChangeOf({ kind, member }: MemberChangeCommand): MemberChange {
+export function memberChangeOf(command: MemberChangeCommand): MemberChange {
+  const change = changeWithoutReason(command);
+  return command.reason === '' ? change : { ...change, reason: command.reason };
+}
+
+function changeWithoutReason({ kind, member }: MemberChangeCommand): MemberChange {
   if (member === undefined) {
     throw new MalformedMessageError('the membership change contains no member');
   }
-  const { id, peerURLs, isLearner } = member;
+  const { id, peerURLs, isLearner, management } = member;
   switch (kind) {
     case Kind.ADD:
-      return { kind: 'add', id, peerURLs, isLearner };
+      return { kind: 'add', id, peerURLs, isLearner, ...(management && { management }) };
     case Kind.PROMOTE:
       return { kind: 'promote', id };
+    case Kind.DEMOTE:
+      return { kind: 'demote', id };
+    case Kind.ANNOUNCE:
+      return { kind: 'announce', id, management };
     case Kind.REMOVE:
       return { kind: 'remove', id };
     case Kind.UPDATE:
@@ -248,7 +290,7 @@ export class MemberTable {
     clientURLs,
     commandVersion,
     start = { number: 0, id: 0n },
-  }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved'>): void {
+  }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(start, known.start)) return;
     this.set({ ...known, name, clientURLs, commandVersion, start });

@@ -123,6 +123,11 @@ export interface MemberApi {
   members(): readonly MemberRecord[];
   readonly membership: MembershipApi;
   /**
+   * This member of a self-managed cluster has started, and does not have the vote yet that it is
+   * due. Once false, it stays false.
+   */
+  readonly isAwaitingVote: boolean;
+  /**
    * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
    * no longer the leader.
    */
@@ -305,6 +310,8 @@ export interface LeaseTimeToLive {
 export interface MembershipApi {
   /** This member receives the log but does not vote. */
   readonly isLearner: boolean;
+  /** False for a learner that was added by hand: as in etcd, it refuses most requests. */
+  readonly servesClients: boolean;
   /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean;
   /**
@@ -313,6 +320,12 @@ export interface MembershipApi {
    * does.
    */
   change(change: MemberChange, call?: CallContext): Promise<readonly MemberRecord[]>;
+  /**
+   * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
+   * while a voter is down, and with the URLs of another member. Can be repeated. Rejects with
+   * MEMBER_NOT_FOUND if the id was removed, and otherwise as `change` does.
+   */
+  admit(replica: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]>;
 }
 
 // Maintenance

@@ -1,5 +1,6 @@
 import type { Clock, Logger, PeerAddress, PeerClient, Random, Transport } from '../raft/ports.js';
 import type { Disk } from '../storage/disk.js';
+import type { MembershipChange } from './membership/change-reporter.js';
 
 /** The environment of a member: clock, disk, network, and callbacks of its owner. */
 export interface Environment {
@@ -12,6 +13,8 @@ export interface Environment {
   readonly logger: Logger;
   /** Called with the addresses of the peers at the start and after each change. */
   readonly onPeers?: (peers: readonly PeerAddress[]) => void;
+  /** Called when this member has applied a change that a self-managed cluster made by itself. */
+  readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /**
    * Called once, after the member has stopped because of an error. The code is MEMBER_REMOVED if it
    * was removed from the cluster.

@@ -179,6 +179,10 @@ export class Member implements MemberApi {
     return this.#parts.starts.isPublished;
   }
 
+  get isAwaitingVote(): boolean {
+    return this.#parts.selfManagement.isAwaitingVote;
+  }
+
   /** Whether some member has the alarm CORRUPT. */
   get hasCorruptAlarm(): boolean {
     return this.#keySpace.kv.alarms.has(AlarmType.corrupt);
@@ -309,6 +313,17 @@ export class Member implements MemberApi {
 
   transferLeadership(target?: bigint): Promise<void> {
     return this.#parts.membership.transferLeadership(target);
+  }
+
+  /**
+   * Call this before `stop`. Gives the leadership away, and in a self-managed cluster also the
+   * vote. The member serves meanwhile and afterwards. With `leavesOnStop`, the leader removes it
+   * when it has stopped. Never rejects, and gives up after five election timeouts.
+   *
+   * @param staysMember overrides `leavesOnStop`, because another process will use the directory
+   */
+  handOver(staysMember = false): Promise<void> {
+    return this.#parts.selfManagement.handOver(staysMember);
   }
 
   /** For `beforeStart`. Rejects with InconsistentError if a peer has other data. */

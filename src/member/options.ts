@@ -35,6 +35,14 @@ export interface Tuning {
   readonly commandVersion?: number;
 }
 
+/** Options of a member of a self-managed cluster. */
+export interface SelfManagementOptions {
+  /** The wanted number of voters. That of the leader counts. All further members are learners. */
+  readonly voters: number;
+  /** The data directory does not outlast the process, so the member leaves when it stops. */
+  readonly leavesOnStop: boolean;
+}
+
 /** Options of one member. */
 export interface MemberOptions {
   readonly memberId: bigint;
@@ -74,8 +82,10 @@ export interface MemberOptions {
   readonly maxMemoryBytes?: number;
   /** Rejects membership changes that could cost the cluster its majority. Default: true. */
   readonly strictReconfigCheck?: boolean;
-  /** Maximum number of learners. Default: DEFAULT_MAX_LEARNERS. */
+  /** Maximum number of learners that are added by hand. Default: DEFAULT_MAX_LEARNERS. */
   readonly maxLearners?: number;
+  /** Default: the members change only by hand. */
+  readonly selfManagement?: SelfManagementOptions;
   /** Minimum free space on the disk (disk-space.ts). Default: the free space is not checked. */
   readonly leastFreeBytes?: number;
   /** Logs a warning if a command takes longer to apply. Default: DEFAULT_SLOW_APPLY_MS. */

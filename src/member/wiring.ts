@@ -4,6 +4,7 @@ import type { RaftkvError } from '../lib/errors.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
 import { RaftNode } from '../raft/node.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
+import type { MemberStatus } from '../rpc/generated/raftkv.status.js';
 import { promised, type Propose } from './api.js';
 import { Applier } from './apply/applier.js';
 import { Flusher } from './apply/flusher.js';
@@ -18,12 +19,16 @@ import { CorruptionChecker } from './maintenance/corruption-check.js';
 import { Maintenance } from './maintenance/maintenance.js';
 import { runMaintenance } from './maintenance/periodic.js';
 import type { MemberDisk } from './member-disk.js';
+import { Autopilot } from './membership/autopilot.js';
+import { ChangeReporter } from './membership/change-reporter.js';
 import { KnownMembers } from './membership/known-members.js';
+import { runMajorityCheck } from './membership/lost-majority.js';
 import { MemberStarts } from './membership/member-starts.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
 import { runPublisher } from './membership/publisher.js';
 import { ReconfigurationQueue } from './membership/reconfiguration.js';
+import { SelfManagement } from './membership/self-management.js';
 import {
   DEFAULT_MAX_LEARNERS,
   DEFAULT_TOKEN_TTL_MS,
@@ -267,6 +272,39 @@ export function wire(
     lastApplied,
     leave,
   });
+  const autopilot =
+    options.selfManagement &&
+    new Autopilot({
+      memberId,
+      bootId: random.below(2 ** 48 - 1),
+      voters: options.selfManagement.voters,
+      clock,
+      logger,
+      electionTimeoutMs,
+      heartbeatIntervalMs,
+      consensus,
+      node,
+      queue,
+      members,
+    });
+  const selfManagement = new SelfManagement({
+    memberId,
+    options: options.selfManagement,
+    clock,
+    logger,
+    electionTimeoutMs,
+    heartbeatIntervalMs,
+    consensus,
+    node,
+    membership,
+    kv,
+    statusOf: (peer): Promise<MemberStatus | undefined> => reporter.ask(peer),
+  });
+  const changes = new ChangeReporter({
+    logger,
+    members,
+    onChange: environment.onMembershipChange,
+  });
 
   // Maintenance
 
@@ -320,11 +358,15 @@ export function wire(
     consensus,
     peerClient,
     membership,
+    hasVacancy: () => autopilot?.hasVacancy ?? false,
     usage,
     kv,
   });
   const meters = () =>
     metersOf({
+      clock,
+      electionTimeoutMs,
+      changes,
       consensus,
       applier,
       slowApplies: applier.slowApplies,
@@ -348,6 +390,7 @@ export function wire(
     knownMembers.save();
     peerAddresses.refresh();
     membership.onApplied(command);
+    changes.onApplied(command);
     starts.onMembers();
   }
 
@@ -396,6 +439,15 @@ export function wire(
       clientURLs: options.clientURLs,
       commandVersion,
     };
+    const majorityCheck = {
+      clock,
+      logger,
+      electionTimeoutMs,
+      heartbeatIntervalMs,
+      consensus,
+      reporter,
+    };
+    const publisher = { self, clock, logger, consensus, starts, members, propose };
     return [
       flusher.run(),
       runRequestTimeouts({
@@ -403,7 +455,8 @@ export function wire(
         consensus,
         expiring: [pending, applier.waiters, peerAddresses, watches],
       }),
-      runPublisher({ self, clock, logger, consensus, starts, members, propose, linearizableRead }),
+      runPublisher({ ...publisher, linearizableRead }).then(() => selfManagement.run()),
+      ...(autopilot ? [autopilot.run(), runMajorityCheck(majorityCheck)] : []),
       leases.run(),
       runWatchCatchUp({ clock, consensus, watches }),
       runMaintenance({ clock, consensus, applier }, async () => {
@@ -443,6 +496,7 @@ export function wire(
     checkpoints,
     knownMembers,
     membership,
+    selfManagement,
     starts,
     maintenance,
     corruption,

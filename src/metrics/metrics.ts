@@ -168,6 +168,18 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   const states = ROLES.map((state): Series<boolean> => [{ state }, role === state]);
   out.gauge('raftkv_raft_state', 'The Raft role of this member: 1 for the current one.', states);
   out.gauge('raftkv_raft_term', 'The current Raft term.', term);
+  if (meters.failureTolerance !== null) {
+    out.gauge(
+      'raftkv_failure_tolerance',
+      'How many more voters may fail before writes stop. Only the leader reports it.',
+      meters.failureTolerance,
+    );
+  }
+  out.counter(
+    'raftkv_automatic_member_changes_total',
+    'Changes of its members that a self-managed cluster has made by itself.',
+    Object.entries(meters.automaticChanges).map(([kind, count]) => [{ kind }, count]),
+  );
   out.gauge(
     'raftkv_follower_lag_entries',
     'Log entries that a follower has not acknowledged to this leader.',

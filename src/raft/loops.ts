@@ -41,7 +41,9 @@ export async function runElection(raft: Raft): Promise<void> {
 }
 
 function checkElectionTimeout(raft: Raft): void {
-  if (raft.role === 'leader' || !raft.isParticipating || !raft.mayCampaign || raft.pendingInstall) {
+  if (raft.role === 'leader' || !raft.isParticipating || raft.pendingInstall) return;
+  if (!raft.mayCampaign) {
+    forgetSilentLeader(raft);
     return;
   }
   const { leaderId, lastHeardFromLeader } = raft;
@@ -56,6 +58,13 @@ function checkElectionTimeout(raft: Raft): void {
   if (now - raft.leaderCheckedAt < heartbeatIntervalMs) return;
   raft.leaderCheckedAt = now;
   raft.spawn(() => checkLeaderProcess(raft, leaderId));
+}
+
+/** A learner starts no election, but its clients must learn that it has no leader. */
+function forgetSilentLeader(raft: Raft): void {
+  if (raft.leaderId === null || !raft.configuration.learners.includes(raft.id)) return;
+  const silenceMs = raft.ports.clock.now() - raft.lastHeardFromLeader;
+  if (silenceMs >= raft.randomizedElectionTimeoutMs) raft.becomeFollower(raft.currentTerm, null);
 }
 
 /**

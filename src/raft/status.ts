@@ -7,7 +7,9 @@ import type { Raft } from './raft.js';
 import { bestSuccessor } from './rpc/timeout-now.js';
 
 /** What the leader knows about one peer. */
-export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'ackedRound'>>;
+export type FollowerStatus = Readonly<
+  Pick<Progress, 'matchIndex' | 'lastAckAt' | 'ackedRound' | 'needsSnapshot'>
+>;
 
 /** The entries after the last snapshot, committed or not. */
 export type LogView = Pick<

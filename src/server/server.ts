@@ -13,6 +13,7 @@ import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
+import type { MembershipChange } from '../member/membership/change-reporter.js';
 import type { MemberOptions } from '../member/options.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
@@ -74,7 +75,8 @@ export interface Server {
   readonly peerUrls: readonly string[];
   /**
    * Resolves when the member has published its name and client URLs, and has applied all entries
-   * that were committed before. Never resolves after `stop`.
+   * that were committed before. In a self-managed cluster it also has the vote that it is due.
+   * Never resolves after `stop`.
    */
   readonly ready: Promise<void>;
   /** Whether a peer has answered recently. */
@@ -82,8 +84,8 @@ export interface Server {
   /** Reopens the audit log, after it was rotated. */
   reopenFiles(): void;
   /**
-   * Transfers the leadership, waits up to `--shutdown-grace` for requests in progress, and closes
-   * the data directory. Can be called several times.
+   * Hands leadership and vote over, waits up to `--shutdown-grace` for requests in progress, and
+   * closes the data directory. Can be called several times.
    */
   stop(): Promise<void>;
 }
@@ -94,6 +96,8 @@ export interface ServerHooks {
    * any more.
    */
   readonly onFailure: (error: Error) => void;
+  /** Called after each change that a self-managed cluster makes by itself. Must not throw. */
+  readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /** Cancels the start. Ignored once `startServer` has resolved. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -150,7 +154,7 @@ interface Startup extends ServerHooks {
  * peers, member, data.
  */
 async function start(startup: Startup): Promise<Server> {
-  const { config, logger, resources, signal } = startup;
+  const { config, resources, signal } = startup;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
   const keys = await readKeys(startup);
   await requireFreePorts(config);
@@ -158,7 +162,7 @@ async function start(startup: Startup): Promise<Server> {
   const running = await startMember(startup, keys, data);
   const { member, peers, peerUrls } = running;
   const { services, ready, urls } = await serveClients(startup, keys, data, running);
-  resources.add(() => transferLeadership(member, logger));
+  resources.add(() => member.handOver());
   resources.add(() => services.health.setServing(false));
   signal?.throwIfAborted();
 
@@ -239,6 +243,7 @@ async function startMember(
     peerClient: transport,
     logger,
     onPeers: peers.setPeers,
+    onMembershipChange: startup.onMembershipChange,
     onFailure: (error) => {
       failed.abort();
       startup.onFailure(error);
@@ -285,10 +290,11 @@ async function serveClients(
     logger.child(API),
   );
   const backups = scheduledBackups(config, member, logger);
-  const ready = untilReady(member);
+  const caughtUp = untilCaughtUp(member);
+  const ready = caughtUp.then(() => untilVoteIsSettled(member));
   const parts = {
     ...services,
-    serving: untilServing(member, ready, logger),
+    serving: untilServing(member, caughtUp, logger),
     member,
     backups: backups?.counts ?? null,
     disk: data.directory.meters,
@@ -447,21 +453,6 @@ async function openAudit(
 }
 
 /**
- * With a transfer, the next leader takes over within a round trip instead of after an election
- * timeout.
- */
-async function transferLeadership(member: Member, logger: Logger): Promise<void> {
-  const { role, memberId } = member.status();
-  const hasOthers = member.members().some(({ id, isLearner }) => id !== memberId && !isLearner);
-  if (role !== 'leader' || !hasOthers) return;
-  try {
-    await member.transferLeadership();
-  } catch (thrown) {
-    logger.warn({ err: asError(thrown) }, 'failed to transfer the leadership');
-  }
-}
-
-/**
  * Resolves when clients can be served: when the member is ready, or when it has data but no leader
  * for some time. Never resolves after `stop`.
  */
@@ -480,9 +471,17 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
   }
 }
 
-async function untilReady(member: Member): Promise<void> {
+async function untilCaughtUp(member: Member): Promise<void> {
   while (!member.isStopped) {
     if (member.isPublished && (await canRead(member))) return;
+    await sleep(READY_POLL_MS);
+  }
+  return new Promise(() => undefined);
+}
+
+async function untilVoteIsSettled(member: Member): Promise<void> {
+  while (!member.isStopped) {
+    if (!member.isAwaitingVote) return;
     await sleep(READY_POLL_MS);
   }
   return new Promise(() => undefined);

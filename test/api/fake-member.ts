@@ -96,8 +96,13 @@ export class FakeMember implements MemberApi {
 
   readonly memberChanges: MemberChange[] = [];
   changeOutcome: Outcome<readonly MemberRecord[]> = [];
+  isAwaitingVote = false;
   readonly membership: MemberApi['membership'] & { isLearner: boolean } = {
     isLearner: false,
+    get servesClients() {
+      return !this.isLearner;
+    },
+    admit: () => settled(this.changeOutcome),
     isTaken: () => false,
     change: (change) => {
       this.memberChanges.push(change);
@@ -211,6 +216,7 @@ export class FakeMember implements MemberApi {
       peerUrls: [],
       clientUrls: [],
       status: undefined,
+      phase: '',
     }));
   }
 

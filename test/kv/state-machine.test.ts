@@ -217,6 +217,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       clientURLs: [],
       isLearner: false,
       commandVersion: 0,
+      management: undefined,
     },
     {
       id: two,
@@ -226,6 +227,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       isLearner: false,
       commandVersion: 0,
       start: undefined,
+      management: undefined,
     },
   ]);
   const publish = (id: bigint, name: string): void => {
@@ -245,6 +247,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       isLearner: false,
       commandVersion: 0,
       start: undefined,
+      management: undefined,
     },
     {
       id: one,
@@ -254,6 +257,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       isLearner: false,
       commandVersion: 0,
       start,
+      management: undefined,
     },
   ];
   assert.deepEqual(driver.machine.members(), expected);
@@ -287,6 +291,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
     isLearner: true,
     commandVersion: 1,
     start,
+    management: undefined,
   });
   change({ kind: 'promote', id: two });
   change({ kind: 'update', id: two, peerURLs: ['http://zwei:2380'] });
@@ -300,6 +305,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
       isLearner: false,
       commandVersion: 1,
       start,
+      management: undefined,
     },
   ];
   assert.deepEqual(driver.machine.members(), expected);

@@ -66,6 +66,8 @@ const nothing: MemberMeters = {
   disk: { freeBytes: Infinity, isLow: false, isNeeded: false },
   commandVersion: 1,
   isLearner: false,
+  automaticChanges: { add: 0, promote: 0, demote: 0, remove: 0 },
+  failureTolerance: null,
   members: [],
   followers: [],
 };

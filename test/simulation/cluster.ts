@@ -2,6 +2,7 @@ import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
 import { crc32 } from '../../src/lib/crc32.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
+import type { MembershipChange } from '../../src/member/membership/change-reporter.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
 import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';
@@ -52,6 +53,10 @@ export class Host extends Machine {
   isDamaged = false;
   /** Its member will never serve again: it has lost its data, or was removed. */
   isRetired = false;
+  /** The option of its next starts. */
+  selfManagement: MemberOptions['selfManagement'];
+  /** The automatic changes that its members have reported. */
+  readonly changes: MembershipChange[] = [];
 
   constructor(
     index: number,
@@ -237,7 +242,8 @@ export class Cluster {
     this.#hashes.set(kv.appliedIndex, hash);
   }
 
-  #optionsOf({ id, name, boot }: Host, tuning: MemberOptions['tuning']): MemberOptions {
+  #optionsOf(host: Host, tuning: MemberOptions['tuning']): MemberOptions {
+    const { id, name, boot, selfManagement } = host;
     const { profile } = this.sim;
     const isFounder = this.#founders.voters.includes(id);
     return {
@@ -252,6 +258,7 @@ export class Cluster {
       leastFreeBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,
+      ...(selfManagement && { selfManagement }),
       raft: profile.raft,
       tuning: {
         ...profile.tuning,
@@ -279,6 +286,7 @@ export class Cluster {
           scheduler.note(`${host.name} ${level}: ${message} ${textOf(fields)}`);
         }
       }),
+      onMembershipChange: (change) => host.changes.push(change),
       onFailure: (error) => {
         if (host.runs(boot)) this.#onFailure(host, error);
       },

@@ -53,7 +53,8 @@ export function probes(
   // A member whose data are being replaced is not ready, but must not be restarted.
   const livenessRead = localRead((error) => isRefusal(error) || isRepair(error));
   const nonLearner: Check = async () => {
-    if (member.membership.isLearner) throw new Error('not supported for learner');
+    if (!member.membership.servesClients) throw new Error('not supported for learner');
+    if (member.isAwaitingVote) throw new Error('waiting for the vote that this member is due');
   };
   const noCorruption: Check = async () => {
     if (member.maintenance.alarms(AlarmType.corrupt).length > 0) {

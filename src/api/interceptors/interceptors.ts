@@ -228,10 +228,11 @@ function methodAt(path: string): Method {
 }
 
 /**
- * As in etcd, a learner serves only methods with the option `on_learner`, and serializable reads.
+ * As in etcd, a learner that was added by hand serves only methods with the option `on_learner`,
+ * and serializable reads.
  */
 function isServed(member: MemberApi, method: Method, request?: Buffer): boolean {
-  if (method.onLearner || !member.membership.isLearner) return true;
+  if (method.onLearner || member.membership.servesClients) return true;
   if (method.request !== RangeRequest || request === undefined) return false;
   try {
     return RangeRequest.decode(request).serializable;

@@ -1,11 +1,14 @@
+import { ClientError } from '../../client/errors.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
+import { hasLostMajority, LOST_MAJORITY_REMEDY } from '../../member/membership/lost-majority.js';
 import {
   ClusterService,
   MaintenanceService,
   type Member,
-  type StatusResponse,
+  StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import { ClusterStatusService, type DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { ExitCode } from '../failure.js';
@@ -53,6 +56,34 @@ export async function viewMembers(globals: Globals, linearizable = false): Promi
   return (await Promise.all(views)).sort((a, b) => (a.member.name < b.member.name ? -1 : 1));
 }
 
+/** The members as one of them sees them. None if the server is etcd, or refuses the user. */
+async function describeMembers(globals: Globals): Promise<readonly DescribedMember[]> {
+  try {
+    const call = ClusterStatusService.Members;
+    return (await withClient(globals, (client) => client.call(call, {}))).members;
+  } catch (thrown) {
+    if (thrown instanceof ClientError) return [];
+    throw thrown;
+  }
+}
+
+/** An embedded member may have no client URL. Its peers know its status nevertheless. */
+function withStatusFromPeers(view: MemberView, described: readonly DescribedMember[]): MemberView {
+  const known = described.find(({ id }) => id === view.member.ID);
+  if (view.endpoint !== '' || !known?.name) return view;
+  if (!known.status) return { ...view, error: 'does not answer its peers' };
+  const { leaderId, term, appliedIndex, dbSizeBytes, version } = known.status;
+  const fields = {
+    leader: leaderId,
+    isLearner: known.isLearner,
+    raftTerm: term,
+    raftAppliedIndex: appliedIndex,
+    dbSize: dbSizeBytes,
+    raftkvVersion: version,
+  };
+  return { ...view, status: StatusResponse.decode(StatusResponse.encode(fields)), error: '' };
+}
+
 /** Its name, or its id before its first start. */
 export function shownName({ name, ID }: Member): string {
   return name || formatId(ID);
@@ -94,6 +125,9 @@ interface Row {
   readonly id: string;
   readonly endpoint: string;
   readonly role: 'leader' | 'follower' | 'learner' | 'unreachable';
+  readonly isLearner: boolean;
+  /** See `DescribedMember.phase` in proto/status.proto. */
+  readonly phase: string;
   readonly term: number;
   readonly index: number;
   /** Entries behind the member with the highest applied index. */
@@ -105,10 +139,17 @@ interface Row {
   readonly errors: readonly string[];
 }
 
-function rowsOf(views: readonly MemberView[]): Row[] {
+function rowsOf(views: readonly MemberView[], described: readonly DescribedMember[]): Row[] {
   const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
   return views.map(({ member, endpoint, status, error }) => {
-    const shown = { member: shownName(member), id: formatId(member.ID), endpoint, error };
+    const shown = {
+      member: shownName(member),
+      id: formatId(member.ID),
+      endpoint,
+      error,
+      isLearner: member.isLearner,
+      phase: described.find(({ id }) => id === member.ID)?.phase ?? '',
+    };
     const none = { term: 0, index: 0, lag: 0, dbSizeBytes: 0, version: '', errors: [] };
     if (status === null) return { ...shown, role: 'unreachable', ...none };
     const {
@@ -133,6 +174,15 @@ function rowsOf(views: readonly MemberView[]): Row[] {
   });
 }
 
+/** For example `learner (joining)` or `unreachable (learner, stopped)`. */
+function roleText({ role, isLearner, phase }: Row): string {
+  const notes = [
+    ...(role === 'unreachable' && isLearner ? ['learner'] : []),
+    ...(phase === '' || phase === 'running' ? [] : [phase]),
+  ];
+  return notes.length === 0 ? role : `${role} (${notes.join(', ')})`;
+}
+
 export const status = defineCommand({
   usage: 'status',
   description:
@@ -140,22 +190,25 @@ export const status = defineCommand({
     'Exit code 5 when there is no leader.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const views = await viewMembers(globals);
+    const [asked, described] = await Promise.all([viewMembers(globals), describeMembers(globals)]);
+    const views = asked.map((view) => withStatusFromPeers(view, described));
     const { line, serves } = verdict(views);
-    const rows = rowsOf(views);
-    const cells = rows.map(
-      ({ member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error }) => {
-        const values =
-          role === 'unreachable'
-            ? ['-', '-', '-', '-']
-            : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
-        return [member, id, endpoint, role, ...values, version || error];
-      },
-    );
+    const rows = rowsOf(views, described);
+    const cells = rows.map((row) => {
+      const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
+      const values =
+        role === 'unreachable'
+          ? ['-', '-', '-', '-']
+          : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
+      return [member, id, endpoint, roleText(row), ...values, version || error];
+    });
     const head = ['MEMBER', 'ID', 'ENDPOINT', 'ROLE', 'TERM', 'INDEX', 'LAG', 'DB SIZE', 'VERSION'];
     const errors = rows.flatMap(({ member, errors }) =>
       errors.map((text) => `${member}: ${text}\n`),
     );
+    if (!serves && rows.some(({ phase }) => phase !== '') && hasLostMajority(described)) {
+      errors.push(`${LOST_MAJORITY_REMEDY}\n`);
+    }
     const isJson = globals.format === 'json';
     await writeOut(
       isJson

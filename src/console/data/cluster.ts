@@ -30,6 +30,8 @@ export interface Member {
   readonly name: string;
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
+  /** Empty unless the cluster is self-managed. See `DescribedMember` in proto/status.proto. */
+  readonly phase: string;
   /** Null: the member does not respond. */
   readonly status: MemberStatus | null;
 }
@@ -127,6 +129,13 @@ export const resilience = computed<{
   };
 });
 
+/** For example `3 voters, 1 learner`. */
+export function composition(members: readonly Member[]): string {
+  const learners = members.filter(({ isLearner }) => isLearner).length;
+  const voters = count(members.length - learners, 'voter');
+  return learners === 0 ? voters : `${voters}, ${count(learners, 'learner')}`;
+}
+
 export function count(number: number, noun: string): string {
   return `${number.toLocaleString('en')} ${noun}${number === 1 ? '' : 's'}`;
 }
@@ -149,6 +158,7 @@ interface RawMember {
   readonly name?: string;
   readonly client_urls?: readonly string[];
   readonly is_learner?: boolean;
+  readonly phase?: string;
   readonly status?: RawStatus;
 }
 
@@ -183,6 +193,7 @@ function memberOf(raw: RawMember): Member {
     name: raw.name ?? '',
     clientUrls: raw.client_urls ?? [],
     isLearner: raw.is_learner === true,
+    phase: raw.phase ?? '',
     status: raw.status ? statusOf(raw.status) : null,
   };
 }

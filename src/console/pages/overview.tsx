@@ -3,6 +3,7 @@ import { call, stream } from '../data/api.js';
 import {
   type Alarm,
   cluster,
+  composition,
   hexId,
   leader,
   type Member,
@@ -50,6 +51,7 @@ export function OverviewPage() {
       <section aria-label="Members">
         <header class="toolbar">
           <h2>Members</h2>
+          <span class="muted">{composition(known.members)}</span>
           <span class="space" />
           <button onClick={() => setAction({ kind: 'backup' })}>Backup</button>
         </header>
@@ -105,7 +107,7 @@ interface MemberCardProps {
 }
 
 function MemberCard({ member, onAction }: MemberCardProps) {
-  const { status } = member;
+  const { status, phase } = member;
   const isLeader = member === leader.value;
   const lag = Math.max(0, (leader.value?.status?.commitIndex ?? 0) - (status?.appliedIndex ?? 0));
   const isServing = member.id === cluster.value?.servingId;
@@ -121,6 +123,7 @@ function MemberCard({ member, onAction }: MemberCardProps) {
       <header>
         <h3>{member.name || '(not started yet)'}</h3>
         <span class={`tag ${isLeader ? 'accent' : status ? '' : 'bad'}`}>{role}</span>
+        {phase !== '' && phase !== 'running' && <span class="tag">{phase}</span>}
       </header>
       {status ? (
         <dl class="facts">
@@ -140,8 +143,14 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         </dl>
       ) : (
         <p class="muted">
-          It has stopped, or this member cannot reach it. If its data are lost, use{' '}
-          <code>raftkv member replace</code>.
+          It has stopped, or this member cannot reach it.{' '}
+          {phase === '' ? (
+            <>
+              If its data are lost, use <code>raftkv member replace</code>.
+            </>
+          ) : (
+            'If it is gone for good, start another replica.'
+          )}
         </p>
       )}
       <p class="muted address" title={`ID ${hexId(member.id)}`}>

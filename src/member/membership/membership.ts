@@ -1,5 +1,10 @@
 import { type Command } from '../../kv/commands.js';
-import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
+import { notCapable } from '../../kv/errors.js';
+import {
+  memberChangeMessage,
+  type MemberRecord,
+  SELF_MANAGEMENT_VERSION,
+} from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -43,7 +48,10 @@ export interface MembershipParts {
   >;
   readonly barrier: Pick<ReadBarrier, 'pass'>;
   readonly queue: Pick<ReconfigurationQueue, 'decide' | 'onApplied'>;
-  readonly kv: () => Pick<KvStateMachine, 'member' | 'members' | 'removedMembers'>;
+  readonly kv: () => Pick<
+    KvStateMachine,
+    'member' | 'members' | 'removedMembers' | 'commandVersion'
+  >;
   /** Stops the member permanently. */
   readonly leave: (reason: MemberError) => void;
 }
@@ -64,6 +72,12 @@ export class Membership implements MembershipApi {
   get isLearner(): boolean {
     const { memberId, kv } = this.parts;
     return kv().member(memberId)?.isLearner === true;
+  }
+
+  get servesClients(): boolean {
+    const { memberId, kv } = this.parts;
+    const own = kv().member(memberId);
+    return !own?.isLearner || own.management !== undefined;
   }
 
   isTaken(id: bigint): boolean {
@@ -90,6 +104,27 @@ export class Membership implements MembershipApi {
       );
     });
     return this.parts.kv().members();
+  }
+
+  async admit({
+    id,
+    peerURLs,
+  }: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]> {
+    const { kv, barrier } = this.parts;
+    if (kv().commandVersion < SELF_MANAGEMENT_VERSION) {
+      throw notCapable('a replica can join only when all members run a version that has --join');
+    }
+    // Until its first start it has no data that would be worth waiting for.
+    const management = { isTemporary: true, isStopping: false };
+    const reason = 'it has asked to join';
+    try {
+      return await this.change({ kind: 'add', id, peerURLs, isLearner: true, management, reason });
+    } catch (error) {
+      if (!(error instanceof MemberError) || error.code !== 'MEMBER_ID_EXISTS') throw error;
+      await promised((done) => barrier.pass(done));
+      if (kv().member(id)?.peerURLs.join() !== peerURLs.join()) throw error;
+      return kv().members();
+    }
   }
 
   /**

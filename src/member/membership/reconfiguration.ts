@@ -7,6 +7,7 @@ import {
   type MemberList,
   type MemberRecord,
   problemOf,
+  SELF_MANAGEMENT_VERSION,
 } from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
@@ -49,6 +50,8 @@ export const MAX_WAITING_CHANGES = 100;
 const MAX_REMEMBERED_CHANGES = 1000;
 /** A learner that holds this part of the leader's log can be promoted, as in etcd. */
 const IN_SYNC_PART = 0.9;
+/** Learners of a self-managed cluster. The peer port must have room for their connections. */
+export const MAX_MANAGED_LEARNERS = 32;
 
 interface ReconfigurationPolicy {
   /** `--strict-reconfig-check`: refuse changes that could cost the cluster its majority. */
@@ -67,7 +70,7 @@ export interface ReconfigurationParts {
   >;
   readonly node: Pick<RaftNode, 'probeFollowers' | 'changeConfiguration'>;
   readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number };
-  readonly kv: () => Pick<KvStateMachine, 'members' | 'removedMembers'>;
+  readonly kv: () => Pick<KvStateMachine, 'members' | 'removedMembers' | 'commandVersion'>;
 }
 
 /**
@@ -123,7 +126,7 @@ export class ReconfigurationQueue {
     const { node, consensus, clock } = this.parts;
     let round: number | null = null;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
-      if (this.#canAppend()) {
+      if (this.canAppend) {
         round ??= node.probeFollowers();
         const answer = this.#attempt(request, round);
         if (answer) return answer;
@@ -134,7 +137,7 @@ export class ReconfigurationQueue {
   }
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
-  #canAppend(): boolean {
+  get canAppend(): boolean {
     const { consensus, applier } = this.parts;
     return (
       consensus.canChangeConfiguration &&
@@ -156,13 +159,19 @@ export class ReconfigurationQueue {
       return { case: 'done', value: true };
     }
 
+    const isSelfManaged = isOfSelfManagement(change);
+    // No correct member asks for this. Members of an earlier version could not apply it.
+    if (isSelfManaged && kv.commandVersion < SELF_MANAGEMENT_VERSION) {
+      return { case: 'refusal', value: 'MEMBER_UNHEALTHY' };
+    }
     const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
     if (refusal) {
       const oldest = clock.now() - electionTimeoutMs;
       const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
       return mayPass ? null : { case: 'refusal', value: refusal };
     }
-    const problem = problemOf(change, membership, policy.maxLearners);
+    const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : policy.maxLearners;
+    const problem = problemOf(change, membership, maxLearners);
     if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
     const next = configurationOf(changedMembers(membership.members, change));
     // Without a voter nothing could be committed.
@@ -194,8 +203,14 @@ export class ReconfigurationQueue {
         return id === memberId || (peer !== undefined && peer.matchIndex > 0 && isAlive(peer));
       },
     };
-    return checkReconfiguration(change, view, policy.isStrict);
+    // Only an operator may take a risk.
+    return checkReconfiguration(change, view, policy.isStrict || change.reason !== undefined);
   }
+}
+
+function isOfSelfManagement(change: MemberChange): boolean {
+  if (change.kind === 'add') return change.management !== undefined;
+  return change.kind === 'demote' || change.kind === 'announce';
 }
 
 /** What a leader knows of the members. */
@@ -221,19 +236,26 @@ export function checkReconfiguration(
   if (change.kind === 'promote') {
     // The leader still sends the log to a member that was just removed, but that one cannot be
     // promoted.
-    if (!view.members.some(({ id }) => id === change.id)) return 'MEMBER_NOT_FOUND';
+    const learner = view.members.find(({ id }) => id === change.id);
+    if (!learner) return 'MEMBER_NOT_FOUND';
+    // A learner stops as soon as it has announced it.
+    if (learner.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
     if (!isInSync(change.id, view)) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;
   const voters = view.members.filter(({ isLearner }) => !isLearner);
   switch (change.kind) {
     case 'add':
+      // A self-managed cluster needs new learners most when a voter is down.
+      if (change.management && change.isLearner) return null;
       return checkAddition(change.isLearner, voters, view);
     case 'promote':
       return checkPromotion(change.id, voters, view);
+    case 'demote':
     case 'remove':
       return checkRemoval(change.id, voters, view);
     case 'update':
+    case 'announce':
       return null;
   }
 }
@@ -324,6 +346,8 @@ function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList
   if (change.kind === 'remove') return removed.has(change.id);
   if (known === undefined) return false;
   if (change.kind === 'promote') return !known.isLearner;
+  if (change.kind === 'demote') return known.isLearner;
+  if (change.kind === 'announce') return false; // it may be applied twice
   return known.peerURLs.join() === change.peerURLs.join();
 }
 

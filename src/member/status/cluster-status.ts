@@ -1,4 +1,5 @@
 import { etcdClusterVersion } from '../../kv/commands.js';
+import type { MemberRecord } from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
 import { VERSION } from '../../lib/version.js';
@@ -24,6 +25,8 @@ export interface StatusReporterParts {
   >;
   readonly peerClient: PeerClient | null;
   readonly membership: Pick<api.MembershipApi, 'isLearner'>;
+  /** See `Autopilot.hasVacancy`. */
+  readonly hasVacancy: () => boolean;
   readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
   readonly kv: () => Pick<
     KvStateMachine,
@@ -64,8 +67,9 @@ export class StatusReporter {
     return Promise.all(
       kv()
         .members()
-        .map(async ({ id, name, peerURLs, clientURLs, isLearner }) => {
-          const status = id === memberId ? this.describe() : await this.#ask(id);
+        .map(async (member) => {
+          const { id, name, peerURLs, clientURLs, isLearner } = member;
+          const status = id === memberId ? this.describe() : await this.ask(id);
           return {
             id,
             name,
@@ -73,12 +77,14 @@ export class StatusReporter {
             clientUrls: [...clientURLs],
             isLearner,
             status,
+            phase: phaseOf(member, status !== undefined),
           };
         }),
     );
   }
 
-  async #ask(peer: bigint): Promise<MemberStatus | undefined> {
+  /** The status of a peer. Undefined if it does not answer within an election timeout. */
+  async ask(peer: bigint): Promise<MemberStatus | undefined> {
     const { memberId, electionTimeoutMs, peerClient } = this.parts;
     const request = { case: 'status', value: {} } as const;
     const reply = await peerClient?.callPeer(
@@ -103,6 +109,7 @@ export class StatusReporter {
       quotaBytes,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
+      hasVacancy: this.parts.hasVacancy(),
       keys: kv().liveKeys,
       compactRevision: kv().compactRevision,
       leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({
@@ -112,6 +119,14 @@ export class StatusReporter {
       })),
     };
   }
+}
+
+/** See `DescribedMember.phase` in proto/status.proto. */
+function phaseOf({ management, start }: MemberRecord, isAnswering: boolean): string {
+  if (!management) return '';
+  if (!management.isStopping) return start ? 'running' : 'joining';
+  if (management.isTemporary) return 'leaving';
+  return isAnswering ? 'stopping' : 'stopped';
 }
 
 function seconds(ms: number): number {

@@ -1,10 +1,13 @@
 import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
+import { majorityOf } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
 import type { SlowApplies } from '../apply/slow-applies.js';
 import type { Lessor } from '../leases/lessor.js';
+import type { ChangeReporter } from '../membership/change-reporter.js';
 import type { Proposer } from '../requests/proposer.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { WatchHub } from '../watches/hub.js';
@@ -28,7 +31,9 @@ export class MaintenanceMeters {
 
 /** The parts that count something. */
 export interface MeterParts {
-  readonly consensus: Pick<RaftStatus, 'counts' | 'followers' | 'log'>;
+  readonly clock: Pick<Clock, 'now'>;
+  readonly electionTimeoutMs: number;
+  readonly consensus: Pick<RaftStatus, 'counts' | 'followers' | 'log' | 'isLeader'>;
   readonly applier: Pick<Applier, 'isDamaged'>;
   readonly slowApplies: Pick<SlowApplies, 'count' | 'durations'>;
   readonly durations: OutcomeHistograms;
@@ -39,6 +44,7 @@ export interface MeterParts {
   readonly maintenance: Pick<MaintenanceApi, 'quotaBytes' | 'disk'>;
   readonly maintenanceMeters: MaintenanceMeters;
   readonly membership: Pick<MembershipApi, 'isLearner'>;
+  readonly changes: Pick<ChangeReporter, 'counts'>;
   readonly kv: () => Pick<
     KvStateMachine,
     'liveKeys' | 'compactRevision' | 'counts' | 'leases' | 'commandVersion' | 'members'
@@ -82,6 +88,9 @@ export function metersOf(parts: MeterParts) {
     maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,
     isLearner: membership.isLearner,
+    /** Changes of the members that the cluster has made by itself. */
+    automaticChanges: parts.changes.counts,
+    failureTolerance: failureToleranceOf(parts),
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
@@ -90,4 +99,16 @@ export function metersOf(parts: MeterParts) {
       lag: consensus.log.lastIndex - matchIndex,
     })),
   };
+}
+
+/** How many more voters may fail. Null unless this member leads: only then it knows who answers. */
+function failureToleranceOf({ clock, electionTimeoutMs, consensus }: MeterParts): number | null {
+  if (!consensus.isLeader) return null;
+  const { voters } = consensus.log.configuration;
+  const oldest = clock.now() - electionTimeoutMs;
+  const silent = voters.filter((id) => {
+    const follower = consensus.followers.get(id);
+    return follower !== undefined && (follower.matchIndex === 0 || follower.lastAckAt < oldest);
+  });
+  return Math.max(0, voters.length - silent.length - majorityOf(voters.length));
 }

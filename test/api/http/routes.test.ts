@@ -26,6 +26,7 @@ const states = {
   'has no quorum': (member) => (member.readOutcome = timeout),
   'cannot read': (member) => (member.kvOutcome = timeout),
   'wants a login': (member) => (member.kvOutcome = new KvError('KV_USER_EMPTY', 'for people')),
+  'waits for its vote': (member) => (member.isAwaitingVote = true),
   'has little space': ({ disk }) => Object.assign(disk, lowDisk),
   'has little space, but is needed': ({ disk }) => Object.assign(disk, lowDisk, { isNeeded: true }),
 } satisfies Record<string, (member: FakeMember) => unknown>;
@@ -42,6 +43,13 @@ for (const [state, path, status, text] of [
     '/readyz?verbose',
     200,
     `${LOCAL_CHECKS}[+]linearizable_read ok\n${LAST_CHECKS}ok\n`,
+  ],
+  ['waits for its vote', '/livez', 200, 'ok\n'],
+  [
+    'waits for its vote',
+    '/readyz/non_learner',
+    503,
+    '[-]non_learner failed: waiting for the vote that this member is due\n\n',
   ],
   ['has no leader', '/health', 503, '{"health":"false","reason":"RAFT NO LEADER"}\n'],
   ['has no leader', '/health?serializable=true', 200, HEALTHY],

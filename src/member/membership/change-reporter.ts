@@ -1,0 +1,53 @@
+import { type Command, CommandKind } from '../../kv/commands.js';
+import { decodeMemberChange, type MemberRecord } from '../../kv/members.js';
+import { formatId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+
+/** A change of its members that a self-managed cluster has made by itself. */
+export interface MembershipChange {
+  /** A replica joins as a learner. `promote` gives it a vote, and `demote` takes the vote away. */
+  readonly kind: 'add' | 'promote' | 'demote' | 'remove';
+  readonly memberId: bigint;
+  /** Empty until the member has started for the first time. */
+  readonly name: string;
+  /** For people, such as `it does not answer`. */
+  readonly reason: string;
+}
+
+const MESSAGES = {
+  add: 'added a learner',
+  promote: 'promoted a learner to voter',
+  demote: 'demoted a voter to learner',
+  remove: 'removed a learner',
+};
+
+export interface ChangeReporterParts {
+  readonly logger: Logger;
+  readonly members: () => readonly MemberRecord[];
+  readonly onChange: ((change: MembershipChange) => void) | undefined;
+}
+
+/** On every member: logs, counts and passes on each automatic change that it applies. */
+export class ChangeReporter {
+  readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
+  /** Before the change. It has the name of a member that is removed. */
+  #members: readonly MemberRecord[];
+
+  constructor(private readonly parts: ChangeReporterParts) {
+    this.#members = parts.members();
+  }
+
+  /** See `ApplierEvents.onMembers`. */
+  onApplied(command: Command | null): void {
+    const { logger, members, onChange } = this.parts;
+    const before = this.#members;
+    this.#members = members();
+    if (command?.kind !== CommandKind.changeMember) return;
+    const { kind, id, reason } = decodeMemberChange(command.request);
+    if (reason === undefined || kind === 'update' || kind === 'announce') return;
+    const name = before.find((member) => member.id === id)?.name ?? '';
+    this.counts[kind]++;
+    logger.info({ member: formatId(id), memberName: name, reason }, MESSAGES[kind]);
+    onChange?.({ kind, memberId: id, name, reason });
+  }
+}

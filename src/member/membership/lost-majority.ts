@@ -1,0 +1,58 @@
+import type { Clock } from '../../lib/clock.js';
+import { formatId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import { majorityOf } from '../../raft/node.js';
+import type { RaftStatus } from '../../raft/status.js';
+import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+
+/** Election timeouts without a leader until the first report, and between two reports. */
+const FIRST_REPORT_TIMEOUTS = 5;
+const NEXT_REPORT_TIMEOUTS = 60;
+
+export const LOST_MAJORITY_REMEDY =
+  'Start the missing voters, or repair the network. If their data are lost for good, stop all ' +
+  'members, and start the one with the highest index once with --force-new-cluster. That can ' +
+  'lose the latest writes: see docs/operating.md, "When the majority is lost for good".';
+
+export interface MajorityCheckParts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  readonly heartbeatIntervalMs: number;
+  readonly consensus: Pick<RaftStatus, 'isStopped' | 'hasActiveLeader' | 'log'>;
+  readonly reporter: { describeMembers(): Promise<readonly DescribedMember[]> };
+}
+
+/** Whether too few voters answer to elect a leader. */
+export function hasLostMajority(members: readonly DescribedMember[]): boolean {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const answering = voters.filter(({ status }) => status !== undefined);
+  return voters.length > 0 && answering.length < majorityOf(voters.length);
+}
+
+/**
+ * Reports a lost majority, which a self-managed cluster never repairs: the missing voters may only
+ * be cut off, and go on without this member.
+ */
+export async function runMajorityCheck(parts: MajorityCheckParts): Promise<void> {
+  const { clock, logger, electionTimeoutMs, heartbeatIntervalMs, consensus, reporter } = parts;
+  const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
+  let dueAt = after(FIRST_REPORT_TIMEOUTS);
+  while (!consensus.isStopped) {
+    if (consensus.hasActiveLeader()) {
+      dueAt = after(FIRST_REPORT_TIMEOUTS);
+    } else if (clock.now() >= dueAt) {
+      const members = await reporter.describeMembers();
+      const isLost = hasLostMajority(members) && !consensus.isStopped;
+      if (isLost) {
+        const missing = members
+          .filter(({ isLearner, status }) => !isLearner && status === undefined)
+          .map(({ id, name }) => name || formatId(id));
+        const fields = { missing, index: consensus.log.lastIndex, remedy: LOST_MAJORITY_REMEDY };
+        logger.error(fields, 'no majority of the voters answers');
+      }
+      dueAt = after(isLost ? NEXT_REPORT_TIMEOUTS : FIRST_REPORT_TIMEOUTS);
+    }
+    await clock.sleep(heartbeatIntervalMs);
+  }
+}

@@ -1,0 +1,177 @@
+import { type MemberRecord, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { Clock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RaftNode } from '../../raft/node.js';
+import type { RaftStatus } from '../../raft/status.js';
+import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
+import type { Management } from '../../rpc/generated/raftkv.store.js';
+import type { MembershipApi } from '../api.js';
+import type { SelfManagementOptions } from '../options.js';
+import { nextChange } from './next-change.js';
+
+/** Election timeouts after which a member stops although it has not handed over. */
+const HAND_OVER_TIMEOUTS = 5;
+/** How often a member checks whether it has handed over, in ms. */
+const HAND_OVER_POLL_MS = 20;
+
+export interface SelfManagementParts {
+  readonly memberId: bigint;
+  /** Undefined: this member is managed by hand. */
+  readonly options: SelfManagementOptions | undefined;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  readonly heartbeatIntervalMs: number;
+  readonly consensus: Pick<
+    RaftStatus,
+    'isStopped' | 'isLeader' | 'leaderId' | 'otherVoters' | 'hasActiveLeader'
+  >;
+  readonly node: Pick<RaftNode, 'transferLeadership'>;
+  readonly membership: Pick<MembershipApi, 'change'>;
+  readonly kv: () => Pick<KvStateMachine, 'member' | 'members' | 'commandVersion'>;
+  readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>;
+}
+
+/**
+ * What each member does for a self-managed cluster. It announces in the list of members that the
+ * autopilot may manage it, and later that it stops. It changes no vote itself: it waits for the
+ * autopilot of the leader.
+ *
+ * Invariant: an announcement is a membership change, so the leader orders it with promotions. A
+ * learner that has applied the announcement of its stop will not get a vote.
+ */
+export class SelfManagement {
+  #isAwaitingVote: boolean;
+  #isTemporary: boolean;
+  #isStopping = false;
+  #isAnnouncing = false;
+
+  constructor(private readonly parts: SelfManagementParts) {
+    this.#isAwaitingVote = parts.options !== undefined;
+    this.#isTemporary = parts.options?.leavesOnStop ?? false;
+  }
+
+  /** See `MemberApi.isAwaitingVote`. */
+  get isAwaitingVote(): boolean {
+    return this.#isAwaitingVote;
+  }
+
+  /**
+   * Keeps the announcement up to date. Call this when the member has caught up. A member that is
+   * managed by hand only withdraws the announcement of an earlier start.
+   */
+  async run(): Promise<void> {
+    const { options, clock, consensus, heartbeatIntervalMs } = this.parts;
+    while (!consensus.isStopped && (options || this.#own?.management)) {
+      await this.#announce();
+      if (this.#isAwaitingVote) this.#isAwaitingVote = await this.#isDueVote();
+      await clock.sleep(heartbeatIntervalMs);
+    }
+  }
+
+  /** See `Member.handOver`. */
+  async handOver(staysMember: boolean): Promise<void> {
+    const { options, consensus, node, logger } = this.parts;
+    this.#isStopping = true;
+    if (staysMember) this.#isTemporary = false;
+    if (options && this.#canAnnounce) {
+      await this.#waitForAutopilot(options.voters);
+      return;
+    }
+    if (consensus.isStopped || !consensus.isLeader || consensus.otherVoters.length === 0) return;
+    // With a transfer, the next leader takes over within a round trip, not an election timeout.
+    try {
+      await node.transferLeadership();
+    } catch (thrown) {
+      logger.warn({ err: asError(thrown) }, 'failed to transfer the leadership');
+    }
+  }
+
+  get #own(): MemberRecord | undefined {
+    return this.parts.kv().member(this.parts.memberId);
+  }
+
+  get #canAnnounce(): boolean {
+    return this.#own !== undefined && this.parts.kv().commandVersion >= SELF_MANAGEMENT_VERSION;
+  }
+
+  get #announcement(): Management | undefined {
+    const { options } = this.parts;
+    return options && { isTemporary: this.#isTemporary, isStopping: this.#isStopping };
+  }
+
+  get #isAnnounced(): boolean {
+    const [known, wanted] = [this.#own?.management, this.#announcement];
+    const isSame =
+      known?.isTemporary === wanted?.isTemporary && known?.isStopping === wanted?.isStopping;
+    return isSame && !this.#isAnnouncing;
+  }
+
+  /** Never rejects. The caller repeats it. */
+  async #announce(): Promise<void> {
+    if (this.#isAnnouncing || this.#isAnnounced || !this.#canAnnounce) return;
+    const { memberId: id, membership, logger } = this.parts;
+    this.#isAnnouncing = true;
+    try {
+      await membership.change({ kind: 'announce', id, management: this.#announcement });
+    } catch (thrown) {
+      logger.debug({ err: asError(thrown) }, 'announcement failed, trying again');
+    } finally {
+      this.#isAnnouncing = false;
+    }
+  }
+
+  /** True also while that is not known. */
+  async #isDueVote(): Promise<boolean> {
+    const { consensus, statusOf } = this.parts;
+    // A rolling upgrade must go on, because the cluster manages itself only after it.
+    if (!this.#canAnnounce) return false;
+    if (!this.#isAnnounced) return true;
+    if (!this.#own?.isLearner) return false;
+    const leader = consensus.leaderId === null ? undefined : await statusOf(consensus.leaderId);
+    return leader?.role !== 'leader' || leader.hasVacancy;
+  }
+
+  async #waitForAutopilot(voters: number): Promise<void> {
+    const { clock, consensus, electionTimeoutMs, logger } = this.parts;
+    const deadline = clock.now() + HAND_OVER_TIMEOUTS * electionTimeoutMs;
+    let leaderSeenAt = clock.now();
+    while (!consensus.isStopped && !this.#hasHandedOver(voters)) {
+      const now = clock.now();
+      if (consensus.hasActiveLeader()) leaderSeenAt = now;
+      const isLeaderless = now - leaderSeenAt > electionTimeoutMs;
+      if (isLeaderless || now >= deadline) {
+        const reason = isLeaderless ? 'there is no leader' : 'no member took over in time';
+        logger.warn({ reason }, 'stopping without a complete hand-over');
+        return;
+      }
+      void this.#announce();
+      await clock.sleep(HAND_OVER_POLL_MS);
+    }
+  }
+
+  /**
+   * A voter stays while the autopilot may still move a vote or the leadership, also that of another
+   * member, because each change needs a majority. Only the leader knows who is ready, so this
+   * assumes that all are.
+   */
+  #hasHandedOver(voters: number): boolean {
+    const { consensus, kv } = this.parts;
+    const own = this.#own;
+    if (own === undefined) return true;
+    if (!this.#isAnnounced) return false;
+    if (own.isLearner) return true;
+    const members = kv()
+      .members()
+      .map((member) => {
+        const isLeader = member.id === consensus.leaderId;
+        return { ...member, isLeader, silence: 0, isAnswering: true, isReady: true };
+      });
+    const leader = members.find(({ isLeader }) => isLeader);
+    if (leader === undefined) return false;
+    // A leader that is managed by hand has no autopilot.
+    return !leader.management || nextChange(members, voters) === undefined;
+  }
+}
