@@ -3,7 +3,7 @@
  * it.
  */
 export { startNode } from './embed/embedded-node.js';
-export type { NodeOptions } from './embed/node-options.js';
+export type { ClusterOptions, NodeOptions } from './embed/node-options.js';
 export type { AsUser, EmbeddedNode, NodeEvents, ReadyOptions } from './embed/embedded-node.js';
 export type { ClusterMember, LeaderChange, NodeStatus } from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';

@@ -66,10 +66,11 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
   let found: Found | null = null;
   const checked = await attempt('configuration', '', async () => {
     const read = await readConfig(call);
-    const { memberId } = await identityAtStart(read.config);
+    const memberId = (await identityAtStart(read.config))?.memberId ?? null;
     found = { config: read.config, memberId };
     const warnings = read.warnings.map((found) => warning('configuration', found, ''));
-    return [ok('configuration', `member ${read.config.name} (${formatId(memberId)})`), ...warnings];
+    const id = memberId === null ? 'has not joined yet' : formatId(memberId);
+    return [ok('configuration', `member ${read.config.name} (${id})`), ...warnings];
   });
   findings.push(...checked);
   return found === null ? findings : [...findings, ...(await checkMember(found, globals))];
@@ -77,7 +78,8 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
 
 interface Found {
   readonly config: ServerConfig;
-  readonly memberId: bigint;
+  /** Null for a replica that has not joined yet. */
+  readonly memberId: bigint | null;
 }
 
 async function checkMember({ config, memberId }: Found, globals: Globals): Promise<Finding[]> {

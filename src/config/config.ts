@@ -10,10 +10,13 @@ import {
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
+import { selfManagementWarnings, withReplicaDefaults } from './self-management.js';
 import {
   configWarnings,
   flagOf,
+  isSelfManaged,
   type LoadedConfig,
+  type ProgramValues,
   resolveConfig,
   type ServerConfig,
 } from './server-config.js';
@@ -65,8 +68,21 @@ export function resolveOptions(
   stderrIsTerminal: boolean,
 ): LoadedConfig {
   const values = readValues((key) => given.get(options[key].flag), flagOf);
-  const config = resolveConfig(values, flagOf, stderrIsTerminal);
-  return { config, warnings: [...warnings, ...configWarnings(config, flagOf)] };
+  const loaded = resolve(values, (key) => given.has(options[key].flag), flagOf, stderrIsTerminal);
+  return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
+}
+
+function resolve(
+  values: OptionValues & ProgramValues,
+  isGiven: (key: OptionKey) => boolean,
+  nameOf: NameOf,
+  stderrIsTerminal: boolean,
+): LoadedConfig {
+  const isReplica = isSelfManaged(values);
+  const completed = isReplica ? withReplicaDefaults(values, isGiven, nameOf) : values;
+  const config = resolveConfig(completed, nameOf, stderrIsTerminal);
+  const ignored = selfManagementWarnings(isReplica, values, nameOf);
+  return { config, warnings: [...configWarnings(config, nameOf), ...ignored] };
 }
 
 function readValues(find: (key: OptionKey) => Given | undefined, nameOf: NameOf): OptionValues {
@@ -89,7 +105,11 @@ export type GivenByProgram = Readonly<Partial<Record<OptionKey, unknown>>>;
  *
  * @throws ConfigError
  */
-export function programConfig(given: GivenByProgram, nameOf: NameOf): LoadedConfig {
+export function programConfig(
+  given: GivenByProgram,
+  nameOf: NameOf,
+  program: ProgramValues = {},
+): LoadedConfig {
   const isEmpty = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
   const values = readValues((key) => {
     const value = given[key];
@@ -100,8 +120,8 @@ export function programConfig(given: GivenByProgram, nameOf: NameOf): LoadedConf
   }, nameOf);
   // The text of a flag cannot express an empty list of URLs.
   const empty = Object.fromEntries(Object.entries(given).filter(([, value]) => isEmpty(value)));
-  const config = resolveConfig({ ...values, ...empty }, nameOf, false);
-  return { config, warnings: configWarnings(config, nameOf) };
+  const isGiven = (key: OptionKey): boolean => given[key] !== undefined;
+  return resolve({ ...values, ...empty, ...program }, isGiven, nameOf, false);
 }
 
 /** Converts a value to the text of a flag. */
@@ -137,15 +157,17 @@ export function effectiveOptions(
     const { flag, defaultText } = options[key];
     const found = given.get(flag);
     if (found !== undefined) return { flag, value: found.text, source: found.place };
-    return { flag, value: defaultText ?? derivedValue(key, config), source: 'default' };
+    return { flag, value: derivedValue(key, config) ?? defaultText, source: 'default' };
   });
 }
 
 function derivedValue(key: OptionKey, config: ServerConfig): string | null {
   const urlText = (urls: readonly HostPort[]): string => urls.map(({ url }) => url).join();
   switch (key) {
+    case 'name':
     case 'dataDir':
-      return config.dataDir;
+      return config[key];
+    case 'listenPeerUrls':
     case 'initialAdvertisePeerUrls':
     case 'advertiseClientUrls':
       return urlText(config[key]);

@@ -120,8 +120,11 @@ function textOf(given: ReadonlyMap<string, Given>, key: keyof typeof options): s
   return given.get(options[key].flag)?.text ?? options[key].defaultText ?? '';
 }
 
-/** @throws ConfigError when both --initial-cluster and --discovery-srv are given */
+/** @throws ConfigError when --discovery-srv is given with --initial-cluster or --join */
 export function checkDiscoveryFlags(given: ReadonlyMap<string, Given>): void {
+  if (textOf(given, 'discoverySrv') !== '' && textOf(given, 'join') !== '') {
+    throw new ConfigError('--join and --discovery-srv cannot be used together; remove one');
+  }
   if (textOf(given, 'discoverySrv') === '' || textOf(given, 'initialCluster') === '') return;
   throw new ConfigError(
     'multiple discovery or bootstrap flags are set. ' +

@@ -137,6 +137,40 @@ export const groups = {
       help: 'Maximum number of learners in the cluster. Must be the same on all members.',
     }),
   },
+  'Self-managed cluster': {
+    join: option({
+      flag: 'join',
+      kind: list,
+      defaultText: '',
+      help:
+        'Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses ' +
+        'of a name count. The replicas found a cluster or join it, and it manages its members ' +
+        'itself. Name and peer URLs are then derived, unless given. Needs --peer-secret-file or ' +
+        'peer certificates, except on loopback.',
+    }),
+    voters: option({
+      flag: 'voters',
+      kind: wholeNumber(1, 9),
+      defaultText: '3',
+      help:
+        'Number of members that vote. All further ones are learners. A new cluster needs this ' +
+        'many replicas. Must be the same on all of them.',
+    }),
+    allowFounding: option({
+      flag: 'allow-founding',
+      kind: boolean,
+      defaultText: 'true',
+      help:
+        'Found a cluster if no replica has one. Turn it off after the first start, ' +
+        'so that a lost cluster is not replaced by an empty one.',
+    }),
+    leaveOnStop: option({
+      flag: 'leave-on-stop',
+      kind: boolean,
+      defaultText: 'false',
+      help: 'Leave the cluster when stopping. For a data directory that does not last.',
+    }),
+  },
   Consensus: {
     heartbeatIntervalMs: option({
       flag: 'heartbeat-interval',
@@ -677,6 +711,7 @@ export const groups = {
 export const options = {
   ...groups.Member,
   ...groups.Cluster,
+  ...groups['Self-managed cluster'],
   ...groups.Consensus,
   ...groups.Security,
   ...groups.Maintenance,

@@ -10,18 +10,24 @@ import { type HostPort, isLoopback } from './urls.js';
 const MIN_CHARACTERS = 32;
 const MAX_SECRETS = 2;
 
-type SecretOptions = Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'>;
+interface SecretOptions extends Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'> {
+  /** The secret of an embedded node, instead of the content of the file. */
+  readonly peerSecret?: string | undefined;
+}
 
 /** Reads `--peer-secret-file`. Null without the option. @throws ConfigError */
 export function readPeerSecret(
-  { peerSecretFile, peerSecretOptional }: SecretOptions,
+  { peerSecret, peerSecretFile, peerSecretOptional }: SecretOptions,
   option: string,
 ): PeerSecret | null {
+  if (peerSecret !== undefined) return parse(peerSecret, 'cluster.secret', peerSecretOptional);
   if (peerSecretFile === null) return null;
   const shown = `${option} ${peerSecretFile}`;
-  const lines = read(peerSecretFile, shown)
-    .split('\n')
-    .map((line) => line.trim());
+  return parse(read(peerSecretFile, shown), shown, peerSecretOptional);
+}
+
+function parse(text: string, shown: string, isOptional: boolean): PeerSecret {
+  const lines = text.split('\n').map((line) => line.trim());
   const secrets = lines.filter((line) => line !== '').map((line) => Buffer.from(line));
   const [first, ...others] = secrets;
   if (first === undefined) {
@@ -39,7 +45,7 @@ export function readPeerSecret(
         `expected at least ${MIN_CHARACTERS}; create one with: openssl rand -hex 32`,
     );
   }
-  return { secrets: [first, ...others], isOptional: peerSecretOptional };
+  return { secrets: [first, ...others], isOptional };
 }
 
 function read(path: string, shown: string): string {
@@ -60,32 +66,40 @@ export function createPeerSecret(path: string): void {
   writeFileSync(path, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx' });
 }
 
-interface PeerPort extends SecretOptions {
+export interface PeerPort extends SecretOptions {
   readonly listenPeerUrls: readonly HostPort[];
   readonly peerTls: Pick<TlsPlan, 'requiresClientCertificate'>;
+}
+
+/** A URL at which anybody can act as a member, and what to do about it. Null if there is none. */
+export function unprotectedPeerUrl(
+  { listenPeerUrls, peerTls, peerSecret, peerSecretFile, peerSecretOptional }: PeerPort,
+  nameOf: NameOf,
+): { readonly url: string; readonly remedy: string } | null {
+  const open = listenPeerUrls.find(
+    ({ host, isSecure, socketPath }) =>
+      socketPath === null && !isLoopback(host) && !(isSecure && peerTls.requiresClientCertificate),
+  );
+  const hasSecret = peerSecretFile !== null || peerSecret !== undefined;
+  if (open === undefined || (hasSecret && !peerSecretOptional)) return null;
+  const remedy = hasSecret
+    ? `remove ${nameOf('peerSecretOptional')} when all members have the secret`
+    : `set ${nameOf('peerSecretFile')}, or use TLS with ${nameOf('peerClientCertAuth')}`;
+  return { url: open.url, remedy };
 }
 
 /**
  * Warns when anybody who reaches the peer port could act as a member, and when other users can read
  * the secret.
  */
-export function peerSecretWarnings(
-  { listenPeerUrls, peerTls, peerSecretFile, peerSecretOptional }: PeerPort,
-  nameOf: NameOf,
-): string[] {
+export function peerSecretWarnings(port: PeerPort, nameOf: NameOf): string[] {
+  const { peerSecretFile } = port;
   const warnings: string[] = [];
-  const open = listenPeerUrls.find(
-    ({ host, isSecure, socketPath }) =>
-      socketPath === null && !isLoopback(host) && !(isSecure && peerTls.requiresClientCertificate),
-  );
-  if (open !== undefined && (peerSecretFile === null || peerSecretOptional)) {
-    const remedy =
-      peerSecretFile === null
-        ? `set ${nameOf('peerSecretFile')}, or use TLS with ${nameOf('peerClientCertAuth')}`
-        : `remove ${nameOf('peerSecretOptional')} when all members have the secret`;
+  const open = unprotectedPeerUrl(port, nameOf);
+  if (open !== null) {
     warnings.push(
       `${nameOf('listenPeerUrls')} ${open.url}: anybody who reaches this port can act as a ` +
-        `member, and so read and change all data; ${remedy}`,
+        `member, and so read and change all data; ${open.remedy}`,
     );
   }
   if (peerSecretFile !== null && isReadableByOthers(peerSecretFile)) {

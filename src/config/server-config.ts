@@ -5,6 +5,7 @@ import { parseGoDuration } from './go-flags.js';
 import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
 import { type NameOf, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
+import { type SelfManagement, selfManagementOf } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
 import { advertised, type HostPort, isLoopback, isWildcard, parseUrl } from './urls.js';
 
@@ -12,12 +13,17 @@ import { advertised, type HostPort, isLoopback, isWildcard, parseUrl } from './u
  * The valid configuration of a server. Most options keep the name and value of their definition;
  * the others are listed here.
  */
-export interface ServerConfig extends Omit<OptionValues, ResolvedKey> {
+export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramValues {
   readonly dataDir: string;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly advertiseClientUrls: readonly HostPort[];
   /** For a member without data. An error matters only to such a member. */
   readonly bootstrap: Bootstrap | ConfigError;
+  /**
+   * Null unless the cluster is self-managed. An advertised URL may then have a wildcard host, which
+   * the server replaces with the address of this machine.
+   */
+  readonly selfManagement: SelfManagement | null;
   /** Null without the option. */
   readonly hostWhitelist: readonly string[] | null;
   readonly logFormat: 'json' | 'console';
@@ -37,11 +43,26 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey> {
   readonly peerTls: TlsPlan;
 }
 
+/** What only an embedded node can have. */
+export interface ProgramValues {
+  /** Instead of `peerSecretFile`. */
+  readonly peerSecret?: string | undefined;
+  /** A function discovers the replicas, instead of `join`. */
+  readonly hasDiscoverFunction?: boolean;
+}
+
+export function isSelfManaged(values: Pick<OptionValues, 'join'> & ProgramValues): boolean {
+  return values.join.length > 0 || values.hasDiscoverFunction === true;
+}
+
 /** Options that have another type in the configuration, or are replaced by another field. */
 type ResolvedKey =
   | 'dataDir'
   | 'initialAdvertisePeerUrls'
   | 'advertiseClientUrls'
+  | 'voters'
+  | 'allowFounding'
+  | 'leaveOnStop'
   | 'hostWhitelist'
   | 'logFormat'
   | 'quotaBackendBytes'
@@ -101,7 +122,7 @@ export const flagOf: NameOf = (key) => `--${options[key].flag}`;
 
 /** Derives the options that were not given, and checks all of them together. @throws ConfigError */
 export function resolveConfig(
-  values: OptionValues,
+  values: OptionValues & ProgramValues,
   nameOf: NameOf,
   stderrIsTerminal: boolean,
 ): ServerConfig {
@@ -111,16 +132,21 @@ export function resolveConfig(
   checkLogRotation(values, nameOf);
   const dataDir = values.dataDir ?? `${values.name}.raftkv`;
   checkWalDir(dataDir, values.walDir, nameOf);
-  const peerUrls = values.initialAdvertisePeerUrls ?? values.listenPeerUrls.map(advertised);
+  const isReplica = isSelfManaged(values);
+  const advertise = (urls: readonly HostPort[]) => (isReplica ? urls : urls.map(advertised));
+  const peerUrls = values.initialAdvertisePeerUrls ?? advertise(values.listenPeerUrls);
   const tls = tlsPlans(values, nameOf);
   const { quotaBackendBytes } = values;
   return {
     ...values,
     dataDir,
     initialAdvertisePeerUrls: peerUrls,
-    advertiseClientUrls: values.advertiseClientUrls ?? values.listenClientUrls.map(advertised),
+    advertiseClientUrls: values.advertiseClientUrls ?? advertise(values.listenClientUrls),
     maxRequestBytes: Math.min(values.maxRequestBytes, MOST_REQUEST_BYTES),
-    bootstrap: valueOrConfigError(() => bootstrapOf(values, peerUrls, nameOf)),
+    bootstrap: isReplica
+      ? new ConfigError(`with ${nameOf('join')}, a member gets its ids when it joins`)
+      : valueOrConfigError(() => bootstrapOf(values, peerUrls, nameOf)),
+    selfManagement: isReplica ? selfManagementOf({ ...values, peerTls: tls.peer }, nameOf) : null,
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,
     grpcKeepaliveIntervalMs: values.grpcKeepaliveIntervalMs || Infinity,
     grpcKeepaliveTimeoutMs: values.grpcKeepaliveTimeoutMs || Infinity,
@@ -339,7 +365,7 @@ function advertisedUrlWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   for (const key of ['initialAdvertisePeerUrls', 'advertiseClientUrls'] as const) {
     for (const { url, host, port, socketPath } of config[key]) {
       const name = `${nameOf(key)} ${url}`;
-      if (isWildcard(host)) {
+      if (isWildcard(host) && config.selfManagement === null) {
         warnings.push(`${name} is a wildcard address: use the address of this machine`);
       } else if (spansMachines && isLoopback(host)) {
         warnings.push(

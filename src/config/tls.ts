@@ -6,7 +6,7 @@ import { hasAllowList, notMemberReason } from '../tls/peer-certificate.js';
 import { ciphersOf, type TlsPlan } from '../tls/port-tls.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionKey, OptionValues } from './options.js';
-import { type HostPort, isLoopback } from './urls.js';
+import { type HostPort, isLoopback, isWildcard } from './urls.js';
 
 type FileKey = { [K in OptionKey]: OptionValues[K] extends string | null ? K : never }[OptionKey];
 
@@ -177,7 +177,7 @@ function peerCertificateWarnings(
   const { clientCert, requiresClientCertificate, allowed } = peerTls;
   // A member that has data may have been started without the option, whose default is localhost.
   const hosts = initialAdvertisePeerUrls.flatMap(({ host, isSecure }) =>
-    isSecure && !isLoopback(host) ? [host] : [],
+    isSecure && !isLoopback(host) && !isWildcard(host) ? [host] : [],
   );
   if (
     clientCert === null ||

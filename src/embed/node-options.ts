@@ -1,4 +1,4 @@
-import { programConfig } from '../config/config.js';
+import { type GivenByProgram, programConfig } from '../config/config.js';
 import { ConfigError } from '../config/errors.js';
 import { didYouMean } from '../config/names.js';
 import { type OptionKey, optionKeys, type OptionValues } from '../config/options.js';
@@ -16,6 +16,10 @@ type ProgramOption =
   | 'discoverySrv'
   | 'discoverySrvName';
 
+/** Options that have another name or form in NodeOptions. */
+type RenamedOption =
+  'initialCluster' | 'initialAdvertisePeerUrls' | 'join' | 'voters' | 'allowFounding';
+
 /** How an application writes the value of an option. */
 type Written<T> = T extends readonly HostPort[]
   ? readonly string[]
@@ -30,23 +34,45 @@ type Written<T> = T extends readonly HostPort[]
  * describes them.
  */
 type ServerOptions = {
-  readonly [
-    Key in Exclude<OptionKey, ProgramOption | 'initialCluster' | 'initialAdvertisePeerUrls'>
-  ]?: Written<OptionValues[Key]>;
+  readonly [Key in Exclude<OptionKey, ProgramOption | RenamedOption>]?: Written<OptionValues[Key]>;
 };
+
+/** A cluster that manages its members itself (docs/self-managed.md). The same on all replicas. */
+export interface ClusterOptions {
+  /**
+   * The peer addresses of the replicas as `host:port`, also of those that are not ready. All
+   * addresses of a name count. A function is called whenever the node looks for the others.
+   */
+  readonly discover: string | readonly string[] | (() => Promise<readonly string[]>);
+  /**
+   * At least 32 characters that only the replicas know. Needed unless the node has
+   * `peerSecretFile` or peer certificates, or listens only on loopback.
+   */
+  readonly secret?: string | undefined;
+  /** The number of members that vote. A new cluster needs this many replicas. Default: 3. */
+  readonly voters?: number;
+  /** Founds a cluster if no replica has one. Default: true. */
+  readonly allowFounding?: boolean;
+}
 
 /** The options of startNode. The defaults are those of `raftkv server`, except for the URLs. */
 export interface NodeOptions extends ServerOptions {
-  /** Must be one of the names in `initialCluster`. */
-  readonly name: string;
+  /** Must be one of the names in `initialCluster`. Default with `cluster`: the host name. */
+  readonly name?: string;
   /** Path to the data directory. Created if it does not exist. */
   readonly dataDir: string;
   /** The peer URLs of all members, by name. Default: only this member. */
   readonly initialCluster?: Readonly<Record<string, string>>;
-  /** Peer URLs to advertise. Default: the entry in `initialCluster`. */
+  /** Finds the other replicas and manages the members, instead of `initialCluster`. */
+  readonly cluster?: ClusterOptions;
+  /**
+   * Peer URLs to advertise. Default: the entry in `initialCluster`, or with `cluster` the address
+   * of this machine.
+   */
   readonly advertisePeerUrls?: readonly string[];
   /**
    * URLs to listen on for peers. Default: `advertisePeerUrls`, and none in a single-member cluster.
+   * With `cluster`: all addresses of this machine, at the port of `discover` or else 2380.
    */
   readonly listenPeerUrls?: readonly string[];
   /** URLs to listen on for other clients. Default: none. */
@@ -68,14 +94,18 @@ const LONE_PEER_URL = 'http://localhost:2380';
 
 /** @throws ConfigError */
 export function nodeConfig(options: MemberOptions): LoadedConfig {
-  const { name, initialCluster, advertisePeerUrls, ...others } = options;
+  const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   const unknown = Object.keys(others).find((key) => !optionKeys.includes(key as OptionKey));
   if (unknown !== undefined) {
     throw new ConfigError(
       `${unknown} is not an option of startNode${didYouMean(unknown, optionKeys)}`,
     );
   }
-  const advertised = advertisePeerUrls ?? [initialCluster?.[name] ?? LONE_PEER_URL];
+  if (cluster !== undefined) {
+    const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
+    return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });
+  }
+  const advertised = advertisePeerUrls ?? [initialCluster?.[name ?? ''] ?? LONE_PEER_URL];
   const isAlone = initialCluster === undefined || Object.keys(initialCluster).length === 1;
   const urls = {
     initialAdvertisePeerUrls: advertised,
@@ -85,7 +115,32 @@ export function nodeConfig(options: MemberOptions): LoadedConfig {
   return programConfig({ ...urls, ...others, name, initialCluster }, nameOf);
 }
 
-/** All names are the same as in ServerConfig, except for one. */
+function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {
+  const { discover, secret, voters, allowFounding, ...others } = cluster;
+  const [unknown] = Object.keys(others);
+  if (unknown !== undefined) {
+    const known = ['discover', 'secret', 'voters', 'allowFounding'];
+    throw new ConfigError(`cluster.${unknown} is not an option${didYouMean(unknown, known)}`);
+  }
+  const hasDiscoverFunction = typeof discover === 'function';
+  if (!hasDiscoverFunction && !discover?.length) {
+    throw new ConfigError('cluster.discover: expected host:port, a list of these, or a function');
+  }
+  const join = hasDiscoverFunction ? undefined : discover;
+  const values = { ...given, join, voters, allowFounding };
+  const nameInCluster = (key: OptionKey) =>
+    key === 'peerSecretFile' && given.peerSecretFile === undefined ? 'cluster.secret' : nameOf(key);
+  return programConfig(values, nameInCluster, { peerSecret: secret, hasDiscoverFunction });
+}
+
+/** The names that differ from those in ServerConfig. */
+const NAMES: Partial<Record<OptionKey, string>> = {
+  initialAdvertisePeerUrls: 'advertisePeerUrls',
+  join: 'cluster.discover',
+  voters: 'cluster.voters',
+  allowFounding: 'cluster.allowFounding',
+};
+
 function nameOf(key: OptionKey): string {
-  return key === 'initialAdvertisePeerUrls' ? 'advertisePeerUrls' : key;
+  return NAMES[key] ?? key;
 }

@@ -32,10 +32,12 @@ export async function hasData(path: string): Promise<boolean> {
 
 /**
  * The ids with which a member will start: from its data directory or, without data, from the
- * configuration.
+ * configuration. Null for a replica without data: it gets its ids when it joins.
  * @throws ConfigError, NewerFormatError, DamageError
  */
-export async function identityAtStart(config: ServerConfig): Promise<MemberMarker | Bootstrap> {
+export async function identityAtStart(
+  config: ServerConfig,
+): Promise<MemberMarker | Bootstrap | null> {
   const stored = await storedIdentity(config.dataDir);
   if (stored) return stored;
   // A new cluster in this directory would look to clients as if all keys had been deleted.
@@ -46,7 +48,7 @@ export async function identityAtStart(config: ServerConfig): Promise<MemberMarke
         '`raftkv snapshot restore`, see docs/migrating-from-etcd.md',
     );
   }
-  return requireBootstrap(config);
+  return config.selfManagement === null ? requireBootstrap(config) : null;
 }
 
 /**

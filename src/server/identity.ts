@@ -6,6 +6,7 @@ import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
+import type { NewIdentity } from '../member/membership/newcomer.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
@@ -20,6 +21,8 @@ export interface OwnIdentity {
   readonly initialMembers: readonly MemberRecord[];
   /** The members of the cluster that it joins. Otherwise empty. */
   readonly joinedMembers: readonly MemberRecord[];
+  /** For the founders of a self-managed cluster. */
+  readonly firstRevision?: number;
   /** The member has started before, and ignores the bootstrap options. */
   readonly hasData: boolean;
 }
@@ -27,6 +30,7 @@ export interface OwnIdentity {
 /**
  * Reads the identity from the data directory. A member without data bootstraps a new cluster or
  * joins an existing one, according to --initial-cluster-state.
+ * @param join does that instead in a self-managed cluster
  * @throws DamageError, ConfigError, and the errors of joinCluster and requireNewCluster
  */
 export async function ownIdentity(
@@ -34,6 +38,7 @@ export async function ownIdentity(
   disk: Disk,
   security: PeerSecurity,
   logger: Logger,
+  join?: () => Promise<NewIdentity>,
 ): Promise<OwnIdentity> {
   const marker = await readMemberMarker(disk);
   if (marker?.created) {
@@ -41,6 +46,7 @@ export async function ownIdentity(
     return { memberId, clusterId, initialMembers: [], joinedMembers: [], hasData: true };
   }
   await assertNoData(disk);
+  if (join) return { ...(await join()), hasData: false };
   if (config.initialClusterState === 'existing') {
     const { members: joinedMembers, ...ids } = await joinCluster(config, security, logger);
     return { ...ids, joinedMembers, initialMembers: [], hasData: false };

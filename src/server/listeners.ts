@@ -1,7 +1,7 @@
 import type { LoginCounts } from '../api/auth/passwords.js';
 import type { HttpAccess } from '../api/http/access.js';
-import { listenForClients, listenForHttp } from '../api/http/listen.js';
-import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.js';
+import { listenForClients, listenForHttp, type OpenListener } from '../api/http/listen.js';
+import { httpRoutes, metricsRoutes, servedElsewhere, waitingRoutes } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, withPort } from '../config/urls.js';
@@ -151,6 +151,28 @@ export async function openClientListeners(
     httpUrls: pagesServer.addresses,
     disconnectClients,
   };
+}
+
+/**
+ * Answers probes on the ports for clients while a replica is no member yet.
+ *
+ * @param reason what it is waiting for
+ * @throws ListenError
+ */
+export function openWaitingListeners(
+  config: ServerConfig,
+  { tls, logger, limits }: Pick<ListenerParts, 'tls' | 'logger' | 'limits'>,
+  reason: () => string,
+): Promise<OpenListener> {
+  const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
+  const urls = [...listenClientUrls, ...listenMetricsUrls, ...listenClientHttpUrls];
+  return listenForHttp({
+    listenUrls: urls.map(({ url }) => url),
+    http: waitingRoutes({ logger, version: VERSION, access: httpAccess(config) }, reason),
+    tls,
+    connections: new ConnectionBudget(limits.clients),
+    logger,
+  });
 }
 
 function httpAccess(config: ServerConfig): HttpAccess {

@@ -8,6 +8,7 @@ import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
+import type { JoinHandler } from '../transport/join.js';
 import { PeerMeters } from '../transport/peer-meters.js';
 import { type PeerUrls, urlsById } from '../transport/peer-urls.js';
 import { startPeerServer } from '../transport/server.js';
@@ -25,6 +26,10 @@ export class PeerNetwork {
   #urls: readonly string[];
   /** The other members, including those whose addition is not committed yet. */
   #peers: PeerUrls = new Map();
+
+  #listed: readonly PeerAddress[] = [];
+  /** Peers that discovery has found. Their URLs replace those in the list of members. */
+  #found: readonly PeerAddress[] = [];
 
   /** Set before the first connection. */
   #starts!: StartCheck;
@@ -75,6 +80,13 @@ export class PeerNetwork {
   }
 
   readonly setPeers = (peers: readonly PeerAddress[]): void => {
+    this.#listed = peers;
+    this.setFound(this.#found);
+  };
+
+  readonly setFound = (found: readonly PeerAddress[]): void => {
+    this.#found = found;
+    const peers = [...new Map([...this.#listed, ...found].map((peer) => [peer.id, peer])).values()];
     if (peers.length > 0) this.#urls = peers.flatMap(({ peerURLs }) => peerURLs);
     this.#peers = urlsById(peers);
     this.transport.setPeers(peers);
@@ -93,6 +105,7 @@ export class PeerNetwork {
     member: Member,
     maxConnections: number,
     account: Account,
+    join?: JoinHandler,
   ): ReturnType<typeof startPeerServer> {
     const peerUrlsOf = (id: bigint) =>
       member.members().find((record) => record.id === id)?.peerURLs ?? [];
@@ -113,6 +126,7 @@ export class PeerNetwork {
       describeCluster: () => descriptionOf(member),
       maxConnections,
       account,
+      join,
     });
   }
 }

@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
 import type { TokenScheme } from '../api/auth/simple-tokens.js';
@@ -14,6 +15,7 @@ import { onAbort } from '../lib/on-abort.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
 import type { MembershipChange } from '../member/membership/change-reporter.js';
+import { ReplicaLife } from '../member/membership/replica-life.js';
 import type { MemberOptions } from '../member/options.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
@@ -24,6 +26,7 @@ import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/level-disk.js';
+import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
 import type { AuditLog } from './audit-log.js';
 import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
@@ -31,6 +34,7 @@ import { logIgnoredOptions, otherClusterError, type OwnIdentity, ownIdentity } f
 import { otherPeerUrls } from './join-cluster.js';
 import { chooseFreePorts, openClientListeners, requireFreePorts } from './listeners.js';
 import { PeerNetwork } from './peers.js';
+import { Replica } from './replica.js';
 import { ScheduledBackups } from './scheduled-backups.js';
 import { openClientTls, openPeerTls } from './tls.js';
 
@@ -100,6 +104,15 @@ export interface ServerHooks {
   readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /** Cancels the start. Ignored once `startServer` has resolved. */
   readonly signal?: AbortSignal | undefined;
+  /** In a self-managed cluster: returns the addresses of the replicas, instead of `--join`. */
+  readonly discover?: (() => Promise<readonly string[]>) | undefined;
+  /** Called now and then while a replica waits to join a self-managed cluster. */
+  readonly onWaiting?: (reason: string) => void;
+  /**
+   * Called when a replica has joined a self-managed cluster again, after its member was removed.
+   * `Server.member`, `tables` and `ready` are then those of a new member, with another id.
+   */
+  readonly onRejoined?: () => void;
 }
 
 /** Closes resources in the reverse order in which they were opened. */
@@ -124,8 +137,50 @@ class Resources {
   }
 }
 
-/** Starts a member and its listeners. When it rejects, everything has been closed again. */
+/**
+ * Starts a member and its listeners. When it rejects, everything has been closed again. A replica
+ * without data first waits until it can join or found a cluster.
+ */
 export async function startServer(
+  given: ServerConfig,
+  logger: Logger,
+  hooks: ServerHooks,
+): Promise<Server> {
+  const config = await chooseFreePorts(given);
+  if (config.selfManagement === null) return startOnce(config, logger, hooks);
+  const { onFailure, onRejoined = () => undefined } = hooks;
+  await finishSettingAside(config);
+  const life = await ReplicaLife.start(
+    {
+      logger,
+      start: (onFailure, signal) => startOnce(config, logger, { ...hooks, onFailure, signal }),
+      setAside: async (isKept) => {
+        await setAside(config, isKept);
+        if (isKept) logger.info({ path: join(config.dataDir, SET_ASIDE) }, 'set the data aside');
+      },
+      onRejoined,
+      onFailure,
+    },
+    hooks.signal,
+  );
+  return {
+    ...life.current,
+    get member() {
+      return life.current.member;
+    },
+    get tables() {
+      return life.current.tables;
+    },
+    get ready() {
+      return life.current.ready;
+    },
+    reaches: (peer) => life.current.reaches(peer),
+    reopenFiles: () => life.current.reopenFiles(),
+    stop: () => life.stop(),
+  };
+}
+
+async function startOnce(
   config: ServerConfig,
   logger: Logger,
   hooks: ServerHooks,
@@ -133,7 +188,7 @@ export async function startServer(
   const resources = new Resources();
   try {
     hooks.signal?.throwIfAborted();
-    return await start({ ...hooks, config: await chooseFreePorts(config), logger, resources });
+    return await start({ ...hooks, config, logger, resources });
   } catch (thrown) {
     await resources.close().catch((error: unknown) => {
       logger.error({ err: asError(error) }, 'failed to clean up after a failed start');
@@ -147,17 +202,20 @@ interface Startup extends ServerHooks {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly resources: Resources;
+  /** Only in a self-managed cluster. */
+  readonly replica?: Replica;
 }
 
 /**
  * Each step needs the results of those before it. A stop closes in the reverse order: clients,
  * peers, member, data.
  */
-async function start(startup: Startup): Promise<Server> {
-  const { config, resources, signal } = startup;
+async function start(given: Startup): Promise<Server> {
+  const { resources, signal } = given;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
-  const keys = await readKeys(startup);
-  await requireFreePorts(config);
+  const keys = await readKeys(given);
+  await requireFreePorts(given.config);
+  const startup = await withReplica(given, keys);
   const data = await openData(startup, keys);
   const running = await startMember(startup, keys, data);
   const { member, peers, peerUrls } = running;
@@ -192,14 +250,30 @@ async function readKeys({ config, logger }: Startup) {
   };
 }
 
+/** In a self-managed cluster: answers probes from now on, and derives the advertised URLs. */
+async function withReplica(startup: Startup, keys: Keys): Promise<Startup> {
+  const { config, resources } = startup;
+  if (config.selfManagement === null) return startup;
+  const replica = new Replica({ ...startup, ...keys, ...config.selfManagement });
+  resources.add(() => replica.close());
+  return { ...startup, replica, config: await replica.open(connectionLimits()) };
+}
+
 /** Opens the data directory and the audit log, and finds out which member this is. */
-async function openData({ config, logger, resources, signal }: Startup, { peerTls, secret }: Keys) {
+async function openData(startup: Startup, { peerTls, secret }: Keys) {
+  const { config, logger, resources, signal, replica } = startup;
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
   await applyForceNewCluster(config, directory.disk, logger);
   const security = { tls: peerTls?.client ?? null, secret };
-  const identity = await ownIdentity(config, directory.disk, security, logger.child(TRANSPORT));
+  const identity = await ownIdentity(
+    config,
+    directory.disk,
+    security,
+    logger.child(TRANSPORT),
+    replica?.join,
+  );
   const ids = {
     memberId: formatId(identity.memberId),
     clusterId: formatId(identity.clusterId),
@@ -217,7 +291,7 @@ async function startMember(
   { peerTls, secret }: Keys,
   { directory, identity }: Data,
 ) {
-  const { config, logger, resources, signal } = startup;
+  const { config, logger, resources, signal, replica } = startup;
   const failed = new AbortController();
   // A peer can report the removal while the member is still starting.
   const onRemoved = (): void =>
@@ -258,15 +332,21 @@ async function startMember(
   const member = await starting;
   resources.add(() => member.stop());
   signal?.throwIfAborted();
-  if (identity.hasData) {
+  if (identity.hasData && !replica) {
     logIgnoredOptions(config, identity, member.members(), logger);
     void otherClusterError(config, member, peers.security).then(
       (error) => error && member.leave(error),
     );
   }
   const account = clientAccount(config, member, logger.child(API));
-  const peerServer = await peers.listen(member, connectionLimitsOfProcess().peers, account);
+  const peerServer = await peers.listen(
+    member,
+    connectionLimitsOfProcess().peers,
+    account,
+    replica?.handlerOf(member),
+  );
   resources.add(() => peerServer.close());
+  replica?.keepConnected(member, peers.setFound);
   return { member, peers, account, peerUrls: peerServer.addresses, failed: failed.signal };
 }
 
@@ -304,6 +384,7 @@ async function serveClients(
     limits: connectionLimits(),
     account,
   };
+  await startup.replica?.closeProbes();
   const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
     resources.add(close),
   );
@@ -373,7 +454,7 @@ async function openDirectory(
 
 function memberOptions(
   config: ServerConfig,
-  { memberId, clusterId, initialMembers, joinedMembers }: OwnIdentity,
+  { memberId, clusterId, initialMembers, joinedMembers, firstRevision }: OwnIdentity,
 ): MemberOptions {
   return {
     memberId,
@@ -382,6 +463,8 @@ function memberOptions(
     clientURLs: config.advertiseClientUrls.map(({ url }) => url),
     initialMembers,
     joinedMembers,
+    ...(firstRevision === undefined ? {} : { firstRevision }),
+    ...(config.selfManagement === null ? {} : { selfManagement: config.selfManagement }),
     strictReconfigCheck: config.strictReconfigCheck,
     maxLearners: config.maxLearners,
     maxRequestBytes: config.maxRequestBytes,

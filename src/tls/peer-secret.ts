@@ -106,6 +106,9 @@ export function verifyCaller(
       await send(socket, NO_SECRET);
       return { isDescribeOnly };
     }
+    if (!isDescribeOnly && own.memberId === 0n) {
+      throw new DisconnectedError('it calls a member, and this replica is none yet');
+    }
     if (!isDescribeOnly && (clusterId !== own.clusterId || to !== own.memberId)) {
       throw new Error(`it calls member ${formatId(to)} of cluster ${formatId(clusterId)}`);
     }

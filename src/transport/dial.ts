@@ -24,6 +24,8 @@ export interface PeerSecurity {
   /** For https URLs. Without it, the system's certificate authorities are trusted, as in etcd. */
   readonly tls?: ClientTls | null | undefined;
   readonly secret?: PeerSecret | null | undefined;
+  /** The name for which the certificate of the peer must be valid. Default: the host of its URL. */
+  readonly serverName?: string | undefined;
 }
 
 /** The machine responds, but nothing listens at the port. */
@@ -73,11 +75,11 @@ export async function dial(
 async function secure(
   socket: Socket,
   url: string,
-  { tls, secret }: PeerSecurity,
+  { tls, secret, serverName: host = hostOf(url) }: PeerSecurity,
   ids: ConnectionIds,
 ): Promise<Socket> {
   const secured = isSecureUrl(url)
-    ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host: hostOf(url) })
+    ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host })
     : socket;
   if (secret) await proveToListener(secured, secret, ids);
   return secured;

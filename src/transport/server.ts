@@ -18,17 +18,30 @@ import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import { introductionTo, mismatchOf, staleStartOf } from './introduction.js';
+import { type JoinHandler, joinMethods } from './join.js';
 import { MAX_MESSAGE_BYTES } from './messages.js';
-import { REMOVED, type RequestHandler } from './peer.js';
+import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
 
-export interface PeerServerOptions extends RequestHandler {
+/** The peer port of a member, or of a replica that is no member yet. */
+export interface PeerPortOptions {
   /** `http://host:port` or https. Port 0 takes a free one. */
   readonly listenUrls: readonly string[];
   /** For the https URLs. */
   readonly tls?: ServerTls | null;
+  /** Connections that no member uses are closed when there are too many. */
+  readonly maxConnections?: number;
+  /** The account of the clients. Callers are charged to it until they are known to be members. */
+  readonly account?: Account;
+  /** Only in a self-managed cluster. */
+  readonly join?: JoinHandler | undefined;
+  /** Null while this member does not know its cluster yet. */
+  readonly describeCluster?: () => ClusterDescription | null;
+}
+
+export interface PeerServerOptions extends PeerPortOptions, RequestHandler {
   /** The members that this member knows. */
   readonly members: () => PeerUrls;
   /**
@@ -36,12 +49,6 @@ export interface PeerServerOptions extends RequestHandler {
    * answers.
    */
   readonly currentMembers: () => Promise<PeerUrls | null>;
-  /** Null while this member does not know its cluster yet. */
-  readonly describeCluster?: () => ClusterDescription | null;
-  /** Connections that no member uses are closed when there are too many. */
-  readonly maxConnections?: number;
-  /** The account of the clients. Callers are charged to it until they are known to be members. */
-  readonly account?: Account;
 }
 
 export interface PeerServer {
@@ -68,13 +75,33 @@ const CERTIFICATE_REMEDY =
   'or allow this one with --peer-cert-allowed-hostname';
 
 /** Accepts the connections of other members for `transport`. @throws ListenError */
-export async function startPeerServer(
+export function startPeerServer(
   transport: GrpcTransport,
   options: PeerServerOptions,
 ): Promise<PeerServer> {
-  const { clusterId, memberId, logger, secret = null } = transport.options;
-  const { tls } = options;
   transport.serve(options);
+  return openPeerPort(transport.options, options, (logRejection) => [
+    [RaftService.Stream.path, streamHandler(transport, options, logRejection)],
+  ]);
+}
+
+/** Answers other replicas while this one is no member. @throws ListenError */
+export function startNewcomerServer(
+  own: Pick<PeerOptions, 'logger' | 'secret'>,
+  options: PeerPortOptions,
+): Promise<PeerServer> {
+  return openPeerPort({ ...own, clusterId: 0n, memberId: 0n }, options, () => []);
+}
+
+type OnRejected = (remoteAddress: string, reason: string) => void;
+
+async function openPeerPort(
+  own: Pick<PeerOptions, 'clusterId' | 'memberId' | 'logger' | 'secret'>,
+  options: PeerPortOptions,
+  streamsOf: (onRejected: OnRejected) => [path: string, handler: StreamHandler][],
+): Promise<PeerServer> {
+  const { clusterId, memberId, logger, secret = null } = own;
+  const { tls } = options;
   const limitedLog = new LimitedLog(logger, undefined, QUIET_MS);
   const logRejection = (remoteAddress: string, reason: string): void =>
     limitedLog.warn(reason, { remoteAddress, reason }, 'rejected a caller on the peer port');
@@ -91,9 +118,7 @@ export async function startPeerServer(
     logger,
   };
   const unary = describeService(options);
-  const streams = new Map([
-    [RaftService.Stream.path, streamHandler(transport, options, logRejection)],
-  ]);
+  const streams = new Map(streamsOf(logRejection));
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
   /**
    * For nodes that are about to join. Their proof of the secret does not name a member, so another
@@ -150,7 +175,7 @@ export async function startPeerServer(
 function streamHandler(
   transport: GrpcTransport,
   options: PeerServerOptions,
-  onRejected: (remoteAddress: string, reason: string) => void,
+  onRejected: OnRejected,
 ): StreamHandler {
   const check = callerCheck(options);
   return (call, context) => {
@@ -180,17 +205,18 @@ function streamHandler(
   };
 }
 
-/** The only method for nodes that are about to join. */
+/** The methods for nodes that are about to join. */
 function describeService({
   describeCluster,
-}: PeerServerOptions): ReadonlyMap<string, UnaryHandler> {
+  join,
+}: PeerPortOptions): ReadonlyMap<string, UnaryHandler> {
   const { path, response } = RaftService.DescribeCluster;
   const describe: UnaryHandler = (_request, _call, reply) => {
     const description = describeCluster?.() ?? null;
     if (description) reply(null, response.encode(description));
     else reply({ code: Status.UNAVAILABLE, message: 'this member does not know its cluster yet' });
   };
-  return new Map([[path, describe]]);
+  return new Map([[path, describe], ...(join ? joinMethods(join) : [])]);
 }
 
 /**

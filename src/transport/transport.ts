@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
+import { onAbort } from '../lib/on-abort.js';
 import type { MemberId } from '../raft/messages.js';
 import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
@@ -127,17 +128,30 @@ export async function describeCluster(
   timeoutMs: number,
 ): Promise<ClusterDescription> {
   const { path, request, response } = RaftService.DescribeCluster;
+  const call = { path, request: request.encode({}), timeoutMs };
+  const description = response.decode(await callOnce(url, security, call));
+  if (description.members.some(({ id }) => id === 0n)) {
+    throw new Error('the response names a member with id 0');
+  }
+  return description;
+}
+
+/** Makes one call on a connection of its own, without naming a member. Rejects with the reason. */
+export async function callOnce(
+  url: string,
+  security: PeerSecurity,
+  call: { readonly path: string; readonly request: Uint8Array; readonly timeoutMs: number },
+  signal?: AbortSignal,
+): Promise<Buffer> {
   const client = new GrpcClient({
-    dial: (signal) => dial(url, security, NO_IDS, signal),
+    dial: (closing) => dial(url, security, NO_IDS, closing),
     maxMessageBytes: MAX_MESSAGE_BYTES,
   });
+  const removeListener = signal && onAbort(signal, () => client.close());
   try {
-    const description = response.decode(await client.call(path, request.encode({}), timeoutMs));
-    if (description.members.some(({ id }) => id === 0n)) {
-      throw new Error('the response names a member with id 0');
-    }
-    return description;
+    return await client.call(call.path, call.request, call.timeoutMs);
   } finally {
+    removeListener?.();
     client.close();
   }
 }

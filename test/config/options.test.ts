@@ -28,6 +28,17 @@ const resolved: readonly (readonly [
   at: (config: ServerConfig) => unknown,
   expected: unknown,
 ])[] = [
+  ['--voters=5 --join=localhost:1', ({ selfManagement }) => selfManagement?.voters, 5],
+  [
+    '--allow-founding=false --join=localhost:1',
+    ({ selfManagement }) => selfManagement?.allowsFounding,
+    false,
+  ],
+  [
+    '--leave-on-stop --join=localhost:1',
+    ({ selfManagement }) => selfManagement?.leavesOnStop,
+    true,
+  ],
   [TLS, ({ clientTls }) => clientTls.cert?.path, '/c'],
   ['--key-file=/k --cert-file=/c', ({ clientTls }) => clientTls.key?.path, '/k'],
   [`--client-cert-auth ${TLS}`, ({ clientTls }) => clientTls.requiresClientCertificate, true],

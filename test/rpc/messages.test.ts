@@ -11,7 +11,14 @@ import { randomMessage } from './random-message.js';
 
 const MESSAGES_PER_TYPE = 15;
 
-const files = ['rpc.proto', 'v3lock.proto', 'v3election.proto', 'raft.proto', 'health.proto'];
+const files = [
+  'rpc.proto',
+  'v3lock.proto',
+  'v3election.proto',
+  'raft.proto',
+  'join.proto',
+  'health.proto',
+];
 const reference = loadSync(files, { includeDirs: ['proto'], keepCase: true, longs: String });
 
 const random = new SeededRandom(7n);

@@ -77,6 +77,17 @@ export function servedElsewhere(version: string): RequestListener {
   };
 }
 
+/** Answers for a replica that is no member yet. It is alive, and nothing else. */
+export function waitingRoutes(
+  options: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
+  reason: () => string,
+): RequestListener {
+  return listenerOf(options, async (request, response) => {
+    if (/^\/livez(\/|$)/.test(pathOf(request))) sendText(response, 200, 'ok\n');
+    else sendText(response, 503, `waiting to join a cluster: ${reason()}\n`);
+  });
+}
+
 function routesOf({
   member,
   logger,

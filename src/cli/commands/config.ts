@@ -25,13 +25,14 @@ const check = defineCommand({
     const { identityAtStart } = await import('../../server/data-directory.js');
     const { config, warnings } = await readConfig(call);
     await checkKeyFiles(config);
-    const { memberId, clusterId } = await identityAtStart(config);
-    const [member, cluster] = [formatId(memberId), formatId(clusterId)];
+    const ids = await identityAtStart(config);
+    const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
     if (call.globals.format === 'json') {
       await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
     } else {
       const lines = warnings.map((warning) => `warning: ${warning}\n`);
-      await writeOut([...lines, `ok: member ${config.name} (${member}) in cluster ${cluster}\n`]);
+      const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or found a cluster';
+      await writeOut([...lines, `ok: member ${config.name} ${place}\n`]);
     }
   },
 });

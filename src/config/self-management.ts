@@ -1,0 +1,93 @@
+import { hostname } from 'node:os';
+import { ConfigError } from './errors.js';
+import { type NameOf, type OptionKey, options, type OptionValues } from './options.js';
+import { type PeerPort, unprotectedPeerUrl } from './peer-secret.js';
+import { type HostPort, isLoopback, parseUrl } from './urls.js';
+
+const PEER_PORT = 2380;
+
+/** The settings of a replica of a self-managed cluster. */
+export interface SelfManagement {
+  readonly voters: number;
+  readonly allowsFounding: boolean;
+  readonly leavesOnStop: boolean;
+}
+
+/**
+ * Parses an address to discover: `host:port`, or a URL. Without a scheme, it has that of the peer
+ * URLs of this replica.
+ *
+ * @throws ConfigError
+ */
+export function parseAddress(option: string, text: string, isSecure = false): HostPort {
+  if (text.includes('://')) return parseUrl(option, text);
+  if (!/:\d+$/.test(text)) {
+    throw new ConfigError(`${option}: expected host:port such as peers:2380, found "${text}"`);
+  }
+  return parseUrl(option, `${isSecure ? 'https' : 'http'}://${text}`);
+}
+
+/**
+ * The defaults that differ in a self-managed cluster, so that all replicas can have the same
+ * options.
+ *
+ * @param values with the usual defaults
+ * @throws ConfigError
+ */
+export function withReplicaDefaults(
+  values: OptionValues,
+  isGiven: (key: OptionKey) => boolean,
+  nameOf: NameOf,
+): OptionValues {
+  const addresses = values.join.map((text) => parseAddress(nameOf('join'), text));
+  const listenPeerUrls = isGiven('listenPeerUrls')
+    ? values.listenPeerUrls
+    : [defaultListenUrl(values, addresses)];
+  const port = listenPeerUrls[0]?.port || PEER_PORT;
+  const derivedName = port === PEER_PORT ? hostname() : `${hostname()}-${port}`;
+  return {
+    ...values,
+    listenPeerUrls,
+    name: isGiven('name') ? values.name : derivedName,
+    // Not from the derived name: the host name of a container changes, and its volume stays.
+    dataDir: values.dataDir ?? `${values.name}.raftkv`,
+  };
+}
+
+function defaultListenUrl(values: OptionValues, addresses: readonly HostPort[]): HostPort {
+  const like = values.initialAdvertisePeerUrls?.[0] ?? addresses[0];
+  const isLocal = addresses.length > 0 && addresses.every(({ host }) => isLoopback(host));
+  const hasTls = values.peerCertFile !== null || values.peerAutoTls;
+  const address = `${isLocal ? '127.0.0.1' : '0.0.0.0'}:${like?.port || PEER_PORT}`;
+  return parseAddress('', address, hasTls);
+}
+
+/** @throws ConfigError if strangers could join, or no replica could */
+export function selfManagementOf(values: OptionValues & PeerPort, nameOf: NameOf): SelfManagement {
+  if (values.listenPeerUrls.length === 0) {
+    throw new ConfigError(`${nameOf('join')} needs a URL in ${nameOf('listenPeerUrls')}`);
+  }
+  const open = unprotectedPeerUrl(values, nameOf);
+  if (open !== null) {
+    throw new ConfigError(
+      `${nameOf('join')}: anybody who reaches ${open.url} could join the cluster, ` +
+        `and so read and change all data; ${open.remedy}`,
+    );
+  }
+  const { voters, allowFounding: allowsFounding, leaveOnStop: leavesOnStop } = values;
+  return { voters, allowsFounding, leavesOnStop };
+}
+
+/** Warns about options that belong to the other kind of cluster. */
+export function selfManagementWarnings(
+  isSelfManaged: boolean,
+  values: OptionValues,
+  nameOf: NameOf,
+): string[] {
+  const ignored: readonly OptionKey[] = isSelfManaged
+    ? ['initialCluster', 'initialClusterState', 'initialClusterToken', 'maxLearners']
+    : ['voters', 'allowFounding', 'leaveOnStop'];
+  const condition = `${isSelfManaged ? 'with' : 'without'} ${nameOf('join')}`;
+  const isChanged = (key: OptionKey) => values[key] !== options[key].read(undefined, '');
+  return ignored.filter(isChanged).map((key) => `${nameOf(key)} has no effect ${condition}`);
+}

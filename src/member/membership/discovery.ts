@@ -1,0 +1,54 @@
+import { asError } from '../../lib/errors.js';
+import type { Replica } from '../../rpc/generated/raftkv.join.js';
+
+/** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
+export interface Discovery {
+  /** The peer URLs of the replicas, with or without this one. May be late or incomplete. */
+  discover(): Promise<readonly string[]>;
+  /** Rejects with the reason if there is no answer. */
+  describe(url: string): Promise<Replica>;
+}
+
+/** A replica, and the URL at which it has answered. */
+export interface Answer extends Replica {
+  readonly url: string;
+}
+
+/** The result of asking all replicas once. */
+export interface Survey {
+  /** One for each replica, also if it has several addresses. Without the replica that asks. */
+  readonly answers: readonly Answer[];
+  /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
+  readonly gaps: readonly string[];
+}
+
+/**
+ * Asks all discovered addresses. Never rejects.
+ *
+ * @param known further addresses to ask. It is no gap if one of them does not answer
+ */
+export async function survey(
+  discovery: Discovery,
+  ownId: bigint,
+  known: readonly string[],
+): Promise<Survey> {
+  const gaps: string[] = [];
+  let discovered: readonly string[] = [];
+  try {
+    discovered = await discovery.discover();
+    if (discovered.length === 0) gaps.push('discovery has found no address');
+  } catch (thrown) {
+    gaps.push(`discovery has failed: ${asError(thrown).message}`);
+  }
+  const answers = new Map<bigint, Answer>();
+  const ask = async (url: string): Promise<void> => {
+    try {
+      const replica = await discovery.describe(url);
+      if (replica.id !== ownId) answers.set(replica.id, { ...replica, url });
+    } catch (thrown) {
+      if (discovered.includes(url)) gaps.push(`no answer from ${url}: ${asError(thrown).message}`);
+    }
+  };
+  await Promise.all([...new Set([...discovered, ...known])].map(ask));
+  return { answers: [...answers.values()], gaps: gaps.sort() };
+}

@@ -1,0 +1,241 @@
+import { type MemberRecord, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
+import type { Clock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import type { Random } from '../../lib/random.js';
+import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
+import { requireUpToDate } from '../command-version.js';
+import type { MemberOptions } from '../options.js';
+import { type Answer, type Discovery, type Survey, survey } from './discovery.js';
+import { LOST_MAJORITY_REMEDY } from './lost-majority.js';
+
+/** The pause between two rounds doubles, from the first value to the second. */
+const MIN_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 500;
+/** The reason to wait is first reported after this time, and then in this interval. */
+const FIRST_REPORT_MS = 2_000;
+const REPORT_INTERVAL_MS = 10_000;
+
+/** What a replica needs to start its member for the first time. */
+export type NewIdentity = Pick<
+  MemberOptions,
+  'memberId' | 'clusterId' | 'initialMembers' | 'firstRevision'
+> & { readonly joinedMembers: readonly MemberRecord[] };
+
+export interface NewcomerParts {
+  readonly peerURLs: readonly string[];
+  readonly voters: number;
+  readonly allowsFounding: boolean;
+  readonly clock: Clock;
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly discovery: Discovery;
+  /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
+  readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
+  /** Called now and then while the replica waits. */
+  readonly onWaiting: (reason: string) => void;
+}
+
+/**
+ * A replica without data. It joins the cluster that it discovers, or founds one with the others
+ * (docs/decisions/0030).
+ *
+ * A replica proposes a founding when all discovered replicas have answered that they have no
+ * cluster. When they all propose the same replicas, the first of these creates a cluster whose
+ * voters are the first `voters` of them. The other voters find their ids in it, and start too.
+ *
+ * Invariant: an id belongs to one proposal. A replica that proposes other replicas draws a new id,
+ * so a founder that is slow, or returns after a crash, cannot count on it any more. No founder has
+ * a majority alone, unless one voter is wanted.
+ */
+export class Newcomer {
+  /** What the replica is waiting for. */
+  reason = 'discovery has not answered yet';
+  #id: bigint;
+  /** The proposal to which the id belongs. */
+  #promised: readonly string[] = [];
+  #isProposing = false;
+
+  constructor(private readonly parts: NewcomerParts) {
+    this.#id = randomId(parts.random);
+  }
+
+  /** The answer to other replicas. It must not be given after `run` has resolved. */
+  describe(): Replica {
+    return {
+      id: this.#id,
+      peerURLs: this.parts.peerURLs,
+      cluster: undefined,
+      leaderId: 0n,
+      firstRevision: 0,
+      proposal: this.#isProposing ? this.#promised : [],
+    };
+  }
+
+  /**
+   * Waits without a time limit.
+   *
+   * @throws MemberError MEMBER_OUTDATED, or the reason of `signal`
+   */
+  async run(signal?: AbortSignal): Promise<NewIdentity> {
+    const { clock, discovery, onWaiting } = this.parts;
+    let reportAt = clock.now() + FIRST_REPORT_MS;
+    let known: readonly string[] = [];
+    for (let pauseMs = MIN_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
+      const found = await survey(discovery, this.#id, known);
+      signal?.throwIfAborted();
+      // A replica counts as long as it answers, also if discovery loses it.
+      known = found.answers.map(({ url }) => url);
+      const members = found.answers.filter(hasCluster);
+      const outcome = members.length > 0 ? await this.#join(members) : this.#found(found);
+      if (typeof outcome !== 'string') return outcome;
+      this.reason = outcome;
+      if (clock.now() >= reportAt) {
+        reportAt = clock.now() + REPORT_INTERVAL_MS;
+        onWaiting(outcome);
+      }
+      await clock.sleep(pauseMs, signal);
+    }
+  }
+
+  /** Resolves to the identity, or to the reason to wait. */
+  async #join(members: readonly MemberAnswer[]): Promise<NewIdentity | string> {
+    const { random, peerURLs, admit } = this.parts;
+    this.#isProposing = false;
+    const listing = members.find(({ cluster }) => isListed(this.#id, cluster));
+    if (listing) return this.#enter(listing.cluster, listing.firstRevision);
+
+    const led = members.filter(({ leaderId }) => leaderId !== 0n);
+    if (led.length === 0) return whyLeaderless(members);
+    const clusterIds = new Set(led.map(({ cluster }) => formatId(cluster.clusterId)));
+    if (clusterIds.size > 1) {
+      return (
+        `the replicas belong to different clusters (${[...clusterIds].sort().join(', ')}); ` +
+        'stop all clusters but one, or give each its own addresses'
+      );
+    }
+    const { url, cluster } = led[random.below(led.length)] as MemberAnswer;
+    requireUpToDate(cluster.commandVersion);
+    // An earlier request was successful without a response, and the leader has given up on the id.
+    if (cluster.removedIds.includes(this.#id)) this.#id = randomId(random);
+    try {
+      return this.#enter(await admit(url, { id: this.#id, peerURLs }), 0);
+    } catch (thrown) {
+      return `${url} has not added this replica: ${asError(thrown).message}`;
+    }
+  }
+
+  /** @param firstRevision not 0 if the members are the founders, and so this replica is one */
+  #enter({ clusterId, members }: ClusterDescription, firstRevision: number): NewIdentity {
+    this.parts.logger.info({ clusterId: formatId(clusterId) }, 'joining a cluster');
+    const ids = { memberId: this.#id, clusterId };
+    return firstRevision === 0
+      ? { ...ids, initialMembers: [], joinedMembers: members }
+      : { ...ids, initialMembers: members.map(founderOf), joinedMembers: [], firstRevision };
+  }
+
+  /** Returns the identity, or the reason to wait. */
+  #found({ answers, gaps }: Survey): NewIdentity | string {
+    const { peerURLs, random } = this.parts;
+    const proposal = [{ peerURLs }, ...answers].map(urlOf).sort();
+    const obstacle = gaps.length > 0 ? gaps.join('; ') : this.#obstacleTo(proposal);
+    this.#isProposing = obstacle === null;
+    if (obstacle !== null) return obstacle;
+    if (proposal.join() !== this.#promised.join()) {
+      this.#promised = proposal;
+      this.#id = randomId(random);
+    }
+    const dissenters = answers.filter((other) => other.proposal.join() !== proposal.join());
+    if (dissenters.length > 0) {
+      return (
+        `${dissenters.map(urlOf).sort().join(', ')} must agree to found a cluster with ` +
+        `${proposal.join(', ')}; see the log there`
+      );
+    }
+    if (proposal[0] !== peerURLs[0]) return `${proposal[0]} is about to found the cluster`;
+    return this.#create(answers);
+  }
+
+  #obstacleTo(proposal: readonly string[]): string | null {
+    const { voters, allowsFounding } = this.parts;
+    if (!allowsFounding) return 'no discovered replica has a cluster, and founding is not allowed';
+    const shared = proposal.find((url, place) => url === proposal[place + 1]);
+    if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
+    if (proposal.length >= voters) return null;
+    return (
+      `a new cluster with ${voters} voters needs ${voters} replicas, found ${proposal.length} ` +
+      `(${proposal.join(', ')}); start more replicas, or lower the number of voters`
+    );
+  }
+
+  #create(others: readonly Answer[]): NewIdentity {
+    const { peerURLs, voters, random, wallClock, logger } = this.parts;
+    const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
+    const founders = [{ id: this.#id, peerURLs }, ...sorted].slice(0, voters);
+    const clusterId = randomId(random);
+    logger.info(
+      { clusterId: formatId(clusterId), founders: founders.map(urlOf) },
+      'founding a cluster',
+    );
+    return {
+      memberId: this.#id,
+      clusterId,
+      initialMembers: founders.map(founderOf),
+      joinedMembers: [],
+      // Microseconds, so that revisions are higher than those of any earlier cluster.
+      firstRevision: Math.floor(wallClock() * 1000),
+    };
+  }
+}
+
+type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
+
+function hasCluster(answer: Answer): answer is MemberAnswer {
+  return answer.cluster !== undefined;
+}
+
+function isListed(id: bigint, { members }: ClusterDescription): boolean {
+  return members.some((member) => member.id === id);
+}
+
+/**
+ * All founders must begin with the same records. A founder publishes the rest when it starts. If it
+ * never does, the autopilot must be able to replace it.
+ */
+function founderOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
+  return {
+    id,
+    name: '',
+    peerURLs,
+    clientURLs: [],
+    isLearner: false,
+    commandVersion: SELF_MANAGEMENT_VERSION,
+    management: { isTemporary: true, isStopping: false },
+  };
+}
+
+function urlOf({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
+  return peerURLs[0] ?? '';
+}
+
+/** Not 0. */
+function randomId(random: Random): bigint {
+  return (BigInt(random.below(2 ** 32)) << 32n) | BigInt(1 + random.below(2 ** 32 - 1));
+}
+
+function whyLeaderless(members: readonly MemberAnswer[]): string {
+  const [{ cluster }] = members.toSorted((a, b) => (a.url < b.url ? -1 : 1)) as [MemberAnswer];
+  const voters = cluster.members.filter(({ isLearner }) => !isLearner);
+  const missing = voters.filter(({ id }) => !members.some((member) => member.id === id));
+  const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;
+  if (2 * missing.length < voters.length) return leaderless;
+  const names = missing.map((voter) => voter.name || urlOf(voter)).sort();
+  return (
+    `${leaderless}: ${missing.length} of its ${voters.length} voters are missing ` +
+    `(${names.join(', ')}). ${LOST_MAJORITY_REMEDY}`
+  );
+}

@@ -1,0 +1,149 @@
+import type { MemberRecord } from '../../kv/members.js';
+import type { Clock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
+import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { majorityOf } from '../../raft/node.js';
+import type { PeerAddress } from '../../raft/ports.js';
+import type { RaftStatus } from '../../raft/status.js';
+import type { Replica } from '../../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
+import type { MembershipApi } from '../api.js';
+import { MemberError } from '../errors.js';
+import { type Discovery, type Survey, survey } from './discovery.js';
+
+const PAUSE_MS = 500;
+
+/** What a replica uses of its member. */
+export interface ReplicaMember {
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  readonly revision: number;
+  readonly commandVersion: number;
+  readonly removedIds: ReadonlySet<bigint>;
+  readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
+  readonly membership: Pick<MembershipApi, 'change'>;
+  status(): { readonly lastApplied: number };
+  members(): readonly MemberRecord[];
+  peersAndSelf(): readonly MemberRecord[];
+  onRemoved(): void;
+  leave(reason: MemberError): void;
+}
+
+/** The answer of a member to other replicas. */
+export function describeMember(member: ReplicaMember, peerURLs: readonly string[]): Replica {
+  const isNew = member.status().lastApplied === 0 && member.members().length > 0;
+  return {
+    id: member.memberId,
+    peerURLs,
+    cluster: clusterOf(member),
+    leaderId: member.consensus.leaderId ?? 0n,
+    firstRevision: isNew ? member.revision : 0,
+    proposal: [],
+  };
+}
+
+/** The cluster as far as the member knows it, also before it has received any data. */
+export function clusterOf(member: ReplicaMember): ClusterDescription {
+  const { clusterId, memberId, commandVersion } = member;
+  const members = member.peersAndSelf();
+  return { clusterId, memberId, members, removedIds: [...member.removedIds], commandVersion };
+}
+
+export interface RediscoveryParts {
+  readonly member: ReplicaMember;
+  /** Where this member can be reached now. */
+  readonly peerURLs: readonly string[];
+  readonly voters: number;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly discovery: Discovery;
+  /** Called with peers to connect to, in addition to the list of members or at other URLs. */
+  readonly onFound: (peers: readonly PeerAddress[]) => void;
+}
+
+/**
+ * Keeps a member of a self-managed cluster connected when addresses change, even all at once. Runs
+ * until the member stops.
+ *
+ * A member uses discovery until it has a leader and the list of members has its present URLs. So of
+ * any two members, either one finds the other by discovery, or both are in the list. A connection
+ * in one direction is enough.
+ */
+export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
+  const { member, peerURLs, clock, discovery, onFound } = parts;
+  const { consensus, memberId } = member;
+  const log = new LimitedLog(parts.logger, () => clock.now());
+  const found = new Map<bigint, PeerAddress>();
+  for (; !consensus.isStopped; await clock.sleep(PAUSE_MS)) {
+    const own = member.members().find(({ id }) => id === memberId);
+    const hasMoved = own !== undefined && own.peerURLs.join() !== peerURLs.join();
+    if (consensus.leaderId !== null && !hasMoved) {
+      if (own === undefined || found.size === 0) continue;
+      found.clear();
+      onFound([]);
+      continue;
+    }
+    if (consensus.leaderId !== null && (await recordAddress(parts, log))) continue;
+
+    const listed = member.peersAndSelf().flatMap((record) => record.peerURLs);
+    const result = await survey(discovery, memberId, listed);
+    if (consensus.isStopped) return;
+    for (const { id, peerURLs, cluster } of result.answers) {
+      if (cluster?.clusterId !== member.clusterId) continue;
+      if (cluster.removedIds.includes(memberId)) member.onRemoved();
+      if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
+    }
+    onFound([...found.values()]);
+    if (consensus.leaderId === null) checkCluster(parts, result, log);
+  }
+}
+
+/** Resolves to whether the list of members has the present URLs now. */
+async function recordAddress(
+  { member, peerURLs, logger }: RediscoveryParts,
+  log: LimitedLog,
+): Promise<boolean> {
+  try {
+    await member.membership.change({ kind: 'update', id: member.memberId, peerURLs });
+    logger.info({ peerURLs }, 'changed the peer URLs of this member');
+    return true;
+  } catch (thrown) {
+    const fields = { peerURLs, reason: asError(thrown).message };
+    log.warn('update', fields, 'failed to change the peer URLs of this member');
+    return false;
+  }
+}
+
+/**
+ * For a member without a leader. If it has never received an entry, it has nothing to lose: it
+ * gives up a cluster whose voters are gone, as after a crash in the middle of a founding. A member
+ * with entries always stays.
+ */
+function checkCluster(
+  { member, voters: wanted }: RediscoveryParts,
+  { answers, gaps }: Survey,
+  log: LimitedLog,
+): void {
+  const voters = member.peersAndSelf().filter(({ isLearner }) => !isLearner);
+  const presentIds = new Set([member.memberId, ...answers.map(({ id }) => id)]);
+  if (voters.filter(({ id }) => presentIds.has(id)).length >= majorityOf(voters.length)) return;
+  const led = answers.filter(({ leaderId }) => leaderId !== 0n);
+  if (led.some(({ cluster }) => cluster?.clusterId === member.clusterId)) return;
+
+  const [other] = led;
+  const canFound = gaps.length === 0 && presentIds.size >= wanted;
+  if (member.consensus.log.lastIndex === 0 && (other !== undefined || canFound)) {
+    const text =
+      `the voters of cluster ${formatId(member.clusterId)} are gone, ` +
+      'and this member has received nothing from them';
+    member.leave(new MemberError('MEMBER_CANNOT_JOIN', text));
+  } else if (other !== undefined) {
+    log.error(
+      'other cluster',
+      { url: other.url, clusterId: formatId(member.clusterId) },
+      'the cluster of this member has no majority, and a replica belongs to another one. ' +
+        'To join that one, restart this member with an empty data directory',
+    );
+  }
+}

@@ -1,0 +1,86 @@
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { isIP } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import { parseAddress } from '../config/self-management.js';
+import { type Resolver, systemResolver } from '../config/srv.js';
+import { type HostPort, isLoopback, withPort } from '../config/urls.js';
+import { onAbort } from '../lib/on-abort.js';
+
+/** For the function of an application, and for DNS. */
+const DISCOVERY_TIMEOUT_MS = 10_000;
+
+/** The address of a replica. */
+export interface Discovered extends HostPort {
+  /** The host that has resolved to this address. A certificate must be valid for it. */
+  readonly name: string;
+}
+
+/**
+ * Resolves each entry to all its addresses. A name without an address stays as it is: it stands for
+ * a replica that does not answer.
+ *
+ * @param entries returns `host:port` or URLs
+ * @param own the peer URL that this replica listens on
+ * @throws ConfigError for a malformed entry, the error of `entries`, or an error after a timeout
+ */
+export async function discoverAddresses(
+  entries: () => Promise<readonly string[]>,
+  own: HostPort,
+  signal: AbortSignal,
+  resolver: Pick<Resolver, 'addresses'> = systemResolver,
+): Promise<Discovered[]> {
+  const resolve = async (entry: string): Promise<Discovered[]> => {
+    const at = parseAddress('discover', entry, own.isSecure);
+    const all = at.socketPath === null ? await resolver.addresses(at.host).catch(() => []) : [];
+    // A replica with addresses of both families may listen on only one of them.
+    const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
+    const hosts = preferred.length > 0 ? preferred : all;
+    const places = hosts.length > 0 ? hosts.map((host) => withHost(at, host)) : [at];
+    return places.map((place) => ({ ...place, name: at.host || 'localhost' }));
+  };
+  const resolveAll = async () => (await Promise.all((await entries()).map(resolve))).flat();
+  return new Promise((done, fail) => {
+    const late = new Error(`no result within ${DISCOVERY_TIMEOUT_MS / 1000} s`);
+    const timer = setTimeout(() => fail(late), DISCOVERY_TIMEOUT_MS).unref();
+    const removeListener = onAbort(signal, () => fail(new Error('this replica is stopping')));
+    void resolveAll()
+      .then(done, fail)
+      .finally(() => {
+        clearTimeout(timer);
+        removeListener();
+      });
+  });
+}
+
+export function withHost(at: HostPort, host: string): HostPort {
+  return withPort({ ...at, host }, at.port);
+}
+
+/**
+ * The address at which the other replicas reach this machine: the one from which it reaches them,
+ * or else its only one. Null if that cannot be known yet.
+ */
+export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
+  const known = replicas.filter(({ host }) => isIP(host) !== 0);
+  // The name of this machine often resolves to a loopback address here, but not elsewhere.
+  const target = known.find(({ host }) => !isLoopback(host)) ?? known[0];
+  const routed = target && (await sourceAddress(target).catch(() => null));
+  if (routed) return routed;
+  const [only, ...others] = Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .filter(({ internal, family }) => !internal && family === 'IPv4');
+  return others.length === 0 ? (only?.address ?? null) : null;
+}
+
+/** Connecting a datagram socket selects a route, and sends nothing. */
+async function sourceAddress({ host, port }: HostPort): Promise<string> {
+  const socket = createSocket(isIP(host) === 6 ? 'udp6' : 'udp4');
+  try {
+    socket.connect(port, host);
+    await once(socket, 'connect');
+    return socket.address().address;
+  } finally {
+    socket.close();
+  }
+}

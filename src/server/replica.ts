@@ -1,0 +1,201 @@
+import type { OpenListener } from '../api/http/listen.js';
+import type { SelfManagement } from '../config/self-management.js';
+import type { ServerConfig } from '../config/server-config.js';
+import { type HostPort, isWildcard } from '../config/urls.js';
+import { SystemClock, TickClock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import type { Logger } from '../lib/logger.js';
+import { SystemRandom } from '../lib/random.js';
+import type { Member } from '../member/member.js';
+import type { Discovery } from '../member/membership/discovery.js';
+import { Newcomer, type NewIdentity } from '../member/membership/newcomer.js';
+import { clusterOf, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
+import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
+import type { PeerSecret } from '../tls/peer-secret.js';
+import type { PortTls } from '../tls/port-tls.js';
+import type { PeerSecurity } from '../transport/dial.js';
+import { describeReplica, type JoinHandler, requestAdmission } from '../transport/join.js';
+import { PEER_URL } from '../transport/peer-urls.js';
+import { startNewcomerServer } from '../transport/server.js';
+import { discoverAddresses, type Discovered, ownAddress, withHost } from './addresses.js';
+import { openWaitingListeners } from './listeners.js';
+
+const ADDRESS_PAUSE_MS = 1_000;
+const NO_ADDRESS =
+  'the address of this machine is unknown until another replica is discovered; ' +
+  'to start sooner, set the peer URL to advertise';
+
+export interface ReplicaParts extends SelfManagement {
+  readonly config: ServerConfig;
+  readonly logger: Logger;
+  readonly clientTls: PortTls | null;
+  readonly peerTls: PortTls | null;
+  readonly secret: PeerSecret | null;
+  /** See ServerHooks. */
+  readonly signal?: AbortSignal | undefined;
+  readonly discover?: (() => Promise<readonly string[]>) | undefined;
+  readonly onWaiting?: (reason: string) => void;
+}
+
+/**
+ * Connects the rules of a self-managed cluster (src/member/membership) to the network, for one
+ * start of a member.
+ */
+export class Replica {
+  readonly #closing = new AbortController();
+  /** Cancels a call of the start. */
+  readonly #starting: AbortSignal;
+  #peerURLs: readonly string[] = [];
+  #discovered: readonly Discovered[] = [];
+  #probes: OpenListener | null = null;
+  #reason = (): string => 'the member is starting';
+
+  constructor(private readonly parts: ReplicaParts) {
+    this.#starting = parts.signal ?? this.#closing.signal;
+  }
+
+  /**
+   * Answers probes until `closeProbes`. Resolves to the configuration with the address of this
+   * machine in its advertised URLs.
+   *
+   * @throws ListenError, or the reason of the signal
+   */
+  async open(limits: ConnectionLimits): Promise<ServerConfig> {
+    const { config, clientTls, logger } = this.parts;
+    const ports = { tls: clientTls?.server ?? null, logger, limits };
+    this.#probes = await openWaitingListeners(config, ports, () => this.#reason());
+    const peerUrls = config.initialAdvertisePeerUrls;
+    const host = peerUrls.find((at) => !isWildcard(at.host))?.host ?? (await this.#ownAddress());
+    const complete = (at: HostPort) =>
+      isWildcard(at.host) ? withHost(at, host || 'localhost') : at;
+    const initialAdvertisePeerUrls = peerUrls.map(complete);
+    this.#peerURLs = initialAdvertisePeerUrls.map(({ url }) => url).sort();
+    logger.info({ name: config.name, peerURLs: this.#peerURLs }, 'advertising this replica');
+    const advertiseClientUrls = config.advertiseClientUrls.map(complete);
+    return { ...config, initialAdvertisePeerUrls, advertiseClientUrls };
+  }
+
+  async closeProbes(): Promise<void> {
+    await this.#probes?.close(0);
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort();
+    return this.closeProbes();
+  }
+
+  /** For a replica without data: waits until it has joined or founded a cluster. */
+  readonly join = async (): Promise<NewIdentity> => {
+    const { config, logger, peerTls, secret, voters, allowsFounding } = this.parts;
+    const signal = this.#starting;
+    const newcomer = new Newcomer({
+      peerURLs: this.#peerURLs,
+      voters,
+      allowsFounding,
+      clock: new SystemClock(),
+      wallClock: Date.now,
+      random: new SystemRandom(),
+      logger,
+      discovery: this.#discovery(signal),
+      admit: (url, args) => requestAdmission(url, this.#securityFor(url), args, signal),
+      onWaiting: (reason) => this.#onWaiting(reason),
+    });
+    this.#reason = () => newcomer.reason;
+    const server = await startNewcomerServer(
+      { logger, secret },
+      {
+        listenUrls: config.listenPeerUrls.map(({ url }) => url),
+        tls: peerTls?.server ?? null,
+        maxConnections: connectionLimitsOfProcess().peers,
+        join: {
+          describe: () => newcomer.describe(),
+          admit: () => Promise.reject(new Error('it is no member yet')),
+        },
+      },
+    );
+    return newcomer.run(signal).finally(() => server.close());
+  };
+
+  /** How a member answers other replicas. */
+  handlerOf(member: Member): JoinHandler {
+    return {
+      describe: () => describeMember(member, this.#peerURLs),
+      admit: async (args) => {
+        await this.#verify(args);
+        await member.membership.admit(args);
+        return clusterOf(member);
+      },
+    };
+  }
+
+  /** Runs until the member stops. */
+  keepConnected(member: Member, onFound: (peers: readonly PeerAddress[]) => void): void {
+    const { voters, logger } = this.parts;
+    const discovery = this.#discovery(this.#closing.signal);
+    const clock = new TickClock();
+    const peerURLs = this.#peerURLs;
+    void runRediscovery({ member, peerURLs, voters, clock, logger, discovery, onFound });
+  }
+
+  /**
+   * The connection of the caller proves too little: a client may have a certificate of the same
+   * authority, and a proof of the secret can be passed on. So the replica must answer at its URLs,
+   * as a member has to. This also finds an advertised URL that is wrong.
+   */
+  async #verify({ id, peerURLs }: AdmitArgs): Promise<void> {
+    if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {
+      throw new Error('its peer URLs are not valid');
+    }
+    const { peerTls, secret } = this.parts;
+    for (const url of peerURLs) {
+      const security = { tls: peerTls?.client, secret };
+      const replica = await describeReplica(url, security, this.#closing.signal).catch(
+        (thrown: unknown) => {
+          throw new Error(`it cannot be reached at ${url}: ${asError(thrown).message}`);
+        },
+      );
+      if (replica.id !== id) throw new Error(`${formatId(replica.id)} answers at its URL ${url}`);
+    }
+  }
+
+  #discovery(signal: AbortSignal): Discovery {
+    return {
+      discover: async () => (await this.#discover(signal)).map(({ url }) => url),
+      describe: (url) => describeReplica(url, this.#securityFor(url), signal),
+    };
+  }
+
+  async #discover(signal: AbortSignal): Promise<readonly Discovered[]> {
+    const { config, discover = () => Promise.resolve(config.join) } = this.parts;
+    const [own] = config.listenPeerUrls as [HostPort];
+    this.#discovered = await discoverAddresses(discover, own, signal);
+    return this.#discovered;
+  }
+
+  #securityFor(url: string): PeerSecurity {
+    const { peerTls, secret } = this.parts;
+    const serverName = this.#discovered.find((at) => at.url === url)?.name;
+    return { tls: peerTls?.client, secret, serverName };
+  }
+
+  async #ownAddress(): Promise<string> {
+    const signal = this.#starting;
+    for (let attempt = 0; ; attempt++) {
+      // The loops that follow report an error of discovery.
+      const address = await ownAddress(await this.#discover(signal).catch(() => []));
+      signal.throwIfAborted();
+      if (address !== null) return address;
+      this.#reason = () => NO_ADDRESS;
+      if (attempt === 1) this.#onWaiting(NO_ADDRESS);
+      await new SystemClock().sleep(ADDRESS_PAUSE_MS, signal);
+    }
+  }
+
+  #onWaiting(reason: string): void {
+    this.parts.logger.warn({ reason }, 'waiting to join a cluster');
+    this.parts.onWaiting?.(reason);
+  }
+}

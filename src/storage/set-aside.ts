@@ -1,0 +1,63 @@
+import { rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
+import { KV_DATABASES, RAFT_DATABASE } from './disk.js';
+import { exists } from './files.js';
+import { openDataDirectory } from './level-disk.js';
+import { MEMBER_FILE } from './member-store.js';
+import { CHECKPOINT_FILE } from './raft-store.js';
+
+/*
+ * Empties a data directory for a new member. It may be a mount point, so the data move to a folder
+ * inside it, which is a complete data directory itself. The folder has the suffix PARTIAL until
+ * everything is there. After a crash, `finishSettingAside` continues.
+ */
+
+/** Has the data of the last member that was set aside. Those of earlier ones are deleted. */
+export const SET_ASIDE = 'set-aside';
+const DISCARDED = 'discarded';
+
+interface Directories {
+  readonly dataDir: string;
+  readonly walDir: string | null;
+}
+
+/** @param isKept false deletes the data. @throws DirectoryLockedError */
+export function setAside(directories: Directories, isKept: boolean): Promise<void> {
+  return moveTo(isKept ? SET_ASIDE : DISCARDED, directories);
+}
+
+/** Call it before a member starts. @throws DirectoryLockedError */
+export async function finishSettingAside(directories: Directories): Promise<void> {
+  for (const folder of [SET_ASIDE, DISCARDED]) {
+    if (await exists(join(directories.dataDir, folder + PARTIAL)))
+      await moveTo(folder, directories);
+  }
+}
+
+async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise<void> {
+  const logDir = walDir ?? dataDir;
+  const partialIn = (directory: string) => join(directory, folder + PARTIAL);
+  const move = async (directory: string, name: string): Promise<void> => {
+    if (!(await exists(join(directory, name)))) return;
+    makeDirectory(partialIn(directory));
+    await rename(join(directory, name), join(partialIn(directory), name));
+    await syncFile(partialIn(directory));
+    await syncFile(directory);
+  };
+  const locked = await openDataDirectory(dataDir, { logDir });
+  try {
+    for (const name of [MEMBER_FILE, CHECKPOINT_FILE, ...KV_DATABASES]) await move(dataDir, name);
+    await move(logDir, RAFT_DATABASE);
+    // The folder in the data directory goes last, because it shows that something is left to do.
+    for (const directory of [logDir, dataDir]) {
+      if (!(await exists(partialIn(directory)))) continue;
+      const replaced = folder === DISCARDED ? partialIn(directory) : join(directory, folder);
+      await rm(replaced, { recursive: true, force: true });
+      if (folder !== DISCARDED) await rename(partialIn(directory), replaced);
+      await syncFile(directory);
+    }
+  } finally {
+    await locked.close();
+  }
+}

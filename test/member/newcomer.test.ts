@@ -1,0 +1,131 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { silentLogger } from '../../src/lib/logger.js';
+import { Newcomer, type NewIdentity } from '../../src/member/membership/newcomer.js';
+import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { ManualClock } from '../manual-clock.js';
+
+/** Replicas whose URLs are single letters. */
+class Replicas {
+  readonly clock = new ManualClock();
+  readonly newcomers = new Map<string, Newcomer>();
+  readonly identities = new Map<string, NewIdentity>();
+  /** What each replica discovers. */
+  readonly views = new Map<string, string>();
+  readonly silent = new Set<string>();
+  /** A replica that has its identity is silent from then on, as if it had crashed. */
+  crashesAtStart = '';
+  readonly #random = new SeededRandom(1n);
+
+  start(urls: string, view: string, allowsFounding = true): void {
+    for (const url of urls) {
+      this.views.set(url, view);
+      const newcomer = new Newcomer({
+        peerURLs: [url],
+        voters: 3,
+        allowsFounding,
+        clock: this.clock,
+        wallClock: () => 1_700_000_000_000,
+        random: this.#random,
+        logger: silentLogger,
+        discovery: {
+          discover: async () => [...(this.views.get(url) as string)],
+          describe: async (other) => this.#describe(other),
+        },
+        admit: () => Promise.reject(new Error('no member leads in these tests')),
+        onWaiting: () => undefined,
+      });
+      this.newcomers.set(url, newcomer);
+      void newcomer.run().then((identity) => {
+        this.identities.set(url, identity);
+        if (url === this.crashesAtStart) this.silent.add(url);
+      });
+    }
+  }
+
+  reasonOf(url: string): string {
+    return this.newcomers.get(url)?.reason ?? '';
+  }
+
+  /** The replicas that have started a member. */
+  get started(): string {
+    return [...this.identities.keys()].sort().join('');
+  }
+
+  #describe(url: string): Replica {
+    const newcomer = this.newcomers.get(url);
+    if (newcomer === undefined || this.silent.has(url)) throw new Error('silence');
+    const identity = this.identities.get(url);
+    if (identity === undefined) return newcomer.describe();
+    const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
+    const cluster = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
+    return { id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision, proposal: [] };
+  }
+}
+
+test('the first three of five replicas found one cluster together', async () => {
+  const replicas = new Replicas();
+  replicas.start('edcba', 'abcde');
+  await replicas.clock.run(2_000);
+  assert.equal(replicas.started, 'abc');
+  const founder = replicas.identities.get('a') as NewIdentity;
+  assert.equal(founder.firstRevision, 1_700_000_000_000_000);
+  [...'abc'].forEach((url, place) => {
+    const memberId = founder.initialMembers[place]?.id;
+    assert.deepEqual(replicas.identities.get(url), { ...founder, memberId });
+  });
+  assert.match(replicas.reasonOf('d'), /^cluster \w+ has no leader$/);
+});
+
+test('replicas wait for a discovered address, however long it is silent', async () => {
+  const replicas = new Replicas();
+  replicas.start('abc', 'abcd');
+  await replicas.clock.run(60_000);
+  assert.equal(replicas.started, '');
+  assert.equal(replicas.reasonOf('a'), 'no answer from d: silence');
+  replicas.start('d', 'abcd');
+  await replicas.clock.run(2_000);
+  assert.equal(replicas.started, 'abc');
+});
+
+test('too few replicas found no cluster, nor do those that must not', async () => {
+  const replicas = new Replicas();
+  replicas.start('ab', 'ab');
+  replicas.start('cd', 'cde');
+  replicas.start('e', 'cde', false);
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, '');
+  assert.match(replicas.reasonOf('a'), /needs 3 replicas, found 2 \(a, b\)/);
+  assert.match(replicas.reasonOf('c'), /^e must agree/);
+  assert.match(replicas.reasonOf('e'), /founding is not allowed/);
+});
+
+test('two groups that share a replica found no cluster until they see the same', async () => {
+  const replicas = new Replicas();
+  replicas.start('ab', 'abe');
+  replicas.start('cd', 'cde');
+  replicas.start('e', 'abcde');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, '');
+  for (const url of 'abcd') replicas.views.set(url, 'abcde');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, 'abc');
+});
+
+test('a founder that returns after a crash cannot count on those that have moved on', async () => {
+  const replicas = new Replicas();
+  replicas.crashesAtStart = 'a';
+  replicas.start('abc', 'abc');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, 'a');
+
+  for (const url of 'bc') replicas.views.set(url, 'bcd');
+  replicas.start('d', 'bcd');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, 'abcd');
+  const awaited = replicas.identities.get('a')?.initialMembers.map(({ id }) => id) ?? [];
+  for (const url of 'bcd') {
+    assert.ok(!awaited.includes(replicas.identities.get(url)?.memberId as bigint));
+  }
+});

@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { silentLogger } from '../../src/lib/logger.js';
+import { type ReplicaMember, runRediscovery } from '../../src/member/membership/rediscovery.js';
+import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { ManualClock } from '../manual-clock.js';
+
+const empty = (id: bigint, url: string): Replica => ({
+  id,
+  peerURLs: [url],
+  cluster: undefined,
+  leaderId: 0n,
+  firstRevision: 0,
+  proposal: [],
+});
+
+/**
+ * Runs member 1 of the voters 1, 2 and 3 without a leader, and returns why it has ended.
+ *
+ * @param others answer at the addresses b and c
+ */
+async function endOf(lastIndex: number, others: readonly Replica[]): Promise<string | null> {
+  const clock = new ManualClock();
+  const consensus = { isStopped: false, leaderId: null, log: { lastIndex } };
+  const members = [...'abc'].map((url, place) => ({ id: BigInt(place + 1), peerURLs: [url] }));
+  let end: string | null = null;
+  const member = {
+    memberId: 1n,
+    clusterId: 7n,
+    consensus,
+    removedIds: new Set(),
+    members: () => members,
+    peersAndSelf: () => members,
+    onRemoved: () => (end = 'removed'),
+    leave: ({ code }: { code: string }) => (end = code),
+  };
+  const running = runRediscovery({
+    member: member as unknown as ReplicaMember,
+    peerURLs: ['a'],
+    voters: 3,
+    clock,
+    logger: silentLogger,
+    discovery: {
+      discover: async () => ['b', 'c'],
+      describe: async (url) =>
+        others.find(({ peerURLs }) => peerURLs.includes(url)) ?? assert.fail('silence'),
+    },
+    onFound: () => undefined,
+  });
+  await clock.run(2_000);
+  consensus.isStopped = true;
+  await clock.run(1_000);
+  await running;
+  return end;
+}
+
+test('a founder without entries gives up when the other founders have new ids', async () => {
+  assert.equal(await endOf(0, [empty(8n, 'b'), empty(9n, 'c')]), 'MEMBER_CANNOT_JOIN');
+});
+
+test('a founder stays while another one may still come', async () => {
+  assert.equal(await endOf(0, [empty(2n, 'b'), empty(9n, 'c')]), null);
+  assert.equal(await endOf(0, [empty(9n, 'c')]), null);
+});
+
+test('a member with entries never gives up', async () => {
+  assert.equal(await endOf(1, [empty(8n, 'b'), empty(9n, 'c')]), null);
+});
+
+test('a member learns of its removal from members that it has never known', async () => {
+  const cluster = { memberId: 8n, members: [], removedIds: [1n], commandVersion: 0 };
+  const memberOf = (clusterId: bigint) => ({
+    ...empty(8n, 'b'),
+    cluster: { ...cluster, clusterId },
+  });
+  assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
+  assert.equal(await endOf(1, [memberOf(6n)]), null);
+});
