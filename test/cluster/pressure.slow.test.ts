@@ -30,8 +30,17 @@ import { Workload } from './workloads.js';
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
-/** Without limits, the replies that nobody reads would need about three times as much. */
-const MAX_MIB = 1_280;
+/**
+ * As in the image, but with a small heap, which gives clients an account of 32 MiB. By default the
+ * account, and the garbage that V8 and the C library keep beside it, depend on the machine.
+ */
+const SMALL_HEAP = [
+  'env',
+  'MALLOC_ARENA_MAX=1',
+  'NODE_OPTIONS=--max-old-space-size=128 --max-semi-space-size=8',
+];
+/** A member needs about 280 MiB. The unread replies to transactions alone have 760 MiB. */
+const MAX_MIB = 512;
 const FRAME = Buffer.alloc(16_000);
 const LARGE = Buffer.alloc(1_000_000, 'v');
 const WATCH = '/etcdserverpb.Watch/Watch';
@@ -43,8 +52,10 @@ const put = (key: string, value: string | Buffer = 'value') =>
 
 before(async () => {
   // Requests time out after two election timeouts.
-  cluster = await Cluster.start({ program: 'raftkv', members: 1, electionTimeoutMs: 50_000 });
+  cluster = await Cluster.prepare({ program: 'raftkv', members: 1, electionTimeoutMs: 50_000 });
   [member] = cluster.members as [MemberProcess];
+  member.start([], SMALL_HEAP);
+  await cluster.ready();
   for (let i = 0; i < 8; i++) await put(`large${i}`, LARGE);
 });
 
@@ -121,8 +132,13 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   'streams that are reset at once': async (t) => {
     const client = await Attacker.connect(t);
     await client.say(opening);
-    const reset = (id: number) => [readLarge(id), frame(RST_STREAM, 0, id, uint32(8))];
-    for (let first = 0; client.isOpen; first += 400) {
+    const key = encode(methods.range.request, { key: 'key' });
+    const reset = (id: number) => [
+      id < 100 ? readLarge(id) : callOf(id, methods.range.path, key),
+      frame(RST_STREAM, 0, id, uint32(8)),
+    ];
+    // A member tolerates 1,000 resets per second, which may be all that a busy machine can do.
+    for (let first = 0; client.isOpen && first < 100_000; first += 400) {
       await client.say(...oddNumbers(200).flatMap((id) => reset(first + id)));
       await new Promise(setImmediate);
     }
@@ -150,7 +166,7 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   'clients that do not read their replies': async (t) => {
     const success = [{ request_put: { key: 'key' } }, { request_range: LARGE_KEYS }];
     const body = encode(methods.txn.request, { success });
-    for (let connections = 0; connections < 150; connections++) {
+    for (let connections = 0; connections < 100; connections++) {
       const client = await Attacker.connect(t, { reads: false });
       await client.say(opening, callOf(1, methods.txn.path, body), ...[3, 5].map(readLarge));
     }
@@ -198,10 +214,10 @@ for (const [what, attack] of Object.entries(attacks)) {
 test('starts with much data and a long log in little memory', options, async (t) => {
   for (let i = 0; i < 60; i++) await put(`large${i}`, LARGE);
   assert.equal(await member.terminate(), 0, member.log);
-  member.start([], ['env', 'NODE_OPTIONS=--max-old-space-size=96']);
+  member.start([], SMALL_HEAP);
   await cluster.ready();
   t.diagnostic(`${peakMiB().toFixed()} MiB`);
-  assert.ok(peakMiB() < 512, `${peakMiB()} MiB`);
+  assert.ok(peakMiB() < MAX_MIB, `${peakMiB()} MiB`);
   const { count } = await callOnce(member.clientPort, methods.range, {
     ...LARGE_KEYS,
     count_only: true,

@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
+import type { KvResult } from '../../src/kv/results.js';
 import { MAX_TURN_MS } from '../../src/member/apply/applier.js';
 import { MemberError } from '../../src/member/errors.js';
 import { MAX_PENDING_WRITES } from '../../src/member/requests/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { bufferBytes } from '../api/heap.js';
+import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { bufferBytes, collectGarbage } from '../api/heap.js';
 import { until } from '../until.js';
-import { memberHome, peers, startLeader } from './support.js';
+import { memberHome, peers, put, startLeader } from './support.js';
 
 test('a member without a leader limits the number of pending writes', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
@@ -80,4 +81,23 @@ test('applies slow commands in separate turns of the event loop', async (t) => {
   }
   await member.stop();
   assert.equal(new Set(turns).size, count, `answered in turns ${turns.join()}`);
+});
+
+test('keeps no results while it applies the rest of a batch of large commands', async (t) => {
+  const { member } = await startLeader(t, { tuning: { applyStepKeys: 1 } });
+  for (const key of ['a', 'b', 'c']) await put(member, key);
+  const range = { case: 'requestRange', value: { key: 'a', rangeEnd: 'z' } } as const;
+  const request = TxnRequest.encode({ success: [{ request: range }] });
+  const results: WeakRef<KvResult>[] = [];
+  let mostKept = 0;
+  const count = 10;
+  for (let i = 0; i < count; i++) {
+    member.propose(CommandKind.txn, request, {}, (_error, result) => {
+      collectGarbage();
+      mostKept = Math.max(mostKept, results.filter((one) => one.deref()).length);
+      results.push(new WeakRef(result!));
+    });
+  }
+  await until('all are applied', () => results.length === count);
+  assert.ok(mostKept <= 2, `${mostKept} results were kept`);
 });

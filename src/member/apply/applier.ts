@@ -231,7 +231,8 @@ export class Applier implements StateMachine {
     // A flush that waits for the end of the command runs now. Otherwise large commands in a row
     // would delay it, and with it snapshots.
     await this.#nextTurn();
-    if (rest.length > 0) await this.apply(rest);
+    // With `await`, this call would keep its result in memory until the whole batch is applied.
+    if (rest.length > 0) return this.apply(rest);
   }
 
   /** @returns bytes of the result */
