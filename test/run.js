@@ -20,6 +20,18 @@ const project = dirname(root);
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
 const EXCEPT = '--except=';
+/** These begin first, so that no long process runs alone at the end. Folders and files. */
+const LONGEST = [
+  'simulation',
+  'cluster/faults.slow.test.ts',
+  'cluster/membership.slow.test.ts',
+  'power-failure',
+  'cluster/slow-links.slow.test.ts',
+  'storm',
+  'cluster/backup.slow.test.ts',
+  'package',
+  'member',
+];
 
 const isSlow = (file) => file.endsWith('.slow.test.ts');
 
@@ -46,19 +58,35 @@ function mayMatch(file, pattern) {
   return !isSlow(file) || pattern.test(relative(root, file) + readFileSync(file, 'utf8'));
 }
 
-/**
- * Writes a program that runs several files one after the other. Each is a suite, so its hooks
- * concern only its own tests.
- */
-function runTogether(name, scripts) {
-  const suites = scripts.map((script) => {
-    const path = JSON.stringify(`./${relative(folder, script)}`);
-    const title = JSON.stringify(relative(join(folder, 'test'), script).replace(/\.js$/, '.ts'));
-    return `describe(${title}, async () => void (await import(${path})));\n`;
-  });
-  const program = join(folder, `quick-${name}.js`);
-  writeFileSync(program, `import { describe } from 'node:test';\n${suites.join('')}`);
+/** Writes a program for a test process. Node.js starts them in the order of their names. */
+function writeProgram(place, code) {
+  const rank = LONGEST.findIndex((long) => `${place}/`.startsWith(`${long}/`));
+  const order = String(rank < 0 ? LONGEST.length : rank).padStart(2, '0');
+  const program = join(folder, `${order}-${place.replaceAll('/', '-')}.js`);
+  writeFileSync(program, code);
   return program;
+}
+
+/** A statement that runs a test file, which finds other compiled files beside `argv[1]`. */
+function importOf(file) {
+  const script = join(folder, relative(project, file)).replace(/\.ts$/, '.js');
+  const url = pathToFileURL(script).href;
+  return `process.argv[1] = ${JSON.stringify(script)}; await import(${JSON.stringify(url)});`;
+}
+
+/** Runs files one after the other. Each is a suite, so its hooks concern only its own tests. */
+function runTogether(place, together) {
+  const suites = together.map((file) => {
+    const title = JSON.stringify(relative(root, file));
+    return `describe(${title}, async () => { ${importOf(file)} });\n`;
+  });
+  return writeProgram(place, `import { describe } from 'node:test';\n${suites.join('')}`);
+}
+
+function runAlone(file) {
+  const place = relative(root, file);
+  // The suite of a file has its name, so all its tests run if a pattern matches that.
+  return pattern ? runTogether(place, [file]) : writeProgram(place, importOf(file));
 }
 
 const argv = process.argv.slice(2);
@@ -82,26 +110,22 @@ if (files.length === 0) {
   process.exit(1);
 }
 const folder = await compiled(project);
-const scriptOf = (file) => join(folder, relative(project, file)).replace(/\.ts$/, '.js');
 const groups = new Map();
 for (const file of files.filter((one) => !isSlow(one))) {
   const [group] = dirname(relative(root, file)).split('/');
-  groups.set(group, [...(groups.get(group) ?? []), scriptOf(file)]);
+  groups.set(group, [...(groups.get(group) ?? []), file]);
 }
 const scripts = [
   ...[...groups].map(([group, together]) => runTogether(group, together)),
-  // The suite of a file has its name, so all its tests run if that matches.
-  ...files
-    .filter(isSlow)
-    .map((file, place) => (pattern ? runTogether(place, [scriptOf(file)]) : scriptOf(file))),
+  ...files.filter(isSlow).map(runAlone),
 ];
 if (files.some(isSlow) && !findEtcd()) {
   console.log(
     'etcd 3.7 is not installed, so tests that need it are skipped. `npm run etcd` builds it.',
   );
 }
-// Slow tests spend about half of their time waiting for elections and timeouts.
-const concurrency = availableParallelism() + (files.some(isSlow) ? 1 : 0);
+// Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
+const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
 const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
 if (pattern) {
   const reporter = pathToFileURL(join(root, 'matching-reporter.js')).href;
