@@ -155,7 +155,7 @@ test('rateOf fails when a call fails', async () => {
 });
 
 test('measureLocks and measureEmbedded return rates', async () => {
-  const rows = await measureLocks('raftkv', 3, brief);
+  const rows = await measureLocks('raftkv', 3, brief, brief.warmUpMs);
   for (const row of rows) assert.match(row, /^raftkv: \d+ (?:hand-overs|locks)\/s /);
   const own = await measureOwn(brief, 4_000);
   assert.equal(own.length, 6);

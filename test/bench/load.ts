@@ -120,7 +120,9 @@ export async function runLoad(
   const cpuBefore = process.cpuUsage();
   const startedAt = performance.now();
   inWindow = true;
-  await sleep(options.windowMs);
+  // A busy machine may answer nothing within a short window.
+  do await sleep(options.windowMs);
+  while (latencies.values.length === 0 && wrong === null);
   inWindow = false;
   const seconds = (performance.now() - startedAt) / 1000;
   const cpu = process.cpuUsage(cpuBefore);

@@ -21,11 +21,12 @@ export async function measureLocks(
   program: Program,
   contenders: number,
   window: Window,
+  warmUpMs = WARM_UP_MS,
 ): Promise<string[]> {
   const cluster = await Cluster.start({ program, members: MEMBERS });
   try {
     const { clientPort: port } = await cluster.leader();
-    const load = { port, connections: 10, inFlight: 10, warmUpMs: 0, windowMs: WARM_UP_MS };
+    const load = { port, connections: 10, inFlight: 10, warmUpMs: 0, windowMs: warmUpMs };
     await runLoad(workloads.put, load, () => undefined);
     const handOvers = await contend(cluster, contenders, window);
     const rows = [

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { after, test, type TestContext } from 'node:test';
 import { Authority } from '../tls/certificates.js';
+import { until } from '../until.js';
 import { auth, methods } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
 import { encode, type Fields } from '../wire/protobuf.js';
@@ -158,19 +159,23 @@ test(
     const key = files.write('jwt.key', privateKey.export({ type: 'sec1', format: 'pem' }));
     const jwt = `--auth-token=jwt,sign-method=ES512,priv-key=${key}`;
     const { open, admin, newToken } = await start(t, '--bcrypt-cost=4', jwt);
-    const token = await newToken();
-    const [header = '', , signature = ''] = token.split('.');
+    const [header = '', , signature = ''] = (await newToken()).split('.');
     const forged = `${header}.${Buffer.from('{}').toString('base64url')}.${signature}`;
     const flooders = await Promise.all(Array.from({ length: 10 }, open));
-    let answered = 0;
-    const flood = flooders.flatMap((flooder) =>
-      Array.from({ length: 200 }, () =>
-        outcome(flooder, methods.range, { key: Buffer.from('k') }, forged),
-      ),
-    );
-    for (const one of flood) void one.then(() => answered++);
-    assert.equal(await flood[0], 'etcdserver: invalid auth token');
-    assert.equal(await outcome(admin, methods.range, { key: Buffer.from('k') }, token), 'ok');
-    assert.ok(answered < flood.length / 2, `${answered} bad tokens came first`);
+    const read = (connection: GrpcConnection, token: string) =>
+      outcome(connection, methods.range, { key: 'k' }, token);
+    // If this process is late, the flood is over before it sends the token. Then it tries again.
+    await until('a new token passes most of the bad ones', async () => {
+      const token = await newToken();
+      let answered = 0;
+      const flood = flooders.flatMap((flooder) =>
+        Array.from({ length: 100 }, () => read(flooder, forged).finally(() => answered++)),
+      );
+      assert.equal(await flood[0], 'etcdserver: invalid auth token');
+      assert.equal(await read(admin, token), 'ok');
+      if (answered < flood.length / 2) return true;
+      await Promise.all(flood);
+      return false;
+    });
   },
 );

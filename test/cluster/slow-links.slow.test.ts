@@ -48,7 +48,7 @@ async function clusterOverLinks(t: TestContext) {
 }
 
 function statusOf(member: MemberProcess): Promise<Decoded> {
-  return callOnce(member.clientPort, methods.status, {}, 10_000);
+  return callOnce(member.clientPort, methods.status, {});
 }
 
 async function termOf(member: MemberProcess): Promise<bigint> {

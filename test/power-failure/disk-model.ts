@@ -133,9 +133,25 @@ export class DiskModel {
     return found;
   }
 
-  /** Writes the content of the disk after a power cut into the empty directory `target`. */
-  writeImage(target: string, cut: PowerCut): void {
-    writeDirectory(target, this.#root, cut);
+  /** The content of the disk after a power cut. */
+  imageAfter(cut: PowerCut): Image {
+    return imageOf(this.#root, cut);
+  }
+}
+
+/** The content of a directory, by name. */
+export type Image = ReadonlyMap<string, Image | Buffer>;
+
+/** @param target an empty directory */
+export function writeImage(target: string, image: Image): void {
+  for (const [name, content] of image) {
+    const path = join(target, name);
+    if (Buffer.isBuffer(content)) {
+      writeFileSync(path, content);
+    } else {
+      mkdirSync(path, { mode: 0o700 });
+      writeImage(path, content);
+    }
   }
 }
 
@@ -187,27 +203,27 @@ function kindOf(name: string): string {
   return name.replace(/^\w+\.json/, '*.json').replace(/\d{6}/, '*');
 }
 
-function writeDirectory(target: string, { durable, pending }: Directory, cut: PowerCut): void {
+function imageOf({ durable, pending }: Directory, cut: PowerCut): Image {
   const names = new Map(durable);
   const kept = pending.filter((_change, place) => cut.keepsNames(place, pending.length));
   for (const change of kept) rewrite(names, change.names);
+  const image = new Map<string, Image | Buffer>();
   for (const [name, node] of names) {
-    const path = join(target, name);
     if (node instanceof Directory) {
-      mkdirSync(path, { mode: 0o700 });
-      writeDirectory(path, node, cut);
+      image.set(name, imageOf(node, cut));
     } else {
       // LevelDB writes the name of a table into its MANIFEST and syncs the directory some
       // microseconds later. It assumes that file systems do not write the first without the second
       // meanwhile, and so does this model.
       const isEarly = name.startsWith('MANIFEST') && kept.length < pending.length;
       const isWhole = node.pending.length === 0 || isEarly;
-      writeFileSync(
-        path,
+      image.set(
+        name,
         isWhole ? node.durable : cut.contentOf(node.durable, written(node.durable, node.pending)),
       );
     }
   }
+  return image;
 }
 
 const keep = (_durable: Buffer, whole: Buffer) => whole;

@@ -31,7 +31,8 @@ import {
  * in the program. Each time a promise must break.
  */
 
-const CUTS_PER_MEMBER = 100;
+/** `npm run power-failure` makes more. */
+const CUTS_PER_MEMBER = 50;
 
 const skip = whyNoRecording();
 const options = { skip, timeout: 300_000 };

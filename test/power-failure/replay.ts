@@ -1,6 +1,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { asError } from '../../src/lib/errors.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import type { MemberOptions } from '../../src/member/options.js';
@@ -9,7 +10,14 @@ import { nullIfMissing } from '../../src/storage/files.js';
 import { openDataDirectory } from '../../src/storage/level-disk.js';
 import { callOnce, type Cluster } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
-import { corners, DiskModel, type PowerCut, randomCut, type SyncPlace } from './disk-model.js';
+import {
+  corners,
+  DiskModel,
+  type PowerCut,
+  randomCut,
+  type SyncPlace,
+  writeImage,
+} from './disk-model.js';
 import { Promises } from './promises.js';
 import { type RecordedLife, type Recording, valueOf, walArgsOf } from './recording.js';
 
@@ -58,7 +66,15 @@ export class Replay {
 
   /** Writes what `cut` leaves of the member's directories into `target`. */
   writeImage(target: string, cut: PowerCut): void {
-    this.#model.writeImage(target, cut);
+    writeImage(target, this.#model.imageAfter(cut));
+  }
+
+  /** Those of `cuts` that leave something else than the ones before them. None may be random. */
+  distinct(cuts: readonly PowerCut[]): PowerCut[] {
+    const images = cuts.map((cut) => this.#model.imageAfter(cut));
+    return cuts.filter(
+      (_cut, at) => !images.slice(0, at).some((other) => isDeepStrictEqual(other, images[at])),
+    );
   }
 
   /**
@@ -184,7 +200,7 @@ export async function damageWithout(
     while (!replay.isAtEnd) {
       if (replay.step() === place) cutsLeft = LATER_SYNCS;
       if (recording.steps[replay.at]?.type !== 'sync' || cutsLeft-- <= 0) continue;
-      for (const cut of corners) {
+      for (const cut of replay.distinct(corners)) {
         const found = await replay.restartAfter(cut);
         if (found !== null) return found;
       }

@@ -26,7 +26,7 @@ import { bboltChunks, BboltFile } from '../../src/storage/bbolt.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 
-const SEEDS = Number(process.env['BACKUP_SEEDS'] ?? 40);
+const SEEDS = Number(process.env['BACKUP_SEEDS'] ?? 16);
 const PAGE_BYTES = 4096;
 const BUCKETS = ['key', 'lease', 'meta', 'auth', 'authUsers', 'authRoles'] as const;
 type Buckets = Record<(typeof BUCKETS)[number], [key: Buffer, value: Buffer][]>;

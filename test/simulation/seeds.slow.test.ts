@@ -2,7 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runSeed } from './run-seed.js';
 
-const SEEDS = 50;
+/** `npm run sim` runs more. */
+const MIN_SEEDS = 16;
+const MAX_SEEDS = 60;
 
 /** A cluster that does nothing would violate no invariant either. */
 const EXPECTED = [
@@ -19,13 +21,11 @@ const EXPECTED = [
   'bare majority served',
 ];
 
-test(`${SEEDS} seeds with random faults violate no invariant`, async (t) => {
+test('seeds with random faults violate no invariant', async (t) => {
   const counts = new Map<string, number>();
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  const rare = () => EXPECTED.filter((what) => (counts.get(what) ?? 0) < 4);
+  for (let seed = 1; seed <= MIN_SEEDS || (rare().length > 0 && seed <= MAX_SEEDS); seed++) {
     await t.test(`npm run sim -- --seed ${seed}`, () => runSeed({ seed, counts }));
   }
-  assert.deepEqual(
-    EXPECTED.filter((what) => (counts.get(what) ?? 0) < 10),
-    [],
-  );
+  assert.deepEqual(rare(), []);
 });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { TEST_TIMEOUT_MS } from '../cluster/harness.js';
 import { planOf } from './plan.js';
 import { runStorm } from './storm.js';
@@ -7,10 +7,13 @@ import { runStorm } from './storm.js';
 /* Short storms. `npm run storm` tries other troubles and combinations. */
 
 const SEED = 1;
+/** Without limits these troubles cause turns of seconds. A slow machine must not fail the test. */
+const MAX_TURN_MS = 1_500;
 const options = { timeout: TEST_TIMEOUT_MS, skip: process.platform !== 'linux' && 'needs Linux' };
 
-async function assertSurvives(troubles: readonly string[]): Promise<void> {
-  const { violations } = await runStorm(planOf(SEED, troubles));
+async function assertSurvives(t: TestContext, troubles: readonly string[]): Promise<void> {
+  const { violations, notes } = await runStorm(planOf(SEED, troubles), { maxTurnMs: MAX_TURN_MS });
+  t.diagnostic(notes.join(', '));
   assert.deepEqual(
     violations,
     [],
@@ -18,8 +21,8 @@ async function assertSurvives(troubles: readonly string[]): Promise<void> {
   );
 }
 
-test('a cluster serves while strangers trouble both ports', options, () =>
-  assertSurvives([
+test('a cluster serves while strangers trouble both ports', options, (t) =>
+  assertSurvives(t, [
     'header-hoard',
     'unknown-methods',
     'unfinished-bodies',
@@ -32,8 +35,8 @@ test('a cluster serves while strangers trouble both ports', options, () =>
 test(
   'a cluster serves while clients flood it, stall and do not read, and a follower is killed',
   options,
-  () =>
-    assertSurvives([
+  (t) =>
+    assertSurvives(t, [
       'half-messages',
       'unread-replies',
       'write-flood',

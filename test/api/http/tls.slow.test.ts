@@ -73,6 +73,8 @@ async function secured(
   return { port: Number(new URL(served.addresses[0] as string).port), lines, served };
 }
 
+/** What a rejected client notices first depends on whether it reads or writes at that moment. */
+const CLOSED = /closed the connection|ECONNRESET|EPIPE/;
 const trusting: TlsOptions = { caFile: authority.ca };
 const asAlice: TlsOptions = { ...trusting, certFile: alice.cert, keyFile: alice.key };
 
@@ -86,7 +88,8 @@ async function ask(
   const client = new RemoteClient({
     endpoints: [`${scheme}${host}:${port}`],
     tls,
-    dialTimeoutMs: 5_000,
+    dialTimeoutMs: 60_000,
+    commandTimeoutMs: 60_000,
   });
   try {
     return (await client.status()).version;
@@ -131,15 +134,13 @@ test('serves clients with a trusted certificate, whether their endpoint has a sc
 
 test('rejects clients without a certificate, with an expired one, or with one of an unknown authority', async () => {
   const { port, lines } = await secured();
-  // Either error may occur first.
-  const closed = /the peer closed the connection|read ECONNRESET/;
-  assert.match(await ask(port, trusting), closed);
+  assert.match(await ask(port, trusting), CLOSED);
   const eve = stranger.issue('eve', { commonName: 'alice' });
-  assert.match(await ask(port, { ...trusting, certFile: eve.cert, keyFile: eve.key }), closed);
+  assert.match(await ask(port, { ...trusting, certFile: eve.cert, keyFile: eve.key }), CLOSED);
   const old = authority.issue('old', { commonName: 'alice', until: Date.now() - 60_000 });
   const read = (path: string) => readFileSync(path);
   const expired = { ca: read(authority.ca), cert: read(old.cert), key: read(old.key) };
-  assert.match(await ask(port, expired), closed);
+  assert.match(await ask(port, expired), CLOSED);
   assert.deepEqual(reasons(lines), [
     'no certificate was shown',
     'its certificate is signed by an unknown authority',
@@ -161,11 +162,11 @@ test('rejects revoked certificates from the next connection on, with revocation 
   const { port, lines } = await secured({ crl });
   assert.equal(await ask(port, asAlice), '3.7.1');
   authority.revoke('clients.crl', ['00ff', alice.serial]);
-  assert.match(await ask(port, asAlice), /closed the connection/);
+  assert.match(await ask(port, asAlice), CLOSED);
   authority.revoke('clients.crl', ['00ff'], 'der');
   assert.equal(await ask(port, asAlice), '3.7.1');
   authority.write('clients.crl', 'nothing of the kind');
-  assert.match(await ask(port, asAlice), /closed the connection/);
+  assert.match(await ask(port, asAlice), CLOSED);
   const [revoked, unreadable] = reasons(lines);
   assert.match(String(revoked), /^certificate serial [0-9A-F]+ revoked$/);
   assert.match(String(unreadable), /^--client-crl-file .*clients\.crl is no revocation list/);
@@ -312,7 +313,7 @@ test('accepts only client certificates for allowed hosts', async () => {
   const { port, lines } = await secured({ hostnames: ['good.example'] });
   const good = authority.issue('good', { hosts: ['good.example'] });
   assert.equal(await ask(port, { ...trusting, certFile: good.cert, keyFile: good.key }), '3.7.1');
-  assert.match(await ask(port, asAlice), /closed the connection/);
+  assert.match(await ask(port, asAlice), CLOSED);
   assert.deepEqual(reasons(lines), ['its certificate (alice) is none of those allowed']);
 });
 
