@@ -34,8 +34,11 @@ const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_OUTDATED',
 ]);
 
-/** Time after --shutdown-grace before the process exits without a clean stop. */
-const STOP_MARGIN_MS = 10_000;
+/**
+ * Time after --shutdown-grace before the process exits without a clean stop. It includes the
+ * hand-over of a member of a self-managed cluster.
+ */
+const STOP_MARGIN_MS = 18_000;
 
 /**
  * The program for `raftkv server`. Without the code of the other commands, a member needs less

@@ -296,6 +296,7 @@ export function wire(
     heartbeatIntervalMs,
     consensus,
     node,
+    transport: environment.transport,
     membership,
     kv,
     statusOf: (peer): Promise<MemberStatus | undefined> => reporter.ask(peer),

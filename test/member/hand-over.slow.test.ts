@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../simulation/cluster.js';
-import { Deployment, LASTING, TEMPORARY } from './self-managed-cluster.js';
+import { Deployment, electionTimeoutMs, LASTING, TEMPORARY } from './self-managed-cluster.js';
 
 /** The replicas stop at the same moment, and then in the middle of each other's hand-over. */
 function testWithSeeds(title: string, run: (seed: number, spreadMs: number) => Promise<void>) {
@@ -33,6 +33,16 @@ for (const [kind, options] of Object.entries({ lasting: LASTING, temporary: TEMP
       await deployment.stop(blue, ms);
       await deployment.untilVoters(green, options.leavesOnStop ? 0 : 3);
     });
+  });
+
+  testWithSeeds(`${kind} voters that stop outlast some seconds without a leader`, async (seed) => {
+    const deployment = await Deployment.start(options, 3, seed);
+    const { sim, running: blue } = deployment;
+    const green = await deployment.add(3);
+    for (const host of blue) sim.isolate(host);
+    void sim.sleep(5 * electionTimeoutMs).then(() => sim.heal());
+    await deployment.stop(blue);
+    await deployment.untilVoters(green, options.leavesOnStop ? 0 : 3);
   });
 
   testWithSeeds(`all ${kind} replicas stop at once without a long wait`, async (seed, ms) => {

@@ -1,9 +1,10 @@
-import { type MemberRecord, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
+import { type MemberRecord, membersText, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { RaftNode } from '../../raft/node.js';
+import { majorityOf, type RaftNode } from '../../raft/node.js';
+import type { Transport } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
@@ -11,8 +12,10 @@ import type { MembershipApi } from '../api.js';
 import type { SelfManagementOptions } from '../options.js';
 import { nextChange } from './next-change.js';
 
-/** Election timeouts after which a member stops although it has not handed over. */
+/** A member stops without a hand-over when a leader has changed nothing for so many timeouts. */
 const HAND_OVER_TIMEOUTS = 5;
+/** It stops after this time in any case: platforms kill a process after about 30 s. */
+const MAX_HAND_OVER_MS = 15_000;
 /** How often a member checks whether it has handed over, in ms. */
 const HAND_OVER_POLL_MS = 20;
 
@@ -26,9 +29,10 @@ export interface SelfManagementParts {
   readonly heartbeatIntervalMs: number;
   readonly consensus: Pick<
     RaftStatus,
-    'isStopped' | 'isLeader' | 'leaderId' | 'otherVoters' | 'hasActiveLeader'
+    'isStopped' | 'isLeader' | 'leaderId' | 'configuration' | 'otherVoters' | 'hasActiveLeader'
   >;
   readonly node: Pick<RaftNode, 'transferLeadership'>;
+  readonly transport: Pick<Transport, 'isDown'>;
   readonly membership: Pick<MembershipApi, 'change'>;
   readonly kv: () => Pick<KvStateMachine, 'member' | 'members' | 'commandVersion'>;
   readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>;
@@ -134,22 +138,35 @@ export class SelfManagement {
     return leader?.role !== 'leader' || leader.hasVacancy;
   }
 
+  /**
+   * Voters that stop too early take the majority with them, perhaps for good. So a time without a
+   * leader is no reason to give up, unless the processes of too many voters have ended.
+   */
   async #waitForAutopilot(voters: number): Promise<void> {
-    const { clock, consensus, electionTimeoutMs, logger } = this.parts;
-    const deadline = clock.now() + HAND_OVER_TIMEOUTS * electionTimeoutMs;
-    let leaderSeenAt = clock.now();
+    const { clock, consensus, electionTimeoutMs, logger, kv } = this.parts;
+    const deadline = clock.now() + MAX_HAND_OVER_MS;
+    let [members, unchangedSince] = ['', clock.now()];
     while (!consensus.isStopped && !this.#hasHandedOver(voters)) {
-      const now = clock.now();
-      if (consensus.hasActiveLeader()) leaderSeenAt = now;
-      const isLeaderless = now - leaderSeenAt > electionTimeoutMs;
-      if (isLeaderless || now >= deadline) {
-        const reason = isLeaderless ? 'there is no leader' : 'no member took over in time';
+      const [now, current] = [clock.now(), membersText(kv().members())];
+      const hasLeader = consensus.hasActiveLeader();
+      if (!hasLeader || current !== members) [members, unchangedSince] = [current, now];
+      const isLate =
+        now >= Math.min(deadline, unchangedSince + HAND_OVER_TIMEOUTS * electionTimeoutMs);
+      if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
+        const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
         logger.warn({ reason }, 'stopping without a complete hand-over');
         return;
       }
       void this.#announce();
       await clock.sleep(HAND_OVER_POLL_MS);
     }
+  }
+
+  async #isMajorityDown(): Promise<boolean> {
+    const { consensus, transport } = this.parts;
+    const areDown = await Promise.all(consensus.otherVoters.map((id) => transport.isDown(id)));
+    const { length } = consensus.configuration.voters;
+    return length - areDown.filter(Boolean).length < majorityOf(length);
   }
 
   /**
