@@ -8,9 +8,9 @@ import { callOnce } from './transport.js';
 
 /* Both ends of the service in proto/join.proto. */
 
-const DESCRIBE_TIMEOUT_MS = 2_000;
+export const DESCRIBE_TIMEOUT_MS = 2_000;
 /** Longer than a membership change takes with the default timeouts. */
-const ADMIT_TIMEOUT_MS = 10_000;
+export const ADMIT_TIMEOUT_MS = 10_000;
 
 /** How a replica answers. */
 export interface JoinHandler {

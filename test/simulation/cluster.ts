@@ -14,7 +14,6 @@ import { Links } from '../../src/testing/simulation/links.js';
 import { Network } from '../../src/testing/simulation/network.js';
 import { Machine } from '../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
-import { loggerTo } from '../lib/recording-logger.js';
 import { DurableLog } from './durable-log.js';
 import { Invariants } from './invariants.js';
 import { raftOf } from './raft-of.js';
@@ -280,13 +279,8 @@ export class Cluster {
       disk: new SimDisk(scheduler, host, host.volume, profile.disk),
       transport: this.#network.transport(host),
       peerClient: this.#network.peerClient(host),
-      logger: loggerTo(({ level, fields, message }) => {
-        this.sim.count(`log: ${message}`);
-        if (scheduler.tracing) {
-          scheduler.note(`${host.name} ${level}: ${message} ${textOf(fields)}`);
-        }
-      }),
       onMembershipChange: (change) => host.changes.push(change),
+      logger: this.sim.loggerOf(host.name),
       onFailure: (error) => {
         if (host.runs(boot)) this.#onFailure(host, error);
       },
@@ -355,13 +349,5 @@ function recordsOf({ voters, learners }: Configuration): MemberRecord[] {
       clientURLs: [],
       isLearner: learners.includes(id),
     };
-  });
-}
-
-/** Log fields as JSON. */
-function textOf(fields: object): string {
-  return JSON.stringify(fields, (_key, value: unknown) => {
-    if (typeof value === 'bigint') return value.toString(16);
-    return value instanceof Error ? `${value.name}: ${value.message}` : value;
   });
 }

@@ -4,6 +4,7 @@ import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { DISK_FAULTS } from './nemesis.js';
 import { drawMembership, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
+import { runSelfManagedSeed } from './self-managed/run-seed.js';
 
 const USAGE = `npm run sim -- [options]
 
@@ -13,10 +14,13 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --seeds N        run N seeds (default: 1 with --seed, otherwise 300)
   --minutes N      run seeds for N minutes
   --trace          print every event
+  --self-managed   replicas that found a cluster, and come and go. Not with the next options
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}
 `;
+
+const PROGRESS_SEEDS = 250;
 
 const { values: options } = parseArgs({
   options: {
@@ -24,13 +28,14 @@ const { values: options } = parseArgs({
     seeds: { type: 'string' },
     minutes: { type: 'string' },
     trace: { type: 'boolean' },
+    'self-managed': { type: 'boolean' },
     members: { type: 'string' },
     membership: { type: 'boolean' },
     'disk-fault': { type: 'string' },
     help: { type: 'boolean' },
   },
 });
-const { members, membership, 'disk-fault': diskFault } = options;
+const { members, membership, 'disk-fault': diskFault, 'self-managed': isSelfManaged } = options;
 
 function profileOf(seed: number): Partial<Profile> {
   const names = Object.keys(DISK_FAULTS).filter(
@@ -54,6 +59,7 @@ async function main(): Promise<void> {
   const seeds = Number(options.seeds ?? (options.minutes ? Infinity : options.seed ? 1 : 300));
   const untilMs = performance.now() + Number(options.minutes ?? Infinity) * 60_000;
   const flags = [
+    isSelfManaged && '--self-managed',
     members && `--members ${members}`,
     membership && '--membership',
     diskFault && `--disk-fault "${diskFault}"`,
@@ -68,12 +74,12 @@ async function main(): Promise<void> {
   };
   process.on('unhandledRejection', onFailure);
   for (; seed < first + seeds && performance.now() < untilMs; seed++) {
-    await runSeed({
-      seed,
-      counts,
-      profile: profileOf(seed),
-      trace: options.trace ? console.log : undefined,
-    }).catch(onFailure);
+    if (seed > first && (seed - first) % PROGRESS_SEEDS === 0)
+      console.log(`${seed - first} seeds: ${failures} failed`);
+    const run = { seed, counts, trace: options.trace ? console.log : undefined };
+    await (
+      isSelfManaged ? runSelfManagedSeed(run) : runSeed({ ...run, profile: profileOf(seed) })
+    ).catch(onFailure);
   }
   if (!options.trace) {
     for (const [what, times] of [...counts].sort()) console.log(String(times).padStart(9), what);

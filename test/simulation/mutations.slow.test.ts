@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Member } from '../../src/member/member.js';
 import { quorumReached } from '../../src/raft/configuration.js';
+import { override } from './override.js';
 import { calm, type Profile } from './profile.js';
 import { raftOf } from './raft-of.js';
 import { runSeed } from './run-seed.js';
@@ -24,15 +25,6 @@ interface Mutation {
 }
 
 const MAX_SEEDS = 30;
-
-/** Replaces a method of one object. `make` gets the original. */
-function override<T extends object, K extends keyof T>(
-  target: T,
-  name: K,
-  make: (original: T[K]) => T[K],
-): void {
-  target[name] = make((target[name] as () => unknown).bind(target) as T[K]);
-}
 
 const failingLeaders: Partial<Profile> = {
   raft: { ...calm.raft, electionTimeoutMs: 100, heartbeatIntervalMs: 25, maxAppendBytes: 1 },

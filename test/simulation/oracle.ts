@@ -60,7 +60,10 @@ export class Oracle {
   constructor(
     private readonly scheduler: Scheduler,
     private readonly fastestRate: number,
-  ) {}
+    firstRevision?: number,
+  ) {
+    if (firstRevision) this.model.revision = this.model.compactRevision = firstRevision;
+  }
 
   /** A member is about to apply these entries. Only the first member to reach an index counts. */
   apply(entries: readonly LogEntry[]): void {

@@ -3,51 +3,33 @@ import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { isDiskFailure } from '../../src/testing/simulation/disk.js';
-import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { Cluster, type Host } from './cluster.js';
 import { Oracle } from './oracle.js';
 import { calm, drawProfile, type Profile } from './profile.js';
-import { assertInvariant } from './violation.js';
+import { type RunOptions, Timeline } from './timeline.js';
 
-export interface SimulationOptions {
-  readonly seed: number;
+export interface SimulationOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
   readonly profile?: Partial<Profile>;
-  /** Called with a line for every event. */
-  readonly trace?: ((line: string) => void) | undefined;
   /** Builds a bug into each member before it starts. */
   readonly mutate?: (member: Member) => void;
-  /** Adds up how often each fault, request and log message has happened. */
-  readonly counts?: Map<string, number>;
 }
 
 /**
  * A simulated cluster, controlled by a seed. Tests drive it step by step; `runSeed` runs it with
  * random clients and faults.
  */
-export class Simulation {
-  readonly random: SeededRandom;
-  readonly scheduler: Scheduler;
+export class Simulation extends Timeline {
   readonly profile: Profile;
   readonly oracle: Oracle;
   readonly cluster: Cluster;
-  /** Faults happen in the first phase. Clients send new requests in the first two. */
-  phase: 'faults' | 'healed' | 'ending' = 'faults';
   requests = 0;
 
-  constructor(readonly options: SimulationOptions) {
-    const { seed, trace } = options;
-    this.random = new SeededRandom(BigInt(seed));
+  constructor(override readonly options: SimulationOptions) {
+    super(options);
     this.profile = { ...drawProfile(this.random.fork('profile')), ...options.profile };
-    this.scheduler = new Scheduler({
-      random: this.random.fork('scheduler'),
-      ...(trace && { trace }),
-    });
-    this.oracle = new Oracle(this.scheduler, 1 + this.profile.clockDrift);
-    const { firstRevision } = this.profile;
-    if (firstRevision)
-      this.oracle.model.revision = this.oracle.model.compactRevision = firstRevision;
+    const { clockDrift, firstRevision } = this.profile;
+    this.oracle = new Oracle(this.scheduler, 1 + clockDrift, firstRevision);
     this.cluster = new Cluster(this);
   }
 
@@ -59,37 +41,6 @@ export class Simulation {
   /** Machines whose member may run. */
   get members(): readonly Host[] {
     return this.cluster.hosts.filter(({ isRetired, isHeldDown }) => !isRetired && !isHeldDown);
-  }
-
-  count(what: string): void {
-    const { counts } = this.options;
-    counts?.set(what, (counts.get(what) ?? 0) + 1);
-  }
-
-  // For clients and faults, which run while the test lets time pass.
-
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.scheduler.after(ms, 'sleep', resolve));
-  }
-
-  /** An error of `task` fails the simulation. */
-  spawn(task: Promise<unknown>): Promise<unknown> {
-    return task.catch((error: unknown) => this.scheduler.fail(asError(error)));
-  }
-
-  /** Causes a fault again and again, until the first phase ends. */
-  repeat(
-    name: string,
-    meanMs: number,
-    cause: (random: SeededRandom) => void,
-    random = this.random.fork(name),
-  ): void {
-    this.scheduler.after(random.exponential(meanMs), name, () => {
-      if (this.phase !== 'faults') return;
-      this.count(`fault: ${name}`);
-      cause(random);
-      this.repeat(name, meanMs, cause, random);
-    });
   }
 
   /**
@@ -109,25 +60,6 @@ export class Simulation {
         });
       });
     });
-  }
-
-  // For tests. All waits let virtual time pass, and reject when an invariant is violated meanwhile.
-
-  async pass(ms: number): Promise<void> {
-    await this.scheduler.run(this.scheduler.nowMs + ms);
-  }
-
-  async until(what: string, holds: () => boolean, limitMs = 60_000): Promise<void> {
-    const outcome = await this.scheduler.run(this.scheduler.nowMs + limitMs, holds);
-    assertInvariant(outcome === 'done', 'progress', () => `${what}: not within ${limitMs} ms`);
-  }
-
-  async finish<T>(what: string, work: Promise<T>, limitMs?: number): Promise<T> {
-    let isSettled = false;
-    const onSettled = (): void => void (isSettled = true);
-    work.then(onSettled, onSettled);
-    await this.until(what, () => isSettled, limitMs);
-    return work;
   }
 
   bootAll(): void {

@@ -34,6 +34,14 @@ export type InvariantName =
   | 'locks'
   // A majority that runs and is connected elects a leader and answers every client.
   | 'progress'
+  // Replicas that discover each other do not found two clusters.
+  | 'one cluster'
+  // Neither an automatic change nor a graceful stop costs the majority.
+  | 'live majority'
+  // With a majority and enough replicas, the wanted number of voters runs, and all replicas serve.
+  | 'all voters'
+  // A cluster that is founded anew begins above all revisions of the lost one.
+  | 'rising revisions'
   // A member stops only if its disk fails or it was removed.
   | 'unexpected stop';
 

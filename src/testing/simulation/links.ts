@@ -26,7 +26,7 @@ export const perfectNetwork: NetworkFaults = {
 };
 
 /** Maximum additional delay of messages that `reorder` selects. */
-const MAX_OVERTAKEN_MS = 500;
+export const MAX_OVERTAKEN_MS = 500;
 const MIN_REPLAY_MS = 1_000;
 const MAX_REPLAY_MS = 180_000;
 

@@ -28,6 +28,8 @@ export interface NetworkOptions {
   readonly scheduler: Scheduler;
   readonly links: Links;
   readonly observer?: NetworkObserver;
+  /** Whether a request reaches the member on `to`. Default: all members know all addresses. */
+  readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
    * How long a member needs to notice that a connection carries nothing. Its requests on it then
    * end with null.
@@ -158,7 +160,7 @@ export class Network {
   }
 
   #send<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): void {
-    const { scheduler, links, observer } = this.#options;
+    const { scheduler, links, observer, accepts } = this.#options;
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
     // The first message is sent when both ends have accepted the connection.
@@ -178,7 +180,8 @@ export class Network {
         // A TimeoutNow from before the repair would start an election. The simulator checks that
         // the leader does not change after the repair, so the message is dropped.
         const isFromBeforeHealing = rpc === 'timeoutNow' && links.repairs !== repairs;
-        if (isFromBeforeHealing || endpoint.handler === null || !this.#connect(from, boot, to)) {
+        const isRefused = endpoint.handler === null || accepts?.(from, to) === false;
+        if (isFromBeforeHealing || isRefused || !this.#connect(from, boot, to)) {
           call.isLost = true;
           return;
         }

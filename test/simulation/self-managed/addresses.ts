@@ -1,0 +1,142 @@
+import type { Discovery } from '../../../src/member/membership/discovery.js';
+import {
+  type AdmitArgs,
+  Replica as ReplicaMessage,
+} from '../../../src/rpc/generated/raftkv.join.js';
+import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { Machine } from '../../../src/testing/simulation/scheduler.js';
+import {
+  ADMIT_TIMEOUT_MS,
+  DESCRIBE_TIMEOUT_MS,
+  type JoinHandler,
+} from '../../../src/transport/join.js';
+import type { DiscoveryFaults } from './profile.js';
+import type { Replica } from './replica.js';
+import type { World } from './world.js';
+
+/** So few that replicas often get the former address of another one. */
+const URLS = Array.from({ length: 14 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
+
+/** The time in which discovery has an address. */
+interface Listing {
+  readonly url: string;
+  readonly fromMs: number;
+  untilMs: number;
+}
+
+/** The addresses of the replicas, their discovery, and the calls of proto/join.proto. */
+export class Addresses {
+  faults: DiscoveryFaults;
+  readonly #random: SeededRandom;
+  readonly #owners = new Map<string, Replica>();
+  readonly #listings: Listing[] = [];
+
+  constructor(private readonly world: World) {
+    this.faults = world.profile.discovery;
+    this.#random = world.random.fork('addresses');
+  }
+
+  at(url: string): Replica | undefined {
+    return this.#owners.get(url);
+  }
+
+  /** Gives a replica that starts its address, or another one, and shows it to discovery. */
+  assign(replica: Replica): void {
+    if (replica.url === '' || this.#random.chance(this.world.profile.addressChange)) {
+      this.release(replica);
+      replica.url = this.#random.pick(URLS.filter((url) => !this.#owners.has(url)));
+      this.#owners.set(replica.url, replica);
+    }
+    this.unlist(replica);
+    this.#listings.push({
+      url: replica.url,
+      fromMs: this.world.scheduler.nowMs,
+      untilMs: Infinity,
+    });
+  }
+
+  unlist({ url }: Replica): void {
+    const listing = this.#listings.findLast((one) => one.url === url);
+    if (listing) listing.untilMs = Math.min(listing.untilMs, this.world.scheduler.nowMs);
+  }
+
+  release(replica: Replica): void {
+    this.unlist(replica);
+    this.#owners.delete(replica.url);
+  }
+
+  /** The port given to the process that runs on `from` now. */
+  discovery(from: Machine, replica: Replica): Discovery {
+    const { boot } = from;
+    return {
+      discover: async () => {
+        await new Promise<void>((resolve) =>
+          this.world.scheduler.afterOn(from, boot, this.#random.exponential(3), 'dns', resolve),
+        );
+        const urls = this.#lookUp().filter((url) => !replica.hiddenUrls.has(url));
+        this.world.clusters.onDiscovered(replica, urls);
+        return urls;
+      },
+      describe: (url) => this.describe(from, url),
+    };
+  }
+
+  async describe(from: Machine, url: string): Promise<ReplicaMessage> {
+    const answer = async (handler: JoinHandler) => ReplicaMessage.encode(handler.describe());
+    return ReplicaMessage.decode(await this.#call(from, url, DESCRIBE_TIMEOUT_MS, answer));
+  }
+
+  async admit(from: Machine, url: string, args: AdmitArgs): Promise<ClusterDescription> {
+    const answer = async (handler: JoinHandler) =>
+      ClusterDescription.encode(await handler.admit(args));
+    return ClusterDescription.decode(await this.#call(from, url, ADMIT_TIMEOUT_MS, answer));
+  }
+
+  #lookUp(): string[] {
+    const { maxAgeMs, omission, failure } = this.faults;
+    const random = this.#random;
+    if (random.chance(failure)) throw new Error('SERVFAIL');
+    const atMs = this.world.scheduler.nowMs - random.real(0, maxAgeMs);
+    return this.#listings
+      .filter(({ fromMs, untilMs }) => fromMs <= atMs && atMs < untilMs && !random.chance(omission))
+      .map(({ url }) => url);
+  }
+
+  /** A call on a connection of its own. An address without a machine is silent. */
+  #call(
+    from: Machine,
+    url: string,
+    timeoutMs: number,
+    answer: (handler: JoinHandler) => Promise<Buffer>,
+  ): Promise<Buffer> {
+    const { scheduler, links } = this.world;
+    const { boot } = from;
+    return new Promise((resolve, reject) => {
+      const timeout = scheduler.afterOn(from, boot, timeoutMs, 'join timeout', () =>
+        reject(new Error('timed out')),
+      );
+      const to = this.at(url);
+      if (to === undefined) return;
+      const reply = (end: () => void): void => {
+        const [delayMs] = links.fate(to.index, from.index, scheduler.nowMs);
+        if (delayMs === undefined) return;
+        scheduler.afterOn(from, boot, delayMs, 'join reply', () => {
+          scheduler.cancel(timeout);
+          end();
+        });
+      };
+      const receive = (): void => {
+        const response = to.handler ? answer(to.handler) : Promise.reject(new Error('refused'));
+        response.then(
+          (bytes) => reply(() => resolve(bytes)),
+          (error: Error) => reply(() => reject(error)),
+        );
+      };
+      const [delayMs] = links.fate(from.index, to.index, scheduler.nowMs);
+      if (delayMs === undefined) return;
+      if (to.status === 'down') reply(() => reject(new Error('refused')));
+      else scheduler.arriveAt(to, delayMs, 'join call', receive);
+    });
+  }
+}

@@ -1,0 +1,167 @@
+import { Member } from '../../../src/member/member.js';
+import type { NewIdentity } from '../../../src/member/membership/newcomer.js';
+import type { Configuration } from '../../../src/raft/messages.js';
+import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
+import { Invariants, isMajority } from '../invariants.js';
+import { Oracle } from '../oracle.js';
+import { raftOf } from '../raft-of.js';
+import { assertInvariant } from '../violation.js';
+import type { MemberProcess } from './member-process.js';
+import type { Replica } from './replica.js';
+import type { World } from './world.js';
+
+/**
+ * A leader can count on a voter that has just ended, because its last reply may be this many
+ * election timeouts old, and older if the network has delayed it.
+ */
+const UNNOTICED_TIMEOUTS = 1.5;
+
+/** What discovery has shown to a replica: the others, each with the member that it had then. */
+type Sight = ReadonlyMap<Replica, MemberProcess | null>;
+
+/** A cluster that a replica has founded. Until it commits an entry, it is only an attempt. */
+export class Cluster {
+  readonly invariants: Invariants;
+  readonly oracle: Oracle;
+  readonly processes = new Map<bigint, MemberProcess>();
+  /** Those that have started as one of its first voters, with their last sight before that. */
+  readonly founders = new Map<Replica, Sight>();
+  readonly #first: Configuration;
+  readonly firstRevision: number;
+  checkedChanges = 0;
+
+  constructor({ scheduler }: World, { initialMembers, firstRevision = 1 }: NewIdentity) {
+    this.invariants = new Invariants((violation) => scheduler.fail(violation));
+    this.oracle = new Oracle(scheduler, 1, firstRevision);
+    this.#first = { voters: initialMembers.map(({ id }) => id), learners: [] };
+    this.firstRevision = firstRevision;
+  }
+
+  /** The latest committed configuration. */
+  get configuration(): Configuration {
+    return this.invariants.committedChanges.at(-1)?.configuration ?? this.#first;
+  }
+
+  /** Its members whose data directories exist. */
+  get remaining(): MemberProcess[] {
+    return [...this.processes.values()].filter((process) => process.replica.process === process);
+  }
+
+  /**
+   * Whether the members with data, apart from that of `lost`, are a majority of the committed
+   * configuration and of every later one that a running member has.
+   */
+  hasMajority(lost?: Replica): boolean {
+    const remaining = this.remaining.filter(({ replica }) => replica !== lost);
+    const committedIndex = this.invariants.committedChanges.at(-1)?.index ?? 0;
+    const later = remaining
+      .flatMap(({ member }) => (member ? raftOf(member).log : []))
+      .filter(({ configurationIndex }) => configurationIndex > committedIndex);
+    return [this, ...later].every(({ configuration }) =>
+      isMajority(configuration, (voter) => remaining.some(({ id }) => id === voter)),
+    );
+  }
+}
+
+/** All clusters that the replicas have founded, and the invariants of founding and of changes. */
+export class Clusters {
+  /** Those that have committed an entry, in this order. */
+  readonly established: Cluster[] = [];
+  readonly #all = new Map<bigint, Cluster>();
+  readonly #sights = new Map<Replica, Sight>();
+
+  constructor(private readonly world: World) {}
+
+  /** Those of which a replica has entries. No replica gives them up. */
+  get withData(): Cluster[] {
+    return [...this.#all.values()].filter(({ remaining }) =>
+      remaining.some(({ disk }) => disk.lastIndex > 0),
+    );
+  }
+
+  onDiscovered(replica: Replica, urls: readonly string[]): void {
+    const seen = urls.flatMap((url) => this.world.addresses.at(url) ?? []);
+    this.#sights.set(replica, new Map(seen.map((other) => [other, other.process])));
+  }
+
+  /** Called when a replica has founded or joined a cluster. */
+  enter(replica: Replica, identity: NewIdentity): Cluster {
+    const cluster = this.#all.get(identity.clusterId) ?? new Cluster(this.world, identity);
+    this.#all.set(identity.clusterId, cluster);
+    if (identity.initialMembers.length > 0) {
+      cluster.founders.set(replica, this.#sights.get(replica) ?? new Map());
+    }
+    return cluster;
+  }
+
+  /** Checks the entries that a member applies, and passes them to the oracle. */
+  observe(process: MemberProcess, member: Member): void {
+    const { invariants, oracle } = process.cluster;
+    const { applier } = Member.inspect(member);
+    const apply = applier.apply.bind(applier);
+    applier.apply = (entries) => {
+      this.world.guard(() => {
+        invariants.onApply(process, raftOf(member), applier.lastApplied, entries);
+        oracle.apply(entries);
+      });
+      return apply(entries);
+    };
+  }
+
+  /** Called after each event of a member. */
+  check(process: MemberProcess): void {
+    const { cluster } = process;
+    const { changes, highestCommit } = cluster.invariants;
+    while (cluster.checkedChanges < changes.length) {
+      this.#checkChange(process, changes[cluster.checkedChanges++]!);
+    }
+    if (highestCommit === 0 || this.established.includes(cluster)) return;
+    for (const earlier of this.established) this.#checkFounding(cluster, earlier);
+    this.established.push(cluster);
+    this.world.count(this.established.length === 1 ? 'cluster: founded' : 'cluster: founded anew');
+  }
+
+  /** A change of the voters must leave a majority that runs. */
+  #checkChange(leader: MemberProcess, { index, configuration }: Invariants['changes'][0]): void {
+    const { scheduler, profile } = this.world;
+    const before = raftOf(leader.member as Member).log.configurationAt(index - 1);
+    const delayMs = profile.network.reorder > 0 ? MAX_OVERTAKEN_MS : 0;
+    const sinceMs = scheduler.nowMs - delayMs - UNNOTICED_TIMEOUTS * profile.raft.electionTimeoutMs;
+    // After a pause, the leader reads replies of any age.
+    if (leader.replica.resumedMs > sinceMs) return;
+    const isAlive = (voter: bigint): boolean => {
+      const process = leader.cluster.processes.get(voter);
+      return process !== undefined && (process.status !== 'down' || process.endedMs > sinceMs);
+    };
+    assertInvariant(
+      isMajority(configuration, isAlive) || !isMajority(before, isAlive),
+      'live majority',
+      () => `${leader.name} has appended a change at ${index} whose voters have no majority`,
+    );
+  }
+
+  /**
+   * A second cluster is right only if discovery has hidden the first one from its founders, or if
+   * all data of the first one are gone.
+   */
+  #checkFounding(cluster: Cluster, earlier: Cluster): void {
+    const { remaining } = earlier;
+    for (const [founder, sight] of cluster.founders) {
+      for (const [other, processThen] of sight) {
+        const wasMember = processThen !== null && remaining.includes(processThen);
+        const isRival = other !== founder && earlier.founders.get(other)?.has(founder) === true;
+        const isStillMember = other.process?.cluster === earlier;
+        assertInvariant(
+          !wasMember && !(isRival && isStillMember && !earlier.founders.has(founder)),
+          'one cluster',
+          () => `${founder.name} has founded a cluster, although it has discovered ${other.name}`,
+        );
+      }
+    }
+    assertInvariant(
+      remaining.length > 0 || cluster.firstRevision > earlier.oracle.model.revision,
+      'rising revisions',
+      () => `a new cluster begins at revision ${cluster.firstRevision}`,
+    );
+  }
+}

@@ -1,0 +1,88 @@
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { Replica } from './replica.js';
+import type { World } from './world.js';
+
+const MAX_SCALE = 7;
+
+/** What an orchestrator does, within the assumptions of docs/self-managed.md. */
+export const DEPLOYS = {
+  /** Surplus replicas stop all at once, as in a StatefulSet with parallel management. */
+  async scale(world, random) {
+    const { wanted, profile } = world;
+    const count = random.between(profile.isTemporary ? 1 : profile.voters, MAX_SCALE);
+    if (count > wanted.length) world.add(count - wanted.length, 300);
+    else await retire(world, random.shuffle(wanted).slice(count));
+  },
+  async 'rolling restart'(world, random) {
+    for (const replica of random.shuffle(world.wanted)) {
+      if (!(await untilReady(world)) || !canSpareOne(world)) return;
+      await restart(replica, random);
+    }
+  },
+  async 'restart of all'({ wanted, profile }, random) {
+    if (!profile.isTemporary) await Promise.all(wanted.map((one) => restart(one, random)));
+  },
+  async 'replacement with a spare'(world, random) {
+    for (const replica of random.shuffle(world.wanted)) {
+      if (world.phase !== 'faults' || world.add(1).length === 0) return;
+      if (await untilReady(world)) await retire(world, [replica]);
+    }
+  },
+  async 'replacement without a spare'(world, random) {
+    for (const replica of random.shuffle(world.wanted)) {
+      if (!(await untilReady(world)) || !canSpareOne(world)) return;
+      await retire(world, [replica]);
+      world.add(1, 300);
+    }
+  },
+  async 'blue and green'(world) {
+    const blue = world.wanted;
+    const green = world.add(blue.length, 300);
+    if (await untilReady(world)) await retire(world, blue.slice(0, green.length));
+  },
+} satisfies Record<string, (world: World, random: SeededRandom) => Promise<void>>;
+
+/** Runs one deploy after the other, until the first phase ends. */
+export async function runDeploys(world: World): Promise<void> {
+  const random = world.random.fork('deploys');
+  const { deploys } = world.profile;
+  while (deploys.length > 0 && (await untilReady(world))) {
+    const name = random.pick(deploys);
+    world.count(`deploy: ${name}`);
+    world.scheduler.note(`deploy: ${name}`);
+    await DEPLOYS[name](world, random);
+    await world.sleep(random.logUniform(10, 1_000));
+  }
+}
+
+/** Resolves to false if the first phase ends before all replicas are ready. */
+async function untilReady(world: World): Promise<boolean> {
+  const { scheduler, profile } = world;
+  const deadlineMs = scheduler.nowMs + profile.readyWithinMs;
+  while (world.phase === 'faults') {
+    if (scheduler.nowMs > deadlineMs || world.wanted.every(({ isReady }) => isReady)) return true;
+    await world.sleep(20);
+  }
+  return false;
+}
+
+/** Whether the cluster survives a replica that stops and does not return with its data. */
+function canSpareOne({ wanted, profile }: World): boolean {
+  if (profile.isTemporary) return wanted.length > 1;
+  return wanted.length > profile.voters || profile.voters >= 3;
+}
+
+async function restart(replica: Replica, random: SeededRandom): Promise<void> {
+  await replica.terminate();
+  replica.bootAfter(random.logUniform(10, 1_500));
+}
+
+async function retire(world: World, replicas: readonly Replica[]): Promise<void> {
+  const retireOne = async (replica: Replica): Promise<void> => {
+    replica.isDoomed = true;
+    await world.sleep(world.random.real(0, 30));
+    await replica.terminate();
+    world.delete(replica);
+  };
+  await Promise.all(replicas.map(retireOne));
+}

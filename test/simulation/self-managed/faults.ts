@@ -1,0 +1,109 @@
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { Replica } from './replica.js';
+import type { World } from './world.js';
+
+/** One occurrence of a fault. */
+interface Strike {
+  readonly world: World;
+  readonly random: SeededRandom;
+  /** In every third strike the leader. */
+  readonly target: Replica;
+  /** How long the fault lasts. */
+  readonly holdMs: number;
+}
+
+export const FAULTS = {
+  crash: (strike) => crash(strike, strike.target),
+  /** Such a replica may have promised something, or may be admitted without knowing it. */
+  'crash of a replica that is not ready'(strike) {
+    const waiting = strike.world.replicas.filter(({ isReady }) => !isReady);
+    if (waiting.length > 0) crash(strike, strike.random.pick(waiting));
+  },
+  'power failure of all'(strike) {
+    for (const replica of strike.world.replicas) crash(strike, replica);
+  },
+  'lost disk'(strike) {
+    const { world, target, holdMs } = strike;
+    if (!mayDestroy(world, target)) return;
+    target.crash('power');
+    target.loseData();
+    target.bootAfter(holdMs / 2);
+  },
+  /** A replica with another name takes its place. */
+  death({ world, target, holdMs }) {
+    if (!mayDestroy(world, target) || target.isDoomed) return;
+    world.delete(target);
+    world.add(1, holdMs);
+  },
+  pause(strike) {
+    strike.target.pause();
+    later(strike, () => strike.target.resume());
+  },
+  isolation: (strike) =>
+    cut(strike, (from, to) => (from === strike.target) !== (to === strike.target)),
+  partition(strike) {
+    const side = someReplicas(strike);
+    cut(strike, (from, to) => side.includes(from) !== side.includes(to));
+  },
+  'one-way partition'(strike) {
+    const side = someReplicas(strike);
+    cut(strike, (from, to) => side.includes(from) && !side.includes(to));
+  },
+  'hidden addresses'(strike) {
+    const { hiddenUrls } = strike.target;
+    for (const { url } of someReplicas(strike)) hiddenUrls.add(url);
+    later(strike, () => hiddenUrls.clear());
+  },
+  /** The replica runs on, and must return as a new member. */
+  'removal by hand'({ world, target }) {
+    const id = target.process?.id;
+    const leader = world.leader?.process;
+    if (id === undefined || !leader || !mayDestroy(world, target)) return;
+    world.scheduler.afterOn(leader, leader.boot, 0, 'member remove', () => {
+      // The leader may refuse it. Only the invariants count.
+      leader.member?.membership.change({ kind: 'remove', id }).catch(() => undefined);
+    });
+  },
+} satisfies Record<string, (strike: Strike) => void>;
+
+/** Causes the faults of the profile until the first phase ends. */
+export function startFaults(world: World): void {
+  for (const [name, meanMs] of Object.entries(world.profile.faults)) {
+    world.repeat(name, meanMs, (random) => {
+      if (world.replicas.length === 0) return;
+      const target = (random.chance(0.3) && world.leader) || random.pick(world.replicas);
+      const holdMs = random.logUniform(50, 5_000);
+      world.scheduler.note(`fault: ${name}, ${target.name}, ${holdMs.toFixed(0)} ms`);
+      FAULTS[name as keyof typeof FAULTS]({ world, random, target, holdMs });
+    });
+  }
+}
+
+function mayDestroy({ profile, clusters }: World, replica: Replica): boolean {
+  return profile.isReckless || clusters.withData.every((cluster) => cluster.hasMajority(replica));
+}
+
+function crash({ world, random, holdMs }: Strike, replica: Replica): void {
+  if (world.profile.isTemporary && !mayDestroy(world, replica)) return;
+  replica.crash(random.pick(['power', 'kill']));
+  replica.bootAfter(random.real(10, holdMs));
+}
+
+/** Faults overlap, so the end of one may end another one too. */
+function later({ world, holdMs }: Strike, end: () => void): void {
+  world.scheduler.after(holdMs, 'end of a fault', end);
+}
+
+function someReplicas({ world: { replicas }, random }: Strike): Replica[] {
+  return random.shuffle(replicas).slice(0, random.between(1, Math.max(1, replicas.length - 1)));
+}
+
+function cut(strike: Strike, isCut: (from: Replica, to: Replica) => boolean): void {
+  const { replicas, links } = strike.world;
+  for (const from of replicas) {
+    for (const to of replicas.filter((other) => isCut(from, other))) {
+      links.cut(from.index, to.index);
+      later(strike, () => links.repair(from.index, to.index));
+    }
+  }
+}

@@ -1,0 +1,117 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Member } from '../../../src/member/member.js';
+import type { NewcomerParts } from '../../../src/member/membership/newcomer.js';
+import { override } from '../override.js';
+import { raftOf } from '../raft-of.js';
+import { type InvariantName, InvariantViolation } from '../violation.js';
+import { calm, type Profile } from './profile.js';
+import { runSelfManagedSeed } from './run-seed.js';
+import type { WorldOptions } from './world.js';
+
+/** A mistake in the rules, built in from outside. */
+interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutateNewcomer'> {
+  /** Continues "the simulator detects". */
+  readonly name: string;
+  readonly violates: InvariantName;
+  /** Conditions in which many seeds show the mistake. */
+  readonly profile: Partial<Profile>;
+}
+
+const MAX_SEEDS = 30;
+
+const mutations: readonly Mutation[] = [
+  {
+    name: 'a founding although a discovered address does not answer',
+    violates: 'one cluster',
+    profile: { voters: 1, faults: { isolation: 300 } },
+    mutateNewcomer(parts) {
+      const { discovery } = parts;
+      const ifAnswering = (url: string) =>
+        discovery.describe(url).then(
+          () => [url],
+          () => [],
+        );
+      const discover = async () =>
+        (await Promise.all((await discovery.discover()).map(ifAnswering))).flat();
+      return { ...parts, discovery: { ...discovery, discover } };
+    },
+  },
+  {
+    name: 'a founding beside a cluster that has lost its majority',
+    violates: 'one cluster',
+    profile: { voters: 1, faults: { 'lost disk': 2_000 }, isReckless: true },
+    mutateNewcomer: ignoreLeaderless,
+  },
+  {
+    name: 'a founding at a revision that does not come from the clock',
+    violates: 'rising revisions',
+    profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },
+    mutateNewcomer: (parts) => ({ ...parts, wallClock: () => 1 }),
+  },
+  {
+    name: 'a voter that stops without a hand-over',
+    violates: 'live majority',
+    profile: { replicas: 5, deploys: ['blue and green'] },
+    mutate: (member) => (member.handOver = async () => undefined),
+  },
+  {
+    name: 'a leader that takes silent members for alive',
+    violates: 'live majority',
+    profile: { replicas: 4, faults: { death: 2_000 }, deploys: ['rolling restart'] },
+    mutate(member) {
+      const { clock } = Member.inspect(member).environment;
+      const get = () => {
+        const alive = { lastAckAt: clock.now(), ackedRound: Infinity };
+        const followers = [...raftOf(member).progress].map(([id, { matchIndex }]) => {
+          return [id, { ...alive, matchIndex: Math.max(1, matchIndex) }] as const;
+        });
+        return new Map(followers);
+      };
+      Object.defineProperty(member.consensus, 'followers', { get });
+    },
+  },
+  {
+    name: 'a leader that admits no replica while a voter is down',
+    violates: 'all voters',
+    profile: { faults: { 'lost disk': 2_000 } },
+    mutate(member) {
+      override(
+        member.membership,
+        'admit',
+        () =>
+          ({ id, peerURLs }) =>
+            member.membership.change({ kind: 'add', id, peerURLs, isLearner: true }),
+      );
+    },
+  },
+];
+
+/** The replica sees no member that is without a leader. */
+function ignoreLeaderless(parts: NewcomerParts): NewcomerParts {
+  const { discovery } = parts;
+  const unlessLeaderless = async (url: string): Promise<string[]> => {
+    const { cluster, leaderId, firstRevision } = await discovery.describe(url);
+    return cluster && leaderId === 0n && firstRevision === 0 ? [] : [url];
+  };
+  const discover = async () =>
+    (await Promise.all((await discovery.discover()).map(unlessLeaderless))).flat();
+  const describe = async (url: string) => {
+    if ((await unlessLeaderless(url)).length === 0) throw new Error('it has no leader');
+    return discovery.describe(url);
+  };
+  return { ...parts, discovery: { discover, describe } };
+}
+
+for (const { name, violates, profile, ...mutation } of mutations) {
+  test(`the simulator detects ${name}`, async (t) => {
+    for (let seed = 1; seed <= MAX_SEEDS; seed++) {
+      const options = { ...mutation, seed, profile: { ...calm, ...profile } };
+      const error = await runSelfManagedSeed(options).catch((thrown: unknown) => thrown);
+      if (error instanceof InvariantViolation && error.invariant === violates) {
+        return t.diagnostic(`seed ${seed}`);
+      }
+    }
+    assert.fail(`no violation of "${violates}" in ${MAX_SEEDS} seeds`);
+  });
+}

@@ -1,0 +1,102 @@
+import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
+import type { DiskSpeed } from '../../../src/testing/simulation/disk.js';
+import { type NetworkFaults, perfectNetwork } from '../../../src/testing/simulation/links.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { DEPLOYS } from './deploys.js';
+import { FAULTS } from './faults.js';
+
+/** Everything that is drawn once for a self-managed cluster. */
+export interface Profile {
+  readonly voters: number;
+  /** The number of replicas at the start. */
+  readonly replicas: number;
+  /** The data directories end with their processes. */
+  readonly isTemporary: boolean;
+  /** Probability that a replica has another address after a restart. */
+  readonly addressChange: number;
+  readonly discovery: DiscoveryFaults;
+  readonly raft: RaftOptions;
+  readonly network: NetworkFaults;
+  readonly disk: DiskSpeed;
+  readonly deploys: readonly (keyof typeof DEPLOYS)[];
+  /** How long a deploy waits for readiness. A limit is a fault: it can cost the majority. */
+  readonly readyWithinMs: number;
+  /** Mean time between two faults of a kind, in milliseconds. */
+  readonly faults: Partial<Record<keyof typeof FAULTS, number>>;
+  /** Faults destroy data even if the majority is lost with them. */
+  readonly isReckless: boolean;
+  /** How long deploys and faults begin. */
+  readonly faultsMs: number;
+}
+
+export interface DiscoveryFaults {
+  /** A result shows the addresses of up to this time ago. */
+  readonly maxAgeMs: number;
+  /** Probability that a result lacks an address, and that there is no result. */
+  readonly omission: number;
+  readonly failure: number;
+  /** An address disappears while its process is down, as in Docker. Kubernetes keeps it. */
+  readonly needsProcess: boolean;
+}
+
+export function drawProfile(random: SeededRandom): Profile {
+  const voters = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 3, 5]);
+  // With short timeouts and few polls, much happens in few events.
+  const electionTimeoutMs = random.pick([200, 200, 300]);
+  const someOf = <T>(items: readonly T[], part: number) => items.filter(() => random.chance(part));
+  const rarely = (value: number): number => (random.chance(0.3) ? value : 0);
+  const faults = someOf(Object.keys(FAULTS), random.pick([0, 0.15, 0.3, 0.5]));
+  const hasFaults = faults.length > 0;
+  return {
+    voters,
+    replicas: voters + random.pick([0, 0, 1, 1, 2, 3]),
+    isTemporary: random.chance(0.4),
+    addressChange: random.pick([0, 0.5, 1]),
+    discovery: {
+      maxAgeMs: random.pick([0, 300, 2_000]),
+      omission: rarely(random.real(0, 0.3)),
+      failure: rarely(0.2),
+      needsProcess: random.chance(0.3),
+    },
+    raft: {
+      ...defaultRaftOptions,
+      electionTimeoutMs,
+      heartbeatIntervalMs: electionTimeoutMs / 4,
+      pollIntervalMs: electionTimeoutMs / 4,
+      ...(random.chance(0.5) && { snapshotCount: 10, snapshotCatchupEntries: random.below(10) }),
+    },
+    network: {
+      ...perfectNetwork,
+      meanDelayMs: random.logUniform(0.3, electionTimeoutMs / (hasFaults ? 20 : 100)),
+      ...(hasFaults && { loss: rarely(0.02), duplication: rarely(0.05), reorder: rarely(0.01) }),
+    },
+    disk: { writeMs: 0.1, syncMs: random.logUniform(0.1, hasFaults ? 20 : 3) },
+    deploys: someOf(Object.keys(DEPLOYS) as Profile['deploys'], hasFaults ? 0.4 : 0.7),
+    readyWithinMs: hasFaults && random.chance(0.3) ? random.logUniform(100, 2_000) : Infinity,
+    faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(1_000, 8_000)])),
+    isReckless: random.chance(0.1),
+    faultsMs: random.real(2_000, 10_000),
+  };
+}
+
+/** Three replicas with lasting directories, and neither deploys nor faults. */
+export const calm: Profile = {
+  voters: 3,
+  replicas: 3,
+  isTemporary: false,
+  addressChange: 0,
+  discovery: { maxAgeMs: 0, omission: 0, failure: 0, needsProcess: false },
+  raft: {
+    ...defaultRaftOptions,
+    electionTimeoutMs: 200,
+    heartbeatIntervalMs: 50,
+    pollIntervalMs: 50,
+  },
+  network: perfectNetwork,
+  disk: { writeMs: 0.1, syncMs: 1 },
+  deploys: [],
+  readyWithinMs: Infinity,
+  faults: {},
+  isReckless: false,
+  faultsMs: 6_000,
+};

@@ -1,0 +1,282 @@
+import type { Logger } from '../../../src/lib/logger.js';
+import { Member } from '../../../src/member/member.js';
+import { Newcomer, type NewIdentity } from '../../../src/member/membership/newcomer.js';
+import {
+  clusterOf,
+  describeMember,
+  runRediscovery,
+} from '../../../src/member/membership/rediscovery.js';
+import { ReplicaLife } from '../../../src/member/membership/replica-life.js';
+import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
+import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
+import { SimClock } from '../../../src/testing/simulation/clock.js';
+import { SimDisk } from '../../../src/testing/simulation/disk.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { Machine } from '../../../src/testing/simulation/scheduler.js';
+import { type CrashMode, Volume } from '../../../src/testing/simulation/volume.js';
+import type { JoinHandler } from '../../../src/transport/join.js';
+import { raftOf } from '../raft-of.js';
+import { InvariantViolation } from '../violation.js';
+import { MemberProcess } from './member-process.js';
+import type { World } from './world.js';
+
+/** The wall clock at the start of the simulation. */
+const EPOCH_MS = 1.8e12;
+
+/**
+ * A process with `--join` and its disk. It connects the rules in src/member/membership to the
+ * simulation, as src/server/replica.ts and server.ts connect them to the machine.
+ */
+export class Replica extends Machine {
+  /** Empty before its first start. */
+  url = '';
+  /** Addresses that its discovery does not show. */
+  readonly hiddenUrls = new Set<string>();
+  /** It is being deleted, and nothing starts it again. */
+  isDoomed = false;
+  /** Simulated time. */
+  resumedMs = -Infinity;
+  /** The member that its data directory belongs to. */
+  process: MemberProcess | null = null;
+  /** Null while its peer port is closed. */
+  handler: JoinHandler | null = null;
+  readonly #random: SeededRandom;
+  readonly #logger: Logger;
+  #volume: Volume;
+  /** Stops the running process as SIGTERM does. */
+  #terminate: (() => Promise<void>) | null = null;
+
+  constructor(
+    private readonly world: World,
+    index: number,
+    name: string,
+  ) {
+    super(index, name);
+    this.#random = world.random.fork(name);
+    this.#logger = world.loggerOf(name);
+    this.#volume = new Volume(this.#random);
+  }
+
+  /** Its member, if that has the data of the cluster and has not ended. */
+  get serving(): Member | null {
+    const member = this.process?.member;
+    return !member || member.isStopped || raftOf(member).isAwaitingFirstSnapshot ? null : member;
+  }
+
+  /** As `/readyz`. */
+  get isReady(): boolean {
+    const { serving } = this;
+    return serving !== null && serving.isPublished && !serving.isAwaitingVote;
+  }
+
+  bootAfter(delayMs: number): void {
+    this.world.scheduler.after(delayMs, 'boot', () => this.launch());
+  }
+
+  /** Starts a process, unless one runs. */
+  launch(): void {
+    if (this.status !== 'down' || this.isDoomed) return;
+    const { scheduler, addresses } = this.world;
+    this.start();
+    addresses.assign(this);
+    scheduler.note(`${this.name} starts at ${this.url}`);
+    const starting = new AbortController();
+    const onFailure = (error: Error): void => {
+      if (error === starting.signal.reason) return;
+      scheduler.fail(new InvariantViolation('unexpected stop', `${this.name}: ${error.stack}`));
+    };
+    const life = ReplicaLife.start(
+      {
+        logger: this.#logger,
+        start: (onMemberFailure, signal) => this.#startMember(onMemberFailure, signal),
+        setAside: async () => this.loseData(),
+        onRejoined: () => undefined,
+        onFailure,
+      },
+      starting.signal,
+    ).catch(onFailure);
+    this.#terminate = async () => {
+      starting.abort();
+      await (await life)?.stop();
+    };
+  }
+
+  /** Asks the process to stop. Resolves when it has ended, for whatever reason. */
+  async terminate(): Promise<void> {
+    const { world, boot } = this;
+    world.scheduler.afterOn(this, boot, 0, 'SIGTERM', () => {
+      void world.spawn(Promise.resolve(this.#terminate?.()).then(() => this.crash('kill')));
+    });
+    while (this.runs(boot)) await world.sleep(20);
+  }
+
+  /** Ends the process at once, if there is one. */
+  override crash(mode: CrashMode = 'kill'): void {
+    if (this.status === 'down') return;
+    const { scheduler, addresses, profile } = this.world;
+    scheduler.note(`${this.name} ends (${mode})`);
+    super.crash();
+    scheduler.dropBacklog(this);
+    this.#endMember(mode);
+    this.#volume.crash(mode);
+    if (profile.discovery.needsProcess) addresses.unlist(this);
+    if (profile.isTemporary) this.loseData();
+  }
+
+  /** No member may run. */
+  loseData(): void {
+    this.#volume = new Volume(this.#random);
+    this.process = null;
+  }
+
+  pause(): void {
+    for (const machine of [this, this.process]) {
+      if (machine?.status === 'up') machine.status = 'paused';
+    }
+  }
+
+  resume(): void {
+    for (const machine of [this, this.process]) {
+      if (machine?.status !== 'paused') continue;
+      machine.status = 'up';
+      this.resumedMs = this.world.scheduler.nowMs;
+      this.world.scheduler.resume(machine);
+    }
+  }
+
+  async #startMember(onFailure: (error: Error) => void, signal?: AbortSignal) {
+    const { scheduler, profile, network, addresses, options } = this.world;
+    const identity = await this.#identity(signal);
+    const process = this.#processOf(identity);
+    process.start();
+    const clock = this.#clockOf(process);
+    const member = await Member.start(this.#optionsOf(identity), {
+      clock,
+      random: this.#random.fork(`start ${process.boot} of ${process.name}`),
+      disk: new SimDisk(scheduler, process, this.#volume, profile.disk),
+      transport: network.transport(process),
+      peerClient: network.peerClient(process),
+      logger: this.world.loggerOf(process.name),
+      onPeers: (peers) => (process.listed = peers),
+      onFailure,
+      beforeStart: async (starting) => {
+        options.mutate?.(starting);
+        this.world.clusters.observe(process, starting);
+        network.identify(process.id, process, starting.starts);
+      },
+    }).catch((error: unknown) => {
+      this.#endMember('kill');
+      throw error;
+    });
+    process.member = member;
+    network.attach(process.id, process, member.peerHandler);
+    this.handler = this.#handlerOf(process, member);
+    void this.world.spawn(
+      runRediscovery({
+        member,
+        peerURLs: [this.url],
+        voters: profile.voters,
+        clock,
+        logger: this.#logger,
+        discovery: addresses.discovery(process, this),
+        onFound: (peers) => (process.found = peers),
+      }),
+    );
+    const stop = async (): Promise<void> => {
+      await member.handOver();
+      this.handler = null;
+      network.attach(process.id, process, null);
+      await member.stop();
+      this.#endMember('kill');
+    };
+    let stopping: Promise<void> | undefined;
+    return { stop: () => (stopping ??= stop()) };
+  }
+
+  /** From the data directory, or from the other replicas. */
+  async #identity(signal?: AbortSignal): Promise<NewIdentity> {
+    const { scheduler, profile, addresses, options } = this.world;
+    const disk = new SimDisk(scheduler, this, this.#volume, profile.disk);
+    const marker = await readMemberMarker(disk);
+    if (marker?.created) {
+      const { memberId, clusterId } = marker;
+      return { memberId, clusterId, initialMembers: [], joinedMembers: [] };
+    }
+    await assertNoData(disk);
+    this.process = null;
+    const { mutateNewcomer = (parts) => parts } = options;
+    const newcomer = new Newcomer(
+      mutateNewcomer({
+        peerURLs: [this.url],
+        voters: profile.voters,
+        allowsFounding: true,
+        clock: this.#clockOf(this),
+        wallClock: () => EPOCH_MS + scheduler.nowMs,
+        random: this.#random,
+        logger: this.#logger,
+        discovery: addresses.discovery(this, this),
+        admit: (url, args) => addresses.admit(this, url, args),
+        onWaiting: (reason) => this.#logger.warn({ reason }, 'waiting to join a cluster'),
+      }),
+    );
+    this.handler = {
+      describe: () => newcomer.describe(),
+      admit: () => Promise.reject(new Error('it is no member yet')),
+    };
+    return newcomer.run(signal).finally(() => (this.handler = null));
+  }
+
+  #processOf(identity: NewIdentity): MemberProcess {
+    if (this.process === null) {
+      const cluster = this.world.clusters.enter(this, identity);
+      this.process = new MemberProcess(this.world, this, identity.memberId, cluster);
+      cluster.processes.set(identity.memberId, this.process);
+      this.#volume.observer = this.process.disk;
+    }
+    return this.process;
+  }
+
+  #optionsOf(identity: NewIdentity): MemberOptions {
+    const { voters, isTemporary, raft } = this.world.profile;
+    return {
+      ...defaultMemberOptions,
+      ...identity,
+      name: this.name,
+      clientURLs: [],
+      raft,
+      selfManagement: { voters, leavesOnStop: isTemporary },
+    };
+  }
+
+  #handlerOf(process: MemberProcess, member: Member): JoinHandler {
+    return {
+      describe: () => describeMember(member, [this.url]),
+      admit: async (args) => {
+        const { id } = await this.world.addresses.describe(process, args.peerURLs[0] ?? '');
+        if (id !== args.id) throw new Error('another replica answers at its URL');
+        await member.membership.admit(args);
+        return clusterOf(member);
+      },
+    };
+  }
+
+  /** After a power failure, nothing refuses the connections of its peers. */
+  #endMember(mode: CrashMode): void {
+    const { scheduler, network } = this.world;
+    const { process } = this;
+    this.handler = null;
+    if (process === null || process.status === 'down') return;
+    process.crash();
+    process.member = null;
+    process.endedMs = scheduler.nowMs;
+    process.listed = process.found = [];
+    scheduler.dropBacklog(process);
+    if (mode === 'kill') network.attach(process.id, process, null);
+  }
+
+  #clockOf(machine: Machine): SimClock {
+    const random = this.#random;
+    const fault = { offsetMs: random.real(0, 1e6), rate: random.real(0.98, 1.02), jitterMs: 0.5 };
+    return new SimClock(this.world.scheduler, machine, random, fault);
+  }
+}

@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { runSelfManagedSeed } from './run-seed.js';
+
+const SEEDS = 30;
+
+/** Replicas that do nothing would violate few invariants. */
+const EXPECTED = [
+  'answered: write and read',
+  'log: added a learner',
+  'log: promoted a learner to voter',
+  'log: demoted a voter to learner',
+  'log: removed a learner',
+  'end: all voters',
+];
+
+test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async (t) => {
+  const counts = new Map<string, number>();
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    await t.test(`npm run sim -- --self-managed --seed ${seed}`, () =>
+      runSelfManagedSeed({ seed, counts }),
+    );
+  }
+  assert.deepEqual(
+    EXPECTED.filter((what) => (counts.get(what) ?? 0) < SEEDS / 2),
+    [],
+  );
+});

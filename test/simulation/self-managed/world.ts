@@ -1,0 +1,105 @@
+import { asError } from '../../../src/lib/errors.js';
+import type { Member } from '../../../src/member/member.js';
+import type { NewcomerParts } from '../../../src/member/membership/newcomer.js';
+import { Links } from '../../../src/testing/simulation/links.js';
+import { Network } from '../../../src/testing/simulation/network.js';
+import { raftOf } from '../raft-of.js';
+import { type RunOptions, Timeline } from '../timeline.js';
+import { Addresses } from './addresses.js';
+import { Clusters } from './clusters.js';
+import { MemberProcess } from './member-process.js';
+import { drawProfile, type Profile } from './profile.js';
+import { Replica } from './replica.js';
+
+export const MAX_REPLICAS = 10;
+
+export interface WorldOptions extends RunOptions {
+  /** Replaces values that the seed has drawn. */
+  readonly profile?: Partial<Profile>;
+  /** Builds a bug into each member before it starts. */
+  readonly mutate?: (member: Member) => void;
+  /** Builds a bug into each replica without data. */
+  readonly mutateNewcomer?: (parts: NewcomerParts) => NewcomerParts;
+}
+
+/** Simulated replicas that manage their cluster themselves, controlled by a seed. */
+export class World extends Timeline {
+  readonly profile: Profile;
+  readonly links: Links;
+  readonly network: Network;
+  readonly addresses: Addresses;
+  readonly clusters: Clusters;
+  /** Those that exist, running or not. */
+  replicas: Replica[] = [];
+  /** Positions in the network that no replica has. */
+  readonly #freeIndexes = Array.from({ length: MAX_REPLICAS }, (_, index) => index);
+  #created = 0;
+
+  constructor(override readonly options: WorldOptions) {
+    super(options);
+    const { scheduler, random } = this;
+    this.profile = { ...drawProfile(random.fork('profile')), ...options.profile };
+    this.links = new Links(MAX_REPLICAS, random.fork('network'), this.profile.network);
+    this.addresses = new Addresses(this);
+    this.clusters = new Clusters(this);
+    const processOf = (machine: unknown) => machine as MemberProcess;
+    this.network = new Network({
+      scheduler,
+      links: this.links,
+      silenceMs: this.profile.raft.electionTimeoutMs,
+      accepts: (from, to) => processOf(to).accepts(processOf(from)),
+      observer: {
+        onRequest: (from, ...request) =>
+          processOf(from).cluster.invariants.onRequest(processOf(from), ...request),
+        onReply: (from, ...reply) =>
+          processOf(from).cluster.invariants.onReply(processOf(from), ...reply),
+      },
+    });
+    scheduler.afterEvent = (machine) => {
+      if (!(machine instanceof MemberProcess) || machine.member === null) return;
+      machine.cluster.invariants.check(machine, raftOf(machine.member));
+      this.clusters.check(machine);
+    };
+  }
+
+  /** Those that are not about to be deleted. */
+  get wanted(): Replica[] {
+    return this.replicas.filter(({ isDoomed }) => !isDoomed);
+  }
+
+  /** The replica whose member leads, as the members believe. */
+  get leader(): Replica | undefined {
+    const leaders = this.replicas.filter(({ serving }) => serving?.isLeader);
+    return leaders.sort((a, b) => (b.serving?.term ?? 0) - (a.serving?.term ?? 0))[0];
+  }
+
+  /** Creates replicas with new names and empty disks, as far as there is room, and starts them. */
+  add(count: number, withinMs = 0): Replica[] {
+    return this.#freeIndexes.splice(0, count).map((index) => {
+      const replica = new Replica(this, index, `r${++this.#created}`);
+      this.replicas.push(replica);
+      replica.bootAfter(this.random.real(0, withinMs));
+      return replica;
+    });
+  }
+
+  /** Ends a replica for good, with its data. */
+  delete(replica: Replica): void {
+    if (!this.replicas.includes(replica)) return;
+    replica.isDoomed = true;
+    replica.crash('power');
+    replica.loseData();
+    this.addresses.release(replica);
+    this.replicas = this.replicas.filter((other) => other !== replica);
+    this.#freeIndexes.push(replica.index);
+  }
+
+  /** Runs a check inside the code of a member, which could catch its exception. */
+  guard(check: () => void): void {
+    try {
+      check();
+    } catch (violation) {
+      this.scheduler.fail(asError(violation));
+    }
+  }
+}
