@@ -27,6 +27,7 @@ export default tseslint.config(
     ignores: [
       'dist/**',
       'coverage/**',
+      'reference/**',
       'node_modules/**',
       '.raftkv-dev/**',
       'test/package/consumer/**',

@@ -1,6 +1,8 @@
 /**
- * The public door of `raftkv`: an application becomes a member of a cluster and coordinates through
- * it.
+ * An application becomes a member of a cluster and coordinates through it: begin with
+ * {@link startNode}.
+ *
+ * @module raftkv
  */
 export { startNode } from './embed/embedded-node.js';
 export type { ClusterOptions, NodeOptions } from './embed/node-options.js';

@@ -1,11 +1,13 @@
 /** The public part of the client for the etcd API. `raftkv/client` exports it. */
+export type { Client } from './client.js';
+export type { ClusterClient, ClusterClientOptions } from './cluster-client.js';
 export { ClientError, type ClientErrorCode } from './errors.js';
-export { compare, keyOf, opDelete, opGet, opPut, opTxn } from './messages.js';
-export { pagesOf, prefixEnd } from './ranges.js';
+export { compare, keyOf, opDelete, opGet, opPut, opTxn, type Relation } from './messages.js';
+export { pagesOf, prefixEnd, type RangeReader } from './ranges.js';
 export type { ClientErrorReason } from './reasons.js';
 export { RemoteClient, type RemoteClientOptions } from './remote-client.js';
 export type { TlsOptions } from './tls-options.js';
-export type { CallOptions, Login, Token, Watcher } from './types.js';
+export type * from './types.js';
 export {
   AuthService,
   ClusterService,
@@ -15,5 +17,18 @@ export {
 } from '../rpc/generated/etcdserverpb.js';
 export { ElectionService } from '../rpc/generated/v3electionpb.js';
 export { LockService } from '../rpc/generated/v3lockpb.js';
+/** The messages of etcd's services. `Input<T>` of a request makes its fields optional. */
+export type * as etcdserverpb from '../rpc/generated/etcdserverpb.js';
+/** The messages for keys and their changes. */
+export type * as mvccpb from '../rpc/generated/mvccpb.js';
+/** The messages for users and roles. */
+export type * as authpb from '../rpc/generated/authpb.js';
+/** The messages of the Election service. */
+export type * as v3electionpb from '../rpc/generated/v3electionpb.js';
+/** The messages of the Lock service. */
+export type * as v3lockpb from '../rpc/generated/v3lockpb.js';
+export type { Input, Oneof } from '../rpc/message.js';
+export type { Method } from '../rpc/service.js';
+export type { Random } from '../lib/random.js';
 export { RaftkvError } from '../lib/errors.js';
 export type { Clock } from '../lib/clock.js';

@@ -46,8 +46,9 @@ export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_
   return bytes < SMALL_PAGE_BYTES ? Math.min(keys * 2, most) : keys;
 }
 
-/** A client. */
-interface RangeReader {
+/** What {@link pagesOf} needs of a client. */
+export interface RangeReader {
+  /** See {@link Client.get}. */
   get(key: Bytes, options: GetRequestOptions, call?: CallOptions): Promise<GetResponse>;
 }
 

@@ -6,8 +6,6 @@ import type {
   PutRequest,
   PutResponse as WirePutResponse,
   RangeRequest,
-  RangeRequest_SortOrder,
-  RangeRequest_SortTarget,
   RangeResponse,
   ResponseHeader,
   StatusResponse as WireStatusResponse,
@@ -22,9 +20,11 @@ export type { KeyValue, ResponseHeader };
 /** A key or a value. Strings are encoded as UTF-8. */
 export type Bytes = Uint8Array | string;
 
+/** The options of every call. An unknown option is the error `CLIENT_BAD_ARGUMENT`. */
 export interface CallOptions {
+  /** Cancels the call, which then rejects with `CLIENT_ABORTED`. */
   readonly signal?: AbortSignal | undefined;
-  /** Timeout of the whole call. It includes connecting and repeated attempts. */
+  /** Timeout of the whole call, in milliseconds. It includes connecting and repeated attempts. */
   readonly timeoutMs?: number | undefined;
   /**
    * Repeats the call until its timeout while no endpoint can be connected. Default: it fails at
@@ -45,27 +45,36 @@ export type Answer<Response> = {
   readonly [Name in keyof Response]: Name extends 'header' ? ResponseHeader : Response[Name];
 };
 
+/** The response of {@link Client.get}. */
 export type GetResponse = Answer<RangeResponse>;
+/** The response of {@link Client.put}. */
 export type PutResponse = Answer<WirePutResponse>;
+/** The response of {@link Client.del}. */
 export type DeleteResponse = Answer<DeleteRangeResponse>;
+/** The response of {@link Client.txn}. */
 export type TxnResponse = Answer<WireTxnResponse>;
+/** The response of {@link Client.memberList}. */
 export type MemberListResponse = Answer<WireMemberListResponse>;
+/** The response of {@link Client.status}. */
 export type StatusResponse = Answer<WireStatusResponse>;
 
-/**
- * A range: the keys from `key` to `rangeEnd`, which is exclusive. A single zero byte: no upper
- * bound.
- */
-interface RangeEnd {
+/** Turns the key of a request into a range. */
+export interface RangeEnd {
+  /** The end of the range, which is exclusive. A single zero byte: no upper bound. */
   readonly rangeEnd?: Bytes | undefined;
 }
 
+/** The options of {@link Client.get}: the fields of etcd's `RangeRequest`. */
 export type GetRequestOptions = RangeEnd &
   Omit<Input<RangeRequest>, 'key' | 'rangeEnd' | 'sortOrder' | 'sortTarget'> & {
-    readonly sortOrder?: keyof typeof RangeRequest_SortOrder;
-    readonly sortTarget?: keyof typeof RangeRequest_SortTarget;
+    /** The direction of sorting. Default: `NONE`, which is ascending. */
+    readonly sortOrder?: 'NONE' | 'ASCEND' | 'DESCEND';
+    /** The field to sort by. Default: `KEY`. */
+    readonly sortTarget?: 'KEY' | 'VERSION' | 'CREATE' | 'MOD' | 'VALUE';
   };
+/** The options of {@link Client.put}: the fields of etcd's `PutRequest`. */
 export type PutRequestOptions = Omit<Input<PutRequest>, 'key' | 'value'>;
+/** The options of {@link Client.del}: the fields of etcd's `DeleteRangeRequest`. */
 export type DeleteRequestOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'key' | 'rangeEnd'>;
 
 /**
@@ -76,11 +85,15 @@ export type Txn = Input<TxnRequest>;
 /** The field of a key that a comparison uses. */
 export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
 
+/** The options of {@link Client.watch}. */
 export interface WatchRequestOptions extends RangeEnd {
   /** The first revision to receive. 0: the next one. */
   readonly startRevision?: number;
+  /** Sets `prevKv` of the events. */
   readonly prevKv?: boolean;
+  /** Omits puts. */
   readonly noPut?: boolean;
+  /** Omits deletions. */
   readonly noDelete?: boolean;
   /** Returns a response without events from time to time, which reports the progress. */
   readonly progressNotify?: boolean;
@@ -88,7 +101,9 @@ export interface WatchRequestOptions extends RangeEnd {
   readonly signal?: AbortSignal;
 }
 
+/** A change of one key. */
 export interface KeyValueEvent {
+  /** The kind of the change. An expiry is a deletion. */
   readonly type: 'put' | 'delete';
   /** For deletions, only key and modRevision are set. */
   readonly kv: KeyValue;
@@ -104,7 +119,9 @@ export interface KeyValueEvent {
  * `header.revision`.
  */
 export interface WatchResponse {
+  /** Has the revision of the member, which can be ahead of the events. */
   readonly header: ResponseHeader;
+  /** In the order of their revisions. */
   readonly events: readonly KeyValueEvent[];
 }
 
@@ -122,16 +139,20 @@ export interface Watcher extends AsyncIterable<WatchResponse> {
    * events.
    */
   requestProgress(): void;
+  /** Ends the iteration at once, and discards unread responses. */
   close(): void;
 }
 
 /** A user and its password. */
 export interface Login {
+  /** The name of the user. */
   readonly username: string;
+  /** Sent to the cluster for each new token, so use TLS. */
   readonly password: string;
 }
 
 /** A token that the server accepts, such as a JSON Web Token. */
 export interface Token {
+  /** Sent with each call. */
   readonly token: string;
 }

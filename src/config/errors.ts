@@ -2,6 +2,7 @@ import { RaftkvError } from '../lib/errors.js';
 
 /** An invalid configuration. The message is one line. */
 export class ConfigError extends RaftkvError {
+  /** The only code of this class. */
   readonly code = 'CONFIG_INVALID';
 }
 

@@ -5,6 +5,7 @@ import { ClusterClient, type ClusterClientOptions } from '../client/cluster-clie
 import { fromStatus } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
 import {
+  COORDINATOR,
   type Coordinator,
   type CoordinatorOptions,
   createCoordinator,
@@ -12,6 +13,7 @@ import {
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
+import { is, problemWithOptions, type Rule, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
@@ -52,6 +54,8 @@ export interface ReadyOptions {
   /** Ends the wait. */
   readonly signal?: AbortSignal;
 }
+
+const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
 const READY_TIMEOUT_MS = 30_000;
 /** Longer timers fire immediately in Node.js. */
@@ -113,6 +117,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED, or the reason of the signal
    */
   async ready(options: ReadyOptions = {}): Promise<void> {
+    checkOptions('ready', options, READY);
     const { timeoutMs = READY_TIMEOUT_MS, signal } = options;
     const late = AbortSignal.timeout(Math.min(timeoutMs, MAX_TIMER_MS));
     const over = AbortSignal.any([this.#stopped.signal, late, ...(signal ? [signal] : [])]);
@@ -135,9 +140,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * Creates a coordinator for locks, leases, elections, watches and keys. It is closed with the
    * node. It renews its leases in the calling thread: an application that hangs loses its locks.
    *
-   * @throws NodeError NODE_CLOSED, or ConfigError if `user` is not a name
+   * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
   coordinator(options: CoordinatorOptions & AsUser = {}): Coordinator {
+    checkOptions('coordinator', options, { ...COORDINATOR, user: is.anything });
     const [user, rest] = splitUser(options);
     const [channel, client] = this.#connect(user, {});
     const coordinator = createCoordinator({
@@ -153,9 +159,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /**
    * Creates a client for the etcd API. It is closed with the node.
    *
-   * @throws NodeError NODE_CLOSED, or ConfigError if `user` is not a name
+   * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
   client(options: Pick<ClusterClientOptions, 'commandTimeoutMs'> & AsUser = {}): ClusterClient {
+    checkOptions('client', options, { commandTimeoutMs: is.number, user: is.anything });
     return this.#connect(...splitUser(options))[1];
   }
 
@@ -189,9 +196,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Closes all coordinators and clients. If the member runs in this process, it transfers the
-   * leadership and stops, and another process with the same data directory takes over. Can be
-   * called several times.
+   * Closes all clients and coordinators, which wait for their work: see {@link Coordinator.close}.
+   * If the member runs in this process, it then transfers the leadership and stops, and another
+   * process with the same data directory takes over. Can be called several times.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(): Promise<void> {
@@ -257,6 +264,12 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
 function leaderOf({ id, leader, term }: NodeStatus): LeaderChange {
   return { id: leader, isSelf: leader === id, term };
+}
+
+/** @throws ConfigError */
+function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
+  const problem = problemWithOptions(owner, options, rules);
+  if (problem !== null) throw new ConfigError(problem);
 }
 
 /** @throws ConfigError */

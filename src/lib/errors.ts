@@ -3,8 +3,10 @@
  * and may change.
  */
 export abstract class RaftkvError extends Error {
+  /** What has happened. docs/errors.md lists all codes. */
   abstract readonly code: string;
 
+  /** The name of the class. */
   override get name(): string {
     return this.constructor.name;
   }

@@ -5,11 +5,17 @@ import { performance } from 'node:perf_hooks';
  * belong into the fields.
  */
 export interface Logger {
+  /** Details for finding a fault. */
   debug(fields: object, message: string): void;
+  /** Normal events, such as a new leader. */
   info(fields: object, message: string): void;
+  /** A problem with which the member continues. */
   warn(fields: object, message: string): void;
+  /** A failure that needs attention. */
   error(fields: object, message: string): void;
+  /** A failure after which the member stops. Must not end the process. */
   fatal(fields: object, message: string): void;
+  /** Returns a logger that adds these fields to each line. */
   child(bindings: Record<string, unknown>): Logger;
 }
 

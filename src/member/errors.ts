@@ -6,7 +6,9 @@ import { formatId } from '../lib/ids.js';
  * gRPC status and text of etcd.
  */
 export class MemberError extends RaftkvError {
+  /** @internal */
   constructor(
+    /** What has happened. Unlike the message, it is stable. */
     readonly code: MemberErrorCode,
     message: string,
     options?: ErrorOptions,

@@ -51,11 +51,19 @@ export type Input<T> = T extends Uint8Array
   ? Uint8Array | readonly Uint8Array[]
   : T extends readonly (infer One)[]
     ? readonly Input<One>[]
-    : T extends { readonly case: infer Case; readonly value: infer Value }
-      ? { readonly case: Case; readonly value: Input<Value> }
+    : T extends Oneof<infer Case, infer Value>
+      ? Oneof<Case, Input<Value>>
       : T extends object
         ? { readonly [Name in keyof T]?: Input<T[Name]> | undefined }
         : T;
+
+/** The field of a `oneof` that is set. */
+export interface Oneof<Case, Value> {
+  /** The name of the field. */
+  readonly case: Case;
+  /** Its value. */
+  readonly value: Value;
+}
 
 interface MessageDefinition<T> {
   /** The full name: `etcdserverpb.PutRequest`. */

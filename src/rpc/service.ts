@@ -2,13 +2,21 @@ import type { MessageType } from './message.js';
 
 /** The options of a method in its proto file. proto/options.proto describes them. */
 export interface MethodRules {
+  /** @internal */
   readonly access?: 'ROOT' | 'USER' | 'KEYS' | 'ANYBODY';
+  /** @internal */
   readonly audit?: 'ADMIN' | 'WRITE' | 'READ';
+  /** @internal */
   readonly log?: readonly string[];
+  /** @internal */
   readonly http?: readonly string[];
+  /** The method changes nothing, so a client can repeat it. */
   readonly readOnly?: boolean;
+  /** @internal */
   readonly onLearner?: boolean;
+  /** @internal */
   readonly local?: boolean;
+  /** @internal */
   readonly blocking?: boolean;
 }
 
@@ -18,10 +26,15 @@ export interface Method<Request = unknown, Response = unknown> extends Required<
   readonly path: string;
   /** `etcdserverpb.KV` */
   readonly service: string;
+  /** `Put` */
   readonly name: string;
+  /** @internal */
   readonly request: MessageType<Request>;
+  /** @internal */
   readonly response: MessageType<Response>;
+  /** The client can send several requests in one call. */
   readonly clientStreams: boolean;
+  /** The server can send several responses: call it with `receive`. */
   readonly serverStreams: boolean;
 }
 

@@ -1,6 +1,8 @@
 /**
- * The public API of `raftkv/testing`: a cluster in memory with simulated time, for tests of
- * applications.
+ * A cluster in memory with simulated time, for tests of applications: begin with
+ * {@link testCluster}.
+ *
+ * @module raftkv/testing
  */
 import { TestCluster, type TestClusterOptions } from './test-cluster.js';
 

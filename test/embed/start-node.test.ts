@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
+import type { Lock } from '../../src/coordination/index.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
 import { cleanUp, folder, freeUrl, start } from './support.js';
@@ -136,6 +137,28 @@ test('close() ends all waiting calls, also before the node is ready, and can be 
   }
   assert.throws(() => node.coordinator(), { code: 'NODE_CLOSED' });
   await assert.rejects(coordinator.get('a'), { code: 'COORDINATION_CLOSED' });
+});
+
+test('the methods of a node reject unknown options', async () => {
+  const node = await start();
+  const unknown = { code: 'CONFIG_INVALID', message: /^ttl is not an option/ };
+  await assert.rejects(node.ready({ ttl: 5 } as never), unknown);
+  assert.throws(() => node.client({ ttl: 5 } as never), unknown);
+  assert.throws(() => node.coordinator({ ttl: 5 } as never), unknown);
+});
+
+test('close() keeps the member running until the work under a lock has ended', async () => {
+  const node = await start();
+  await node.ready();
+  const coordinator = node.coordinator({ closeGraceMs: 600_000, defaultTimeoutMs: 600_000 });
+  const work = async (lock: Lock) => {
+    void node.close();
+    assert.equal(lock.signal.aborted, true);
+    await coordinator.put('progress', 'saved');
+    return coordinator.get(lock.key);
+  };
+  assert.notEqual(await coordinator.withLock('job', work, { ttlMs: 600_000 }), undefined);
+  await node.close();
 });
 
 test('a client that modifies the bytes of an event does not affect other clients', async () => {

@@ -1,0 +1,150 @@
+// Completes the reference, and compares the public declarations with docs/api-report.md. With
+// REWRITE_API=1 it writes that file instead.
+import { readFileSync, writeFileSync } from 'node:fs';
+import process from 'node:process';
+import { createPatch } from 'diff';
+import { tsImport } from 'tsx/esm/api';
+import { Application, Comment, Converter, ReflectionKind as Kind } from 'typedoc';
+
+const REPORT = 'docs/api-report.md';
+const INTRODUCTION = `# API report
+
+This page lists every public declaration, so that each change of the API shows in a review.
+\`npm run api:rewrite\` writes it, and \`npm run lint\` checks it. \`npm run docs\` builds the
+reference, which also has the comments.
+`;
+const ETCD_API = '[etcd API](https://etcd.io/docs/latest/learning/api/)';
+/** Longer unions get a line for each alternative. */
+const MAX_COLUMNS = 100;
+
+export async function load(app) {
+  const { options } = await tsImport('../src/config/options.ts', import.meta.url);
+  app.converter.on(Converter.EVENT_CREATE_SIGNATURE, keepWrittenTypes);
+  app.converter.on(Converter.EVENT_CREATE_DECLARATION, describeGenerated);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
+    removeGeneratedValues(project);
+    describeServerOptions(project, options);
+  });
+  app.on(Application.EVENT_VALIDATE_PROJECT, (project) => checkReport(project, app.logger));
+}
+
+function commentOf(text) {
+  return new Comment([{ kind: 'text', text }]);
+}
+
+/** The compiler expands `Input<TxnRequest>` to thousands of characters. */
+function keepWrittenTypes(context, signature, node) {
+  const scope = context.withScope(signature);
+  const restore = (reflection, written) => {
+    if (written === undefined) return;
+    context.project.removeTypeReflections(reflection.type);
+    reflection.type = context.converter.convertType(scope, written);
+  };
+  restore(signature, node?.type);
+  for (const [position, parameter] of (signature.parameters ?? []).entries()) {
+    restore(parameter, node?.parameters?.[position]?.type);
+  }
+}
+
+/** The messages and services of etcd are generated without comments. */
+function describeGenerated({ project }, reflection) {
+  if (project.getSymbolIdFromReflection(reflection)?.packagePath.includes('/generated/')) {
+    reflection.comment ??= commentOf(`${reflection.name} of the ${ETCD_API}.`);
+  }
+}
+
+/** The namespaces of messages export only types. */
+function removeGeneratedValues(project) {
+  for (const { children } of project.getReflectionsByKind(Kind.Namespace)) {
+    const values = children.filter((child) => child.kindOf(Kind.Variable | Kind.Reference));
+    for (const value of values) project.removeReflection(value);
+  }
+}
+
+/** Most options of startNode are those of the server, which have a help text. */
+function describeServerOptions(project, options) {
+  for (const property of project.getChildByName(['raftkv', 'NodeOptions']).children) {
+    const option = options[property.name];
+    if (option === undefined || property.comment?.summary.length > 0) continue;
+    const fallback = option.defaultText ? ` Default: ${option.defaultText}.` : '';
+    property.comment = commentOf(`${option.help}${fallback} Flag: --${option.flag}.`);
+  }
+}
+
+function checkReport(project, logger) {
+  const report = [INTRODUCTION, ...project.children.map(section)].join('\n');
+  if (process.env.REWRITE_API) writeFileSync(REPORT, report);
+  const committed = readFileSync(REPORT, 'utf8');
+  if (report === committed) return;
+  const patch = createPatch(REPORT, committed, report);
+  logger.error(`The API has changed. If you intend this, run npm run api:rewrite.\n${patch}`);
+}
+
+function section({ name, children }) {
+  const lines = children.flatMap((child) => declaration(child));
+  return `## ${name}\n\n\`\`\`ts\n${lines.join('\n')}\n\`\`\`\n`;
+}
+
+/** The lines of an export or of a member. */
+function declaration(reflection) {
+  const { kind, name, flags, type, signatures, getSignature, children = [] } = reflection;
+  const head = name + typeParameters(reflection);
+  const members = (all = children) => [
+    ...all.flatMap((child) => declaration(child)).map((line) => `  ${line}`),
+    '}',
+  ];
+  switch (kind) {
+    case Kind.Reference:
+      return [`export { ${name} } from '${reflection.getTargetReflectionDeep().parent.name}'`];
+    case Kind.Namespace:
+      return [`namespace ${name} {`, ...members()];
+    case Kind.Class:
+    case Kind.Interface: {
+      const bases = reflection.extendedTypes
+        ? ` extends ${reflection.extendedTypes.join(', ')}`
+        : '';
+      return [`${kind === Kind.Class ? 'class' : 'interface'} ${head}${bases} {`, ...members()];
+    }
+    case Kind.TypeAlias:
+      return type ? alias(head, type) : [`type ${head} = {`, ...members()];
+    case Kind.Variable:
+      return type.declaration
+        ? [`const ${name}: {`, ...members(type.declaration.children)]
+        : [`const ${name}: ${type}`];
+    case Kind.Function:
+      return signatures.map((one) => `function ${name}${signature(one)}`);
+    case Kind.Accessor:
+      return [`get ${name}(): ${getSignature.type}`];
+    case Kind.Constructor:
+    case Kind.Method:
+      return signatures.map((one) => name + signature(one));
+    case Kind.Property:
+      return [
+        `${flags.isReadonly ? 'readonly ' : ''}${name}${flags.isOptional ? '?' : ''}: ${type}`,
+      ];
+    default:
+      throw new Error(`${name} is a ${Kind[kind]}, which the report cannot show yet`);
+  }
+}
+
+function alias(head, type) {
+  const line = `type ${head} = ${type}`;
+  if (type.type !== 'union' || line.length <= MAX_COLUMNS) return [line];
+  return [`type ${head} =`, ...type.types.map((one) => `  | ${one}`)];
+}
+
+function signature(reflection) {
+  const parameters = (reflection.parameters ?? []).map(({ name, flags, type, defaultValue }) => {
+    const isOptional = flags.isOptional || defaultValue !== undefined;
+    return `${flags.isRest ? '...' : ''}${name}${isOptional ? '?' : ''}: ${type}`;
+  });
+  return `${typeParameters(reflection)}(${parameters.join(', ')}): ${reflection.type}`;
+}
+
+function typeParameters({ typeParameters = [] }) {
+  const each = typeParameters.map(
+    ({ name, type, default: fallback }) =>
+      name + (type ? ` extends ${type}` : '') + (fallback ? ` = ${fallback}` : ''),
+  );
+  return each.length === 0 ? '' : `<${each.join(', ')}>`;
+}
