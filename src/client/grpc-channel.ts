@@ -17,6 +17,8 @@ import { sourceOf } from './tls-options.js';
 /** etcd's servers close connections of clients that ping more often than every 5 s. */
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
+/** The call that asks why a channel has failed ends at once, unless this process is stalled. */
+const CONNECTION_ERROR_MS = 2_000;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // The server limits the size of responses.
@@ -211,7 +213,7 @@ export class GrpcChannel implements Channel {
         resolve(explain(system ?? text));
       };
       const { path } = MaintenanceService.Status;
-      const options = { deadline: Date.now() + 100 };
+      const options = { deadline: Date.now() + CONNECTION_ERROR_MS };
       this.#client.makeUnaryRequest(
         path,
         asIs,
