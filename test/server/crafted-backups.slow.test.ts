@@ -9,8 +9,8 @@ import { after, before, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
-import { silentLogger } from '../../src/lib/logger.js';
 import { decodeKeyValue, type StoredKeyValue } from '../../src/kv/wire/key-value.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { revisionKey } from '../../src/member/backups/etcd-backup.js';
 import {
   AuthService,
