@@ -27,6 +27,8 @@ export const CommandKind = {
   alarm: 33,
   /** Adds, promotes, updates or removes a member. Request: MemberChange. */
   changeMember: 34,
+  /** Sets the id of the history, unless it has one. Request: SetHistory. */
+  setHistory: 35,
 } as const;
 
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
@@ -44,6 +46,12 @@ export const COMMAND_VERSION = 4;
 
 /** From this version on, leases can have checkpoints. */
 export const LEASE_CHECKPOINT_VERSION = 4;
+
+/**
+ * The version that has introduced `setHistory`. The kind is not in INTRODUCED_IN, because a member
+ * that never starts must not keep the cluster from having a history id.
+ */
+export const HISTORY_VERSION = 4;
 
 /**
  * The cluster version in etcd's sense: the release whose behaviour all members have.

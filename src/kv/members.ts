@@ -99,6 +99,12 @@ export const SELF_MANAGEMENT_VERSION = 4;
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
+/** The replicated part of History in src/raft/history.ts. */
+export interface HistoryRecord {
+  readonly id: bigint;
+  readonly origin: bigint;
+}
+
 /** The current members and the ids of removed ones. */
 export interface MemberList {
   readonly members: readonly MemberRecord[];
@@ -239,13 +245,19 @@ export class MemberTable {
   #commandVersion: number;
   /** Members that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
+  #history: HistoryRecord;
 
-  constructor(records: readonly Member[], commandVersion: number) {
+  constructor(
+    records: readonly Member[],
+    commandVersion: number,
+    history: HistoryRecord = { id: 0n, origin: 0n },
+  ) {
     for (const { isRemoved, ...member } of records) {
       if (isRemoved) this.#removed.add(member.id);
       else this.#members.set(member.id, member);
     }
     this.#commandVersion = commandVersion;
+    this.#history = history;
   }
 
   /** The number of records in the store. */
@@ -263,6 +275,15 @@ export class MemberTable {
    */
   get commandVersion(): number {
     return this.#commandVersion;
+  }
+
+  get history(): HistoryRecord {
+    return this.#history;
+  }
+
+  /** The first id stays. */
+  setHistoryId(id: bigint): void {
+    if (this.#history.id === 0n) this.#history = { ...this.#history, id };
   }
 
   get(id: bigint): MemberRecord | undefined {

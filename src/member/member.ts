@@ -183,6 +183,11 @@ export class Member implements MemberApi {
     return this.#parts.selfManagement.isAwaitingVote;
   }
 
+  /** Differs between clusters that were founded or restored with the same flags. 0: none yet. */
+  get historyId(): bigint {
+    return this.starts.history.id;
+  }
+
   /** Whether some member has the alarm CORRUPT. */
   get hasCorruptAlarm(): boolean {
     return this.#keySpace.kv.alarms.has(AlarmType.corrupt);
@@ -306,9 +311,12 @@ export class Member implements MemberApi {
     return this.#keySpace.kv.removedMembers;
   }
 
-  /** Called when a peer says that this member was removed. Stops it after an election timeout. */
+  /**
+   * Called whenever a peer says that this member was removed. Stops it after an election timeout,
+   * unless it has a leader: then its log will show whether the peer is right.
+   */
   onRemoved(): void {
-    this.#parts.membership.onRemoved();
+    if (!this.consensus.hasActiveLeader()) this.#parts.membership.onRemoved();
   }
 
   transferLeadership(target?: bigint): Promise<void> {

@@ -23,6 +23,7 @@ import { Autopilot } from './membership/autopilot.js';
 import { ChangeReporter } from './membership/change-reporter.js';
 import { KnownMembers } from './membership/known-members.js';
 import { runMajorityCheck } from './membership/lost-majority.js';
+import { MemberHistory } from './membership/member-history.js';
 import { MemberStarts } from './membership/member-starts.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
@@ -107,7 +108,7 @@ export function wire(
     keySpace,
     pending,
     watches,
-    events: { onMembers, onCommandVersion },
+    events: { onMembers, onHistory: () => history.save(), onCommandVersion },
   });
   const node: RaftNode = new RaftNode(memberId, loaded, options.raft, {
     clock,
@@ -258,6 +259,14 @@ export function wire(
     kv,
     leave,
   });
+  const history = new MemberHistory({
+    commandVersion,
+    logger,
+    random,
+    store: raftStore,
+    kv,
+    fail: (error) => node.fail(error),
+  });
   const starts = new MemberStarts({
     memberId,
     logger,
@@ -268,6 +277,7 @@ export function wire(
     node,
     log,
     knownMembers,
+    history,
     members,
     lastApplied,
     leave,
@@ -388,6 +398,7 @@ export function wire(
   function onMembers(command: Command | null): void {
     // They are closed while the key space is damaged.
     if (command === null && !consensus.isStopped) watches.reopen();
+    history.save();
     knownMembers.save();
     peerAddresses.refresh();
     membership.onApplied(command);
@@ -431,6 +442,7 @@ export function wire(
 
   /** Starts consensus and the long-running tasks. They end when consensus has stopped. */
   function start(): Promise<void>[] {
+    history.save();
     knownMembers.save();
     peerAddresses.refresh();
     node.start();
@@ -456,7 +468,7 @@ export function wire(
         consensus,
         expiring: [pending, applier.waiters, peerAddresses, watches],
       }),
-      runPublisher({ ...publisher, linearizableRead }).then(() => selfManagement.run()),
+      runPublisher({ ...publisher, history, linearizableRead }).then(() => selfManagement.run()),
       ...(autopilot ? [autopilot.run(), runMajorityCheck(majorityCheck)] : []),
       leases.run(),
       runWatchCatchUp({ clock, consensus, watches }),
@@ -471,7 +483,7 @@ export function wire(
       runMaintenance({ clock, consensus, applier }, async () => {
         if (await reclaimer.reclaim()) await usage.measure();
       }),
-      peerClient ? starts.introduce(peerClient) : Promise.resolve(),
+      peerClient ? starts.introduce(peerClient, environment.beforeFounding) : Promise.resolve(),
     ];
   }
 

@@ -2,6 +2,7 @@ import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import type { Random } from '../lib/random.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
+import type { History } from './history.js';
 import type {
   AppendEntriesArgs,
   AppendEntriesReply,
@@ -196,21 +197,27 @@ export interface Start {
 }
 
 /**
- * Compares the starts of two members when a connection between them opens:
+ * Compares the histories and starts of two members when a connection between them opens:
  * src/member/membership/member-starts.ts.
  */
 export interface StartCheck {
   /** The start of this process. */
   readonly own: Start;
+  readonly history: History;
   /** The latest start of `peer` that this member knows of. */
   latestOf(peer: MemberId): Start | undefined;
   /**
-   * Called with what the peer has introduced itself with: its start, and the latest start of this
-   * member that it knows of. This member stops if a later start of it exists.
+   * Called with what the peer has introduced itself with: its start, the latest start of this
+   * member that it knows of, and its history. This member may stop if a later start of it exists.
    *
    * @returns whether the connection may be used
    */
-  onIntroduction(peer: MemberId, start: Start, knownStart: Start | undefined): boolean;
+  onIntroduction(
+    peer: MemberId,
+    start: Start,
+    knownStart: Start | undefined,
+    history: History,
+  ): boolean;
 }
 
 export type { Clock, Logger, Random };

@@ -7,6 +7,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
+import { areDifferent, type History, UNNAMED_HISTORY } from '../raft/history.js';
 import { majorityOf } from '../raft/node.js';
 import type {
   ClusterDescription,
@@ -22,6 +23,10 @@ const DESCRIBE_TIMEOUT_MS = 2_000;
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const RETRY_PAUSE_MS = 250;
+/** How long a founder waits for members that do not answer, in election timeouts. */
+const FOUNDING_TIMEOUTS = 2;
+const FOUNDING_PAUSE_MS = 50;
+
 /** The identity that a cluster has assigned to a new member. */
 export interface Joined {
   readonly clusterId: bigint;
@@ -104,7 +109,7 @@ export async function requireNewCluster(
           'start it with --initial-cluster-state existing',
       );
     }
-    // Ignore a single old member of another cluster.
+    // What a minority of another cluster knows of this member does not count.
     if (!isSame && !isRunning) continue;
     if (own) {
       requireUnstarted(own);
@@ -117,12 +122,81 @@ export async function requireNewCluster(
       );
     }
   }
-  const [other] = running;
-  if (!isRunning || other === undefined) return;
+  requireNoOtherCluster(answers, clusterId);
+}
+
+/**
+ * Waits until the other members in --initial-cluster have answered, or for FOUNDING_TIMEOUTS. One
+ * that has data of another cluster may be restarting just now. Founders answer each other only
+ * after requireNewCluster, so that function cannot wait.
+ * @throws MemberError MEMBER_CANNOT_JOIN
+ */
+export async function awaitOtherFounders(
+  config: ServerConfig,
+  clusterId: bigint,
+  security: PeerSecurity,
+  isStopped: () => boolean,
+): Promise<void> {
+  const deadline = performance.now() + FOUNDING_TIMEOUTS * config.electionTimeoutMs;
+  let silent = otherPeerUrls(config);
+  while (silent.length > 0 && performance.now() < deadline && !isStopped()) {
+    const answers = await askMembers(silent, security, silentLogger);
+    requireNoOtherCluster(answers, clusterId);
+    if (isFounded(answers, clusterId)) return;
+    silent = silent.filter((url) => !answers.some((answer) => answer.url === url));
+    if (silent.length > 0) await sleep(FOUNDING_PAUSE_MS);
+  }
+}
+
+/**
+ * For a member with data, whose --initial-cluster has been extended: checks that the additional
+ * members have not founded a second cluster while they could not reach the first one.
+ * @throws MemberError MEMBER_CANNOT_JOIN
+ */
+export async function requireNoSecondCluster(
+  { bootstrap }: ServerConfig,
+  clusterId: bigint,
+  members: readonly MemberRecord[],
+  security: PeerSecurity,
+): Promise<void> {
+  if (bootstrap instanceof ConfigError || bootstrap.clusterId === clusterId) return;
+  const added = bootstrap.members.filter(
+    (listed) => !members.some(({ peerURLs }) => hasSameUrls(peerURLs, listed.peerURLs)),
+  );
+  if (members.length === 0 || members.length + added.length > bootstrap.members.length) return;
+  const urls = added.flatMap(({ peerURLs }) => peerURLs);
+  const answers = await askMembers(urls, security, silentLogger);
+  // After --force-new-cluster, the former cluster knows the name of this member.
+  const second = answers.find(({ description }) =>
+    description.members.some(({ id, name }) => id === bootstrap.memberId && name === ''),
+  );
+  if (second === undefined || !isFounded(answers, bootstrap.clusterId)) return;
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
-    'the members in --initial-cluster already run in cluster ' +
-      `${formatPaddedId(other.description.clusterId)}; ${HOW_TO_JOIN}`,
+    `--initial-cluster has more members than cluster ${formatPaddedId(clusterId)} of this data ` +
+      `directory, and they have founded a second cluster at ${second.url}. Stop them, ` +
+      'empty their data directories, start this member, and add them with `raftkv member add`',
+  );
+}
+
+/** A late member of a cluster that runs founds nothing, so it ignores other clusters. */
+function requireNoOtherCluster(answers: readonly Answer[], clusterId: bigint): void {
+  const other = answers.find(({ description }) => description.clusterId !== clusterId);
+  if (other === undefined || isFounded(answers, clusterId)) return;
+  throw new MemberError(
+    'MEMBER_CANNOT_JOIN',
+    'members in --initial-cluster already run in cluster ' +
+      `${formatPaddedId(other.description.clusterId)}, such as ${other.url}, ` +
+      `and this member would found a second one; ${HOW_TO_JOIN} and an empty data directory. ` +
+      'If that cluster is obsolete, stop its members',
+  );
+}
+
+/** Whether a member of this cluster has published its name. */
+function isFounded(answers: readonly Answer[], clusterId: bigint): boolean {
+  return answers.some(
+    ({ description }) =>
+      description.clusterId === clusterId && description.members.some(({ name }) => name !== ''),
   );
 }
 
@@ -131,17 +205,19 @@ const HOW_TO_JOIN =
   '--initial-cluster-state existing';
 
 /**
- * Gets the latest description of the cluster `clusterId` from the members at `urls`. Null when none
- * of them answers.
+ * Gets the latest description of a cluster from the members at `urls`. Null when none of them
+ * answers for this cluster and history.
  */
 export async function latestDescription(
   urls: readonly string[],
-  clusterId: bigint,
+  { clusterId, history }: { readonly clusterId: bigint; readonly history: History },
   security: PeerSecurity,
   logger: Logger,
 ): Promise<ClusterDescription | null> {
   const answers = (await askMembers(urls, security, logger)).filter(
-    ({ description }) => description.clusterId === clusterId,
+    ({ description }) =>
+      description.clusterId === clusterId &&
+      !areDifferent(history, description.history ?? UNNAMED_HISTORY),
   );
   // Each membership change adds a member or a removed id.
   const changes = ({ members, removedIds }: ClusterDescription) =>
@@ -213,7 +289,8 @@ function findOwnCluster(
         'MEMBER_CANNOT_JOIN',
         'the members in --initial-cluster belong to different clusters',
       );
-    } else {
+    } else if (joined?.own.name !== '' || joined.own.id === found.id) {
+      // Otherwise this answer has a former member with the same URLs, perhaps of another history.
       joined = { ...description, own: found };
     }
   }

@@ -3,6 +3,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { Account } from '../net/account.js';
+import { canBelieve, UNNAMED_HISTORY } from '../raft/history.js';
 import type { PeerAddress, StartCheck } from '../raft/ports.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
@@ -95,9 +96,17 @@ export class PeerNetwork {
   /** Asks the peers for the current members. Null when no peer answers. */
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
-    const found = await latestDescription(this.#urls, clusterId, this.security, silentLogger);
-    if (found?.removedIds.includes(memberId)) this.onRemoved();
-    return found?.members ?? null;
+    const { history } = this.#starts;
+    const found = await latestDescription(
+      this.#urls,
+      { clusterId, history },
+      this.security,
+      silentLogger,
+    );
+    if (found === null) return null;
+    const isRemoved = found.removedIds.includes(memberId);
+    if (isRemoved && canBelieve(history, found.history ?? UNNAMED_HISTORY)) this.onRemoved();
+    return found.members;
   }
 
   /** Starts the server for peer traffic. @throws ListenError */
@@ -145,6 +154,7 @@ function descriptionOf(member: Member): ClusterDescription | null {
     removedIds: [...member.removedIds],
     memberId,
     commandVersion: member.commandVersion,
+    history: member.starts.history,
   };
 }
 

@@ -10,6 +10,7 @@ import { BackupDirectory } from '../storage/backup-files.js';
 
 /** Time before a failed backup is retried, unless the interval is shorter. */
 const RETRY_MS = 60_000;
+const PUBLICATION_POLL_MS = 100;
 
 export interface BackupCounts {
   completed: number;
@@ -39,13 +40,24 @@ export class ScheduledBackups {
   constructor(
     private readonly member: Pick<
       Member,
-      'clusterId' | 'linearizableRead' | 'openBackup' | 'dataBytes' | 'hasCorruptAlarm'
+      | 'clusterId'
+      | 'historyId'
+      | 'isPublished'
+      | 'linearizableRead'
+      | 'openBackup'
+      | 'dataBytes'
+      | 'hasCorruptAlarm'
     >,
     name: string,
     private readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
   ) {
-    this.#directory = new BackupDirectory(plan.directory, name, member.clusterId);
+    this.#directory = new BackupDirectory(
+      plan.directory,
+      name,
+      member.clusterId,
+      () => member.historyId,
+    );
   }
 
   start(): void {
@@ -99,6 +111,11 @@ export class ScheduledBackups {
     const time = this.ports.wallClock();
     try {
       await this.#requireCurrentData();
+      // Before its publication, a member may not know its history, which is part of the names.
+      while (!this.member.isPublished) {
+        await clock.sleep(PUBLICATION_POLL_MS);
+        await this.#requireCurrentData();
+      }
       const part = await this.#directory.write(this.#chunks(), this.member.dataBytes);
       const revision = await verifyBackup(part);
       const { size: sizeBytes } = await stat(part);

@@ -31,7 +31,7 @@ import type { AuditLog } from './audit-log.js';
 import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { logIgnoredOptions, otherClusterError, type OwnIdentity, ownIdentity } from './identity.js';
-import { otherPeerUrls } from './join-cluster.js';
+import { awaitOtherFounders, otherPeerUrls, requireNoSecondCluster } from './join-cluster.js';
 import { chooseFreePorts, openClientListeners, requireFreePorts } from './listeners.js';
 import { PeerNetwork } from './peers.js';
 import { Replica } from './replica.js';
@@ -322,8 +322,11 @@ async function startMember(
       failed.abort();
       startup.onFailure(error);
     },
+    beforeFounding: (isStopped) =>
+      awaitOtherFounders(config, identity.clusterId, peers.security, isStopped),
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
+      await requireNoSecondCluster(config, loaded.clusterId, loaded.members(), peers.security);
       if (config.initialCorruptCheck && !loaded.isDamaged) {
         await loaded.compareWithPeers();
       }

@@ -4,7 +4,7 @@ import { open, readdir, rename, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
-import { formatPaddedId } from '../lib/ids.js';
+import { formatId, formatPaddedId } from '../lib/ids.js';
 import { NoRoomError, SnapshotStreamError } from './errors.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from './files.js';
 
@@ -19,6 +19,7 @@ export interface BackupMoment {
 
 interface Owner {
   readonly member: string;
+  /** The ids of cluster and history, as in the name. */
   readonly cluster: string;
 }
 
@@ -27,21 +28,28 @@ export interface StoredBackup extends BackupMoment {
 }
 
 /**
- * The backups of one member of one cluster, named `<member>-<time>-c<cluster>-r<revision>.db`. A
- * file gets this name when it is complete and on disk. Other members and clusters can use the same
- * directory: their files are neither listed nor removed.
+ * The backups of one member of one history, named
+ * `<member>-<time>-c<cluster>-h<history>-r<revision>.db`. A file gets this name when it is complete
+ * and on disk. Other members, clusters and histories can use the same directory: their files are
+ * neither listed nor removed.
  */
 export class BackupDirectory {
   readonly #part: string;
-  readonly #owner: Owner;
 
+  /** @param historyId returns 0 while the cluster has none. Names then lack this part */
   constructor(
     readonly path: string,
-    member: string,
-    clusterId: bigint,
+    private readonly member: string,
+    private readonly clusterId: bigint,
+    private readonly historyId: () => bigint = () => 0n,
   ) {
-    this.#owner = { member, cluster: formatPaddedId(clusterId) };
-    this.#part = join(path, `${member}-c${this.#owner.cluster}${PARTIAL}`);
+    this.#part = join(path, `${member}-c${formatPaddedId(clusterId)}${PARTIAL}`);
+  }
+
+  get #owner(): Owner {
+    const historyId = this.historyId();
+    const history = historyId === 0n ? '' : `-h${formatId(historyId)}`;
+    return { member: this.member, cluster: formatPaddedId(this.clusterId) + history };
   }
 
   /**
@@ -118,13 +126,13 @@ export class BackupDirectory {
   }
 }
 
-/** Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-r1234.db`. */
+/** Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-r1234.db`. */
 function nameOf({ member, cluster }: Owner, { time, revision }: BackupMoment): string {
   const stamp = new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
   return `${member}-${stamp}-c${cluster}-r${revision}.db`;
 }
 
-const AFTER_MEMBER = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-c([0-9a-f]+)-r(\d{1,16})\.db$/;
+const AFTER_MEMBER = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-c([0-9a-fh-]+)-r(\d{1,16})\.db$/;
 
 function momentOf({ member, cluster }: Owner, name: string): BackupMoment | null {
   if (!name.startsWith(`${member}-`)) return null;

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
+import type { HistoryRecord } from '../kv/members.js';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
@@ -220,6 +221,16 @@ export class RaftStoreOnDisk implements RaftStore {
   saveStarts({ published, isRefused }: StartRecord): Promise<void> {
     this.#state = { ...this.#state, publishedStart: published, isRefused };
     return this.#enqueue({ needsCheckpoint: true });
+  }
+
+  /** The id is 0 until `saveHistory` is called. */
+  get history(): HistoryRecord {
+    return { id: this.#state.historyId, origin: this.#state.historyOrigin };
+  }
+
+  saveHistory({ id, origin }: HistoryRecord): Promise<void> {
+    this.#state = { ...this.#state, historyId: id, historyOrigin: origin };
+    return this.#enqueue({});
   }
 
   saveKnownMembers(members: readonly KnownMember[]): Promise<void> {

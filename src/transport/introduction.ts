@@ -1,5 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
+import { areDifferent, UNNAMED_HISTORY } from '../raft/history.js';
 import type { MemberId } from '../raft/messages.js';
 import type { StartCheck } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
@@ -28,17 +29,25 @@ export function introductionTo(
     start: starts.own,
     knownStart,
     isForEntries,
+    history: starts.history,
   };
 }
 
+const OTHER_HISTORY =
+  'history mismatch: the cluster was founded or restored again, and only one of the two members ' +
+  'has its new data; see docs/operating.md, "Members of another history"';
+
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(
-  { clusterId, fromId, toId }: Introduction,
+  { clusterId, fromId, toId, history = UNNAMED_HISTORY }: Introduction,
   { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) {
     return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
+  }
+  if (areDifferent(own.starts.history, history)) {
+    return { code: Status.FAILED_PRECONDITION, message: OTHER_HISTORY };
   }
   if (fromId === memberId && toId === memberId) {
     return {
@@ -55,13 +64,13 @@ export function mismatchOf(
 
 /**
  * Compares the starts of both members. Call this only for a member of the cluster: this member
- * stops if a later start of it exists.
+ * may stop if a later start of it exists.
  */
 export function staleStartOf(
-  { fromId, start, knownStart }: Introduction,
+  { fromId, start, knownStart, history = UNNAMED_HISTORY }: Introduction,
   { starts }: IntroducedMember,
 ): CallStatus | null {
-  if (start && starts.onIntroduction(fromId, start, knownStart)) return null;
+  if (start && starts.onIntroduction(fromId, start, knownStart, history)) return null;
   return {
     code: Status.PERMISSION_DENIED,
     message: 'a later start of one of the members is known',

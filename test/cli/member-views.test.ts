@@ -63,6 +63,11 @@ test('status tells how many more failures the cluster tolerates', () => {
       true,
     ],
     [
+      cluster({}, {}, { leader: 0n }),
+      'cluster degraded: 2 of 3 members, quorum 2, tolerates no more failures',
+      true,
+    ],
+    [
       cluster({}, {}, dead, learner),
       'cluster degraded: 2 of 3 members, quorum 2, 1 learner, tolerates no more failures',
       true,

@@ -311,7 +311,7 @@ test(
 
     const files = readdirSync(folder).sort();
     assert.equal(files.length, 2, files.join());
-    assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-c[0-9a-f]+-r\d+\.db$/);
+    assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-c[0-9a-f]+-h[0-9a-f]+-r\d+\.db$/);
     const restored = await restore(t, 'raftkv', join(folder, files[1] as string), 1);
     assert.equal((await contentOf(first(restored))).length, writers.acknowledged.size);
 
@@ -353,6 +353,12 @@ test(
     await member.until('has an empty backup', () =>
       backups().some((name) => name.endsWith('-r1.db')),
     );
+    // Its revision passes that of the good backup.
+    for (const key of ['a', 'b', 'c']) await callOnce(member.clientPort, methods.put, { key });
+    await member.until('has removed the empty backup', () => {
+      const names = backups().join();
+      return names.includes('-r4.db') && !names.includes('-r1.db');
+    });
     await member.terminate();
     const all = backups();
     assert.deepEqual(all.slice(0, good.length), good);

@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
+import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/apply/flusher.js';
 import { Member } from '../../src/member/member.js';
@@ -11,6 +11,7 @@ import { MemberStarts, type MemberStartsParts } from '../../src/member/membershi
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
+import { SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
 import { untilSaved } from '../raft/support/node-control.js';
@@ -137,20 +138,30 @@ test('numbers only the starts that were published', async (t) => {
   }
 });
 
-test('a member that learns of a later start from a peer stops, and does not start again', async (t) => {
+test('a member that learns of a later start from a peer stops, but can start again', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member, failures } = await home.start();
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined), true);
-  assert.equal(member.starts.onIntroduction(2n, PEER, member.starts.own), true);
-  assert.equal(member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }), false);
-  assert.equal(member.starts.onIntroduction(3n, PEER, undefined), false, 'it takes part no more');
+  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.history), true);
+  assert.equal(
+    member.starts.onIntroduction(2n, PEER, member.starts.own, member.starts.history),
+    true,
+  );
+  assert.equal(
+    member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }, member.starts.history),
+    false,
+  );
+  assert.equal(
+    member.starts.onIntroduction(3n, PEER, undefined, member.starts.history),
+    false,
+    'it takes part no more',
+  );
   await until('the member has stopped', () => failures.length > 0);
   await member.stop();
   assert.deepEqual(
     failures.map((error) => (error as { code?: string }).code),
     ['MEMBER_DATA_LOST'],
   );
-  await assert.rejects(home.start(), { code: 'MEMBER_DATA_LOST' });
+  assert.equal((await home.start()).member.isStopped, false);
 });
 
 test('a member stops when a copy of its data directory has published a later start', async (t) => {
@@ -204,8 +215,8 @@ async function crash({ member, disk }: Started): Promise<void> {
 }
 
 function assertKnowsLaterStart({ member }: Started): void {
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined), false);
-  assert.equal(member.starts.onIntroduction(2n, LATER, undefined), true);
+  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.history), false);
+  assert.equal(member.starts.onIntroduction(2n, LATER, undefined, member.starts.history), true);
 }
 
 test('flushes applied entries that change no key', async (t) => {
@@ -264,7 +275,8 @@ test('a member publishes its start only after its data directory has recorded it
   const { member, disk, clock } = await (
     await memberHome(t, [1n, 2n, 3n])
   ).start(transport, LONG_ELECTION_TIMEOUT);
-  await lead(member, 2n, 1, 1);
+  const history = encodeCommand(CommandKind.setHistory, 1, 1, SetHistory.encode({ id: 5n }));
+  await lead(member, 2n, 1, 1, history);
   disk.writes = 'wait';
   confirmRead();
   await clock.sleep(500);

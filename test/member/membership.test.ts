@@ -110,7 +110,7 @@ test('a removed member answers its clients, and then stops with MEMBER_REMOVED',
     code: 'MEMBER_NOT_ENOUGH_STARTED',
   });
   const last = member.membership.change({ kind: 'update', id: 1n, peerURLs: ['http://h1:2'] });
-  member.onRemoved();
+  Member.inspect(member).membership.onRemoved();
   await last;
   await until('the member has stopped', () => failures.length > 0);
   assert.equal((failures[0] as { code?: string } | undefined)?.code, 'MEMBER_REMOVED');

@@ -59,7 +59,8 @@ class Replicas {
     const identity = this.identities.get(url);
     if (identity === undefined) return newcomer.describe();
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
-    const cluster = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
+    const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
+    const cluster = { ...described, history: undefined };
     return { id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision, proposal: [] };
   }
 }

@@ -27,6 +27,7 @@ async function endOf(lastIndex: number, others: readonly Replica[]): Promise<str
   const member = {
     memberId: 1n,
     clusterId: 7n,
+    starts: { history: { id: 0n, origin: 0n, isOpen: false } },
     consensus,
     removedIds: new Set(),
     members: () => members,
@@ -71,7 +72,7 @@ test('a member learns of its removal from members that it has never known', asyn
   const cluster = { memberId: 8n, members: [], removedIds: [1n], commandVersion: 0 };
   const memberOf = (clusterId: bigint) => ({
     ...empty(8n, 'b'),
-    cluster: { ...cluster, clusterId },
+    cluster: { ...cluster, clusterId, history: undefined },
   });
   assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
   assert.equal(await endOf(1, [memberOf(6n)]), null);

@@ -39,6 +39,7 @@ async function listen(t: TestContext, secret: PeerSecret | null, tls: PortTls | 
       removedIds: [],
       memberId: PEER,
       commandVersion: 1,
+      history: undefined,
     }),
   });
   return { url, handler: member.handler, reasons: () => member.reasons };

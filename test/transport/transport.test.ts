@@ -126,9 +126,26 @@ test('a removed member learns of its removal, on an open connection and on a new
   assert.ok(notices > 1);
 });
 
+test('a member hears of no removal from a history that may not be its own', async (t) => {
+  const startsOf = (id: bigint) => ({ ...ANY_START, history: { id, origin: 7n, isOpen: false } });
+  for (const [id, reason] of [
+    [2n, /^history mismatch/],
+    [0n, /perhaps in another history/],
+  ] as const) {
+    let notices = 0;
+    const me = new TestMember(t, ME, { starts: startsOf(id), onRemoved: () => notices++ });
+    const peer = new TestMember(t, PEER, { starts: startsOf(1n) });
+    me.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen({ isRemoved: () => true })] }]);
+    assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
+    assert.match(me.reasons[0] ?? '', reason);
+    assert.equal(notices, 0);
+  }
+});
+
 test('members exchange their starts when a connection opens, and each can refuse it', async (t) => {
   const seen: [string, bigint, Start, Start | undefined][] = [];
   const startsOf = (name: string, own: Start, known: Start): StartCheck => ({
+    ...ANY_START,
     own,
     latestOf: () => known,
     onIntroduction(peer, start, knownStart) {

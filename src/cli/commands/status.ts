@@ -102,7 +102,10 @@ export function verdict(views: readonly MemberView[]): {
   const voters = views.filter(({ member }) => !member.isLearner);
   const learners = views.length - voters.length;
   const quorum = Math.floor(voters.length / 2) + 1;
-  const answering = voters.filter(({ status }) => status !== null);
+  const reachable = voters.filter(({ status }) => status !== null);
+  const led = reachable.filter(({ status }) => status?.leader !== 0n);
+  // Beside a majority with a leader, a member without one is cut off, or of another history.
+  const answering = led.length >= quorum ? led : reachable;
   const spare = answering.length - quorum;
   const serves = spare >= 0 && answering.some(({ status }) => status?.leader !== 0n);
   const word = !serves

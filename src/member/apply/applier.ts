@@ -70,6 +70,8 @@ export interface ApplierEvents {
    * snapshot was installed.
    */
   onMembers(command: Command | null): void;
+  /** Called after each command that may have set the id of the history. */
+  onHistory(): void;
   /** Called when the command version of the cluster has increased. */
   onCommandVersion(version: number): void;
 }
@@ -243,6 +245,7 @@ export class Applier implements StateMachine {
     if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember) {
       this.events.onMembers(command);
     }
+    if (command.kind === CommandKind.setHistory) this.events.onHistory();
     this.#checkCommandVersion();
     if (!(outcome instanceof KvError)) return outcome.body.length;
     if (outcome.code === 'KV_NOT_CAPABLE') this.#logIgnored(entry.index, outcome);

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { type StateRecord, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
@@ -51,9 +52,11 @@ async function fill(
 ): Promise<void> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;
+  const content = createHash('sha256');
   for (const writes of backup.writes(bumpRevision === 0)) {
     for (const write of writes) {
       batch.push(write);
+      content.update(write.key).update(write.value ?? '');
       batchBytes += write.key.length + (write.value?.length ?? 0);
     }
     if (batchBytes < BATCH_BYTES) continue;
@@ -64,7 +67,9 @@ async function fill(
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
   const restored = bumped(backup.state(), bumpRevision);
-  await kv.write([...batch, ...records, stateWrite(restored)]);
+  // The same for all members that are restored with the same data.
+  const historyOrigin = content.update(String(restored.revision)).digest().readBigUInt64BE();
+  await kv.write([...batch, ...records, stateWrite({ ...restored, historyOrigin })]);
 }
 
 /** The member removes the compacted revisions from the disk after its start. */

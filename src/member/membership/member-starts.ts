@@ -3,12 +3,15 @@ import { isSuperseded, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
+import { areDifferent, canBelieve, type History } from '../../raft/history.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
 import type { LogView, RaftStatus } from '../../raft/status.js';
 import type { StartRecord } from '../../storage/raft-store.js';
+import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';
+import type { MemberHistory } from './member-history.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
 interface StartStore {
@@ -22,10 +25,11 @@ export interface MemberStartsParts {
   readonly random: Random;
   readonly heartbeatIntervalMs: number;
   readonly store: StartStore;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
+  readonly consensus: Pick<RaftStatus, 'isStopped' | 'hasActiveLeader'>;
   readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>;
   readonly log: Pick<LogView, 'firstIndex' | 'lastIndex' | 'at'>;
   readonly knownMembers: Pick<KnownMembers, 'list'>;
+  readonly history: Pick<MemberHistory, 'own' | 'onPeer'>;
   /** The applied members. */
   readonly members: () => readonly MemberRecord[];
   readonly lastApplied: () => number;
@@ -41,7 +45,8 @@ export interface MemberStartsParts {
  *
  * Therefore each start of a member has a number and a random id, which the member publishes to the
  * cluster (runPublisher). When two members connect, each names its start, and the latest start of
- * the other one that it knows of. A member that learns of a later start of itself stops.
+ * the other one that it knows of. A member that learns of a later start of itself stops. A peer
+ * can be wrong, so only the member's own log stops it for good.
  *
  * The data directory records a number just before it is published. So the next start of this
  * directory has a higher number than the cluster knows, and is accepted. A start that was not
@@ -53,6 +58,10 @@ export class MemberStarts implements StartCheck {
   constructor(private readonly parts: MemberStartsParts) {
     const { store, random } = parts;
     this.own = { number: store.starts.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
+  }
+
+  get history(): History {
+    return this.parts.history.own;
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
@@ -72,14 +81,18 @@ export class MemberStarts implements StartCheck {
    * Connects to the peers, which then compare the starts. The member takes part in consensus when
    * all have answered or cannot be reached. This does not delay its first election.
    */
-  introduce(peerClient: PeerClient): Promise<void> {
-    const { memberId: originId, node, knownMembers, heartbeatIntervalMs } = this.parts;
+  introduce(peerClient: PeerClient, beforeFounding: Environment['beforeFounding']): Promise<void> {
+    const { memberId: originId, node, members, knownMembers, heartbeatIntervalMs } = this.parts;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = { case: 'status', value: {} } as const;
     const peers = knownMembers.list().filter(({ id }) => id !== originId);
-    return node.abstainDuring(() =>
-      Promise.all(peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs))),
-    );
+    const isFounder = this.history.isOpen && members().length > 0;
+    return node.abstainDuring(async () => {
+      if (isFounder) await beforeFounding?.(() => this.parts.consensus.isStopped);
+      await Promise.all(
+        peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)),
+      );
+    });
   }
 
   /**
@@ -101,15 +114,52 @@ export class MemberStarts implements StartCheck {
     return latest;
   }
 
-  onIntroduction(peer: bigint, start: Start, knownStart: Start | undefined): boolean {
-    if (isSuperseded(this.own, knownStart)) this.#stop();
-    if (this.parts.consensus.isStopped) return false;
-    if (!isSuperseded(start, this.latestOf(peer))) return true;
-    this.parts.logger.error(
-      { peer: formatId(peer) },
-      'refused a member, because a later start of it is known',
-    );
-    return false;
+  onIntroduction(
+    peer: bigint,
+    start: Start,
+    knownStart: Start | undefined,
+    history: History,
+  ): boolean {
+    const { consensus, logger } = this.parts;
+    const refuse = (message: string): boolean => {
+      logger.error({ peer: formatId(peer) }, message);
+      return false;
+    };
+    if (consensus.isStopped) return false;
+    if (this.#isOfOtherHistory(history, knownStart)) {
+      return refuse('refused a member of another history');
+    }
+    if (isSuperseded(this.own, knownStart)) {
+      this.#onLaterStartClaimed(history);
+      return refuse('refused a member that knows a later start of this one');
+    }
+    if (isSuperseded(start, this.latestOf(peer))) {
+      return refuse('refused a member, because a later start of it is known');
+    }
+    this.parts.history.onPeer(history);
+    return true;
+  }
+
+  /**
+   * Only data of an older version have a published start and no history id. If their cluster has
+   * got an id since, every member with that id knows this start.
+   */
+  #isOfOtherHistory(peer: History, knownStart: Start | undefined): boolean {
+    const { memberId, knownMembers } = this.parts;
+    if (areDifferent(this.history, peer)) return true;
+    const published = knownMembers.list().find(({ id }) => id === memberId)?.start;
+    if (this.history.id !== 0n || peer.id === 0n || published === undefined) return false;
+    return knownStart === undefined || isSuperseded(knownStart, published);
+  }
+
+  /**
+   * Stops the member, but records nothing. If the cluster has accepted this start and works, the
+   * log will show whether the peer is right. The peer repeats its claim with each connection.
+   */
+  #onLaterStartClaimed(peer: History): void {
+    const { consensus, store, leave } = this.parts;
+    if (this.isPublished && consensus.hasActiveLeader()) return;
+    if (canBelieve(this.history, peer)) leave(refusalOf(store.starts));
   }
 
   /** Called when the cluster may know of another start of this member. */
@@ -127,8 +177,8 @@ export class MemberStarts implements StartCheck {
   }
 
   /**
-   * The directory records the refusal: at the next start, the peers that know the later start may
-   * be down.
+   * The directory records the refusal: its next start may have a higher number than the other
+   * one.
    */
   #stop(): void {
     const { node, consensus, store, logger, leave } = this.parts;

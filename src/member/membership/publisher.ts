@@ -4,8 +4,10 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { RaftStatus } from '../../raft/status.js';
+import { SetHistory } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
 import type { Propose } from '../api.js';
+import type { MemberHistory } from './member-history.js';
 import type { MemberStarts } from './member-starts.js';
 
 const RETRY_PAUSE_MS = 100;
@@ -21,6 +23,7 @@ export interface PublisherParts {
   readonly logger: Logger;
   readonly consensus: Pick<RaftStatus, 'isStopped'>;
   readonly starts: Pick<MemberStarts, 'own' | 'isPublished' | 'record'>;
+  readonly history: Pick<MemberHistory, 'proposal'>;
   readonly members: () => readonly MemberRecord[];
   readonly propose: Propose;
   readonly linearizableRead: () => Promise<void>;
@@ -31,27 +34,39 @@ export interface PublisherParts {
  *
  * Before that it waits until this member has applied everything that is committed. So a member with
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
+ *
+ * It also sets the id of the history if there is none. That comes first, so that a data directory
+ * that has recorded a start knows its history. In an upgrade it comes last: the publication of the
+ * last member shows that all understand the command.
  */
 export async function runPublisher(parts: PublisherParts): Promise<void> {
-  const { self, clock, logger, consensus, starts, members } = parts;
+  const { self, clock, logger, consensus, starts, history, members } = parts;
   const request = MemberMessage.encode({ ...self, start: starts.own });
-  while (!consensus.isStopped && !starts.isPublished) {
+  while (!consensus.isStopped && (!starts.isPublished || history.proposal() !== null)) {
     if (!members().some(({ id }) => id === self.id)) {
       await clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
       continue;
     }
-    const error = (await catchUp(parts)) ?? (await publish(parts, request));
-    if (error === null) return;
-    logger.debug({ err: error }, 'publication failed, trying again');
+    const error =
+      (await catchUp(parts)) ?? (await setHistory(parts)) ?? (await publish(parts, request));
+    if (error === null && history.proposal() === null) return;
+    if (error) logger.debug({ err: error }, 'publication failed, trying again');
     await clock.sleep(RETRY_PAUSE_MS);
   }
+}
+
+async function setHistory({ consensus, history, propose }: PublisherParts): Promise<Error | null> {
+  const id = history.proposal();
+  if (consensus.isStopped || id === null) return null;
+  const request = SetHistory.encode({ id });
+  return new Promise((resolve) => propose(CommandKind.setHistory, request, {}, resolve));
 }
 
 async function publish(
   { consensus, starts, propose }: PublisherParts,
   request: Uint8Array,
 ): Promise<Error | null> {
-  if (consensus.isStopped) return null;
+  if (consensus.isStopped || starts.isPublished) return null;
   await starts.record();
   return new Promise((resolve) => propose(CommandKind.publishMember, request, {}, resolve));
 }

@@ -3,8 +3,9 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { canBelieve, UNNAMED_HISTORY } from '../../raft/history.js';
 import { majorityOf } from '../../raft/node.js';
-import type { PeerAddress } from '../../raft/ports.js';
+import type { PeerAddress, StartCheck } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
@@ -21,6 +22,7 @@ export interface ReplicaMember {
   readonly revision: number;
   readonly commandVersion: number;
   readonly removedIds: ReadonlySet<bigint>;
+  readonly starts: Pick<StartCheck, 'history'>;
   readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
   readonly membership: Pick<MembershipApi, 'change'>;
   status(): { readonly lastApplied: number };
@@ -47,7 +49,9 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
 export function clusterOf(member: ReplicaMember): ClusterDescription {
   const { clusterId, memberId, commandVersion } = member;
   const members = member.peersAndSelf();
-  return { clusterId, memberId, members, removedIds: [...member.removedIds], commandVersion };
+  const removedIds = [...member.removedIds];
+  const { history } = member.starts;
+  return { clusterId, memberId, members, removedIds, commandVersion, history };
 }
 
 export interface RediscoveryParts {
@@ -91,7 +95,8 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (consensus.isStopped) return;
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster?.clusterId !== member.clusterId) continue;
-      if (cluster.removedIds.includes(memberId)) member.onRemoved();
+      const isBelieved = canBelieve(member.starts.history, cluster.history ?? UNNAMED_HISTORY);
+      if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }
     onFound([...found.values()]);

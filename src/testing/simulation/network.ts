@@ -204,18 +204,19 @@ export class Network {
     const [caller, callee] = [this.#starts.get(from), this.#starts.get(to)];
     if (this.#connections.has(connection) || !caller || !callee) return true;
     if (!from.runs(boot)) return false;
+    const calleeStart = caller.check.latestOf(callee.id);
     if (
-      callee.check.onIntroduction(caller.id, caller.check.own, caller.check.latestOf(callee.id))
+      callee.check.onIntroduction(caller.id, caller.check.own, calleeStart, caller.check.history)
     ) {
       this.#connections.add(connection);
       return true;
     }
-    const { own } = callee.check;
+    const { own, history } = callee.check;
     const known = callee.check.latestOf(caller.id);
     const { scheduler, links } = this.#options;
     for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
       scheduler.afterOn(from, boot, delayMs, 'refusal', () =>
-        caller.check.onIntroduction(callee.id, own, known),
+        caller.check.onIntroduction(callee.id, own, known, history),
       );
     }
     return false;

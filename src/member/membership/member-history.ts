@@ -1,0 +1,64 @@
+import { HISTORY_VERSION } from '../../kv/commands.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
+import { formatId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import type { History } from '../../raft/history.js';
+import type { Random } from '../../raft/ports.js';
+import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
+
+export interface MemberHistoryParts {
+  /** The version of the commands that this member understands. */
+  readonly commandVersion: number;
+  readonly logger: Logger;
+  readonly random: Random;
+  readonly store: Pick<RaftStoreOnDisk, 'starts' | 'history' | 'saveHistory'>;
+  readonly kv: () => Pick<KvStateMachine, 'history' | 'members'>;
+  /** Stops the member. */
+  readonly fail: (error: unknown) => void;
+}
+
+/**
+ * The history that this member belongs to. Each member of a cluster without a history id proposes
+ * one (runPublisher), and the first that is committed counts.
+ *
+ * Invariant: the id comes only from an applied entry or a snapshot, because an entry that is not
+ * committed can be replaced. It is then stored beside the log, and never changes.
+ */
+export class MemberHistory {
+  /** The id of a peer that has one. */
+  #peerId = 0n;
+
+  constructor(private readonly parts: MemberHistoryParts) {}
+
+  get own(): History {
+    const { store, kv } = this.parts;
+    const { id, origin } = store.history.id === 0n ? kv().history : store.history;
+    return { id, origin, isOpen: id === 0n && origin === 0n && store.starts.published === 0 };
+  }
+
+  /** Called when the key space may have received the id. */
+  save(): void {
+    const { store, kv, logger, fail } = this.parts;
+    const { history } = kv();
+    if (store.history.id !== 0n || history.id === 0n) return;
+    logger.info({ historyId: formatId(history.id) }, 'the cluster has a history id');
+    store.saveHistory(history).catch(fail);
+  }
+
+  /** Called with the history of each peer whose connection is accepted. */
+  onPeer({ id }: History): void {
+    this.#peerId ||= id;
+  }
+
+  /** The id to propose. Null if the cluster has one, or a member that would ignore it. */
+  proposal(): bigint | null {
+    const { commandVersion, random, store, kv } = this.parts;
+    const published = kv()
+      .members()
+      .flatMap((member) => member.commandVersion || []);
+    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < HISTORY_VERSION) return null;
+    // An older version of this member may have skipped the entry, before it was published.
+    if (store.starts.published > 0 && this.#peerId !== 0n) return this.#peerId;
+    return BigInt(1 + random.below(2 ** 48 - 1));
+  }
+}

@@ -1,0 +1,32 @@
+/**
+ * Identifies the sequence of entries that a cluster has committed since it was founded or restored.
+ * The cluster id cannot do this: the same flags always give the same one. Two histories have
+ * different entries with the same index and term, so their members must never exchange messages
+ * (docs/decisions/0029).
+ */
+export interface History {
+  /** Random. 0 until the member has applied the entry that sets it. */
+  readonly id: bigint;
+  /** A hash of the data that the cluster was restored from. 0: it was not restored. */
+  readonly origin: bigint;
+  /** The member has neither, and has never published a start. It can still take any history. */
+  readonly isOpen: boolean;
+}
+
+/** The history of a member whose version of raftkv does not know histories. */
+export const UNNAMED_HISTORY: History = { id: 0n, origin: 0n, isOpen: false };
+
+/** Whether two members certainly belong to different histories. */
+export function areDifferent(one: History, other: History): boolean {
+  if (one.isOpen || other.isOpen) return false;
+  return one.id !== 0n && other.id !== 0n ? one.id !== other.id : one.origin !== other.origin;
+}
+
+/**
+ * Whether a member may stop because of what a peer says. A restored member without an id must not
+ * believe a peer that has one: the same backup may have been restored before.
+ */
+export function canBelieve(own: History, peer: History): boolean {
+  if (areDifferent(own, peer)) return false;
+  return own.id === peer.id || (own.id === 0n && own.origin === 0n);
+}

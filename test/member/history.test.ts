@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { CommandKind, encodeCommand, HISTORY_VERSION } from '../../src/kv/commands.js';
+import type { Member } from '../../src/member/member.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
+import { areDifferent, canBelieve, type History } from '../../src/raft/history.js';
+import type { Start } from '../../src/raft/ports.js';
+import { SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
+import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
+import { until } from '../until.js';
+import {
+  agreeingPeers,
+  lead,
+  LONG_ELECTION_TIMEOUT,
+  memberHome,
+  peers,
+  startLeader,
+  write,
+} from './support.js';
+
+const THREE = [1n, 2n, 3n];
+const PEER: Start = { number: 1, id: 5n };
+const LATER: Start = { number: 99, id: 99n };
+const OLDER_VERSION = { tuning: { commandVersion: HISTORY_VERSION - 1 } };
+
+const history = (id: bigint, origin = 0n): History => ({ id, origin, isOpen: false });
+const OPEN: History = { id: 0n, origin: 0n, isOpen: true };
+
+const setHistory = (id: bigint): Buffer =>
+  encodeCommand(CommandKind.setHistory, 1, 1, SetHistory.encode({ id }));
+
+const publish = (member: Member, id: bigint, commandVersion: number) =>
+  write(member, CommandKind.publishMember, MemberMessage.encode({ id, commandVersion }));
+
+test('which histories differ, and whose word can stop a member', () => {
+  for (const [what, own, peer, isDifferent, isBelieved] of [
+    ['the same', history(1n), history(1n), false, true],
+    ['founded twice', history(1n), history(2n), true, false],
+    ['restored twice', history(1n, 7n), history(2n, 7n), true, false],
+    ['an empty member', OPEN, history(1n, 7n), false, true],
+    ['an empty peer', history(1n), OPEN, false, false],
+    ['just restored, and an old peer', history(0n, 7n), history(1n), true, false],
+    ['just restored, and a peer of an older version', history(0n, 7n), history(0n), true, false],
+    ['restored from different files', history(0n, 7n), history(0n, 8n), true, false],
+    ['restored late, or again', history(0n, 7n), history(1n, 7n), false, false],
+    ['down at the end of an upgrade', history(0n), history(1n), false, true],
+  ] as const) {
+    assert.deepEqual(
+      [areDifferent(own, peer), areDifferent(peer, own), canBelieve(own, peer)],
+      [isDifferent, isDifferent, isBelieved],
+      what,
+    );
+  }
+});
+
+test('the first id that is committed counts, not one that is only in the log', async (t) => {
+  const home = await memberHome(t, THREE);
+  const first = await home.start(peers(), LONG_ELECTION_TIMEOUT);
+  await first.member.peerHandler.appendEntries({
+    term: 1,
+    leaderId: 2n,
+    prevLogIndex: 0,
+    prevLogTerm: 0,
+    entries: [makeEntry(1, 1, setHistory(11n))],
+    leaderCommit: 0,
+    round: 0,
+  });
+  await first.member.stop();
+
+  const { member } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
+  assert.equal(member.starts.onIntroduction(3n, PEER, undefined, history(22n)), true);
+  await lead(member, 3n, 2, 1, setHistory(22n));
+  await lead(member, 3n, 2, 2, setHistory(33n));
+  assert.equal(member.historyId, 22n);
+});
+
+test('a member keeps its id without its key space, also if peers never start', async (t) => {
+  const { member, home } = await startLeader(t, {}, {}, THREE);
+  assert.notEqual(member.historyId, 0n);
+  await member.stop();
+  rmSync(join(home.path, 'kv-0'), { recursive: true });
+  assert.equal((await home.start()).member.historyId, member.historyId);
+});
+
+test('a cluster of an older version gets its id when the last member is upgraded', async (t) => {
+  const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
+  await publish(old, 2n, HISTORY_VERSION - 1);
+  await old.stop();
+  const { member: early } = await home.start(agreeingPeers);
+  await until('the start is published', () => early.isPublished);
+  assert.equal(early.historyId, 0n);
+  await early.stop();
+
+  const { member: downgraded } = await home.start(agreeingPeers, OLDER_VERSION);
+  await until('the start is published', () => downgraded.isPublished);
+  await publish(downgraded, 2n, HISTORY_VERSION);
+  await downgraded.stop();
+  const { member: last } = await home.start(agreeingPeers);
+  await until('the cluster has an id', () => last.historyId !== 0n);
+});
+
+test('data of an older version accept a history only if it knows their start', async (t) => {
+  const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
+  await old.stop();
+  const { member } = await home.start(agreeingPeers);
+  const { starts } = member;
+  assert.equal(starts.onIntroduction(2n, PEER, undefined, history(11n)), false);
+  assert.equal(starts.onIntroduction(2n, PEER, { number: 1, id: 3n }, history(11n)), false);
+  assert.equal(starts.onIntroduction(2n, PEER, old.starts.own, history(22n)), true);
+  // The older version may have skipped the entry with the id.
+  await until('the member has an id', () => member.historyId !== 0n);
+  assert.equal(member.historyId, 22n);
+});
+
+test('no peer stops a member that has a leader, and none of another history', async (t) => {
+  const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
+  const own = member.starts.history;
+  assert.equal(member.starts.onIntroduction(2n, PEER, LATER, own), false);
+  member.onRemoved();
+  await clock.sleep(2 * member.electionTimeoutMs);
+  assert.deepEqual(failures, []);
+  await member.stop();
+
+  const { member: alone } = await home.start();
+  for (const other of [history(own.id + 1n), history(0n), OPEN]) {
+    assert.equal(alone.starts.onIntroduction(2n, PEER, LATER, other), false);
+    assert.equal(alone.isStopped, false);
+  }
+  alone.starts.onIntroduction(2n, PEER, LATER, own);
+  assert.equal(alone.isStopped, true);
+});
