@@ -60,9 +60,12 @@ function checkElectionTimeout(raft: Raft): void {
   raft.spawn(() => checkLeaderProcess(raft, leaderId));
 }
 
-/** A learner starts no election, but its clients must learn that it has no leader. */
+/**
+ * A learner starts no election, nor does a member that awaits its first snapshot. But their clients
+ * and other replicas must learn that they have no leader.
+ */
 function forgetSilentLeader(raft: Raft): void {
-  if (raft.leaderId === null || !raft.configuration.learners.includes(raft.id)) return;
+  if (raft.leaderId === null) return;
   const silenceMs = raft.ports.clock.now() - raft.lastHeardFromLeader;
   if (silenceMs >= raft.randomizedElectionTimeoutMs) raft.becomeFollower(raft.currentTerm, null);
 }

@@ -111,6 +111,9 @@ export class Membership implements MembershipApi {
     peerURLs,
   }: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]> {
     const { kv, barrier } = this.parts;
+    if (kv().members().length === 0) {
+      throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');
+    }
     if (kv().commandVersion < SELF_MANAGEMENT_VERSION) {
       throw notCapable('a replica can join only when all members run a version that has --join');
     }
