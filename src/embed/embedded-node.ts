@@ -20,7 +20,7 @@ import { MemberLink } from './member-link.js';
 import { nodeConfig, type NodeOptions } from './node-options.js';
 import { TRANSFER_LEADERSHIP } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
-import type { LeaderChange, NodeStatus } from './status.js';
+import type { LeaderChange, MembershipChange, NodeStatus } from './status.js';
 import { warningLogger } from './warning-logger.js';
 
 /** The events of an embedded node. */
@@ -30,6 +30,8 @@ export interface NodeEvents {
    * see only the last of several changes.
    */
   leader: [change: LeaderChange];
+  /** A self-managed cluster has added, promoted, demoted or removed a member. */
+  membership: [change: MembershipChange];
   /**
    * The member has stopped after an error, such as a failed disk, or its thread has crashed. The
    * error has the code NODE_FAILED and a `cause`. Close the node.
@@ -50,9 +52,9 @@ export interface AsUser {
 /** The options of {@link EmbeddedNode.ready}. */
 export interface ReadyOptions {
   /** How long to wait, in milliseconds. Default: 30 seconds. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /** Ends the wait. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
@@ -89,6 +91,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#leader = leaderOf(link.state.status);
     // Events are emitted in a turn of their own, so that an error in a listener affects no call.
     link.on('change', () => this.#onChange());
+    link.on('membership', (change) => setImmediate(() => this.emit('membership', change)));
     link.on('failed', (error) => this.#onFailed(error));
   }
 
@@ -114,7 +117,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Resolves when there is a leader and this member has caught up with it.
-   * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED, or the reason of the signal
+   * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED; ConfigError for an unknown
+   *   option; or the reason of the signal
    */
   async ready(options: ReadyOptions = {}): Promise<void> {
     checkOptions('ready', options, READY);

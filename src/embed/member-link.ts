@@ -11,6 +11,7 @@ import { MemberThread } from './member-thread.js';
 import type { MemberOptions } from './node-options.js';
 import { type MemberState, PROTOCOL_VERSION } from './protocol.js';
 import { requireSameOptions } from './same-options.js';
+import type { MembershipChange } from './status.js';
 
 /** The pause between attempts to connect. */
 const RETRY_MS = 10;
@@ -18,6 +19,7 @@ const RETRY_MS = 10;
 interface LinkEvents {
   /** `state`, `connection` or `isOver` may have changed. */
   change: [];
+  membership: [change: MembershipChange];
   failed: [error: Error];
 }
 
@@ -158,6 +160,9 @@ export class MemberLink extends EventEmitter<LinkEvents> {
       case 'state':
         this.#state = notice.state;
         this.emit('change');
+        break;
+      case 'membership':
+        this.emit('membership', notice.change);
         break;
       case 'failed':
         this.#fail(unpackError(notice.error));

@@ -4,7 +4,7 @@
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
 import type { MemberOptions } from './node-options.js';
-import type { NodeStatus } from './status.js';
+import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
  * Raise it with each incompatible change of this file or of frames.ts. During a reload, processes
@@ -46,6 +46,7 @@ export type MemberHead =
   | { readonly kind: 'hello'; readonly version: number; readonly options: MemberOptions }
   /** The first one says that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
+  | { readonly kind: 'membership'; readonly change: MembershipChange }
   /** Ends a stream, or a unary call that has failed. */
   | { readonly kind: 'end'; readonly status: CallStatus | null }
   | { readonly kind: 'stopping' }

@@ -52,3 +52,15 @@ export interface LeaderChange {
   /** The term of Raft. */
   readonly term: number;
 }
+
+/** The argument of the event `membership`. */
+export interface MembershipChange {
+  /** A replica is added as a learner. `promote` gives it a vote, and `demote` takes it away. */
+  readonly kind: 'add' | 'promote' | 'demote' | 'remove';
+  /** The id of the member that has changed: 16 hexadecimal digits. */
+  readonly id: string;
+  /** Its name. Empty until the member has started for the first time. */
+  readonly name: string;
+  /** Why the cluster has made the change. For people: the text may change. */
+  readonly reason: string;
+}

@@ -73,6 +73,7 @@ export class Member implements MemberApi {
   readonly #disk: MemberDisk;
   readonly #keySpace: KeySpace;
   readonly #parts: Wiring;
+  #handedOver: Promise<void> | null = null;
   #tasks: Promise<unknown> = Promise.resolve();
   #stopping: Promise<void> | null = null;
 
@@ -326,12 +327,13 @@ export class Member implements MemberApi {
   /**
    * Call this before `stop`. Gives the leadership away, and in a self-managed cluster also the
    * vote. The member serves meanwhile and afterwards. With `leavesOnStop`, the leader removes it
-   * when it has stopped. Never rejects, and gives up after five election timeouts.
+   * when it has stopped. Never rejects, and gives up after five election timeouts. Later calls
+   * wait for the first.
    *
    * @param staysMember overrides `leavesOnStop`, because another process will use the directory
    */
   handOver(staysMember = false): Promise<void> {
-    return this.#parts.selfManagement.handOver(staysMember);
+    return (this.#handedOver ??= this.#parts.selfManagement.handOver(staysMember));
   }
 
   /** For `beforeStart`. Rejects with InconsistentError if a peer has other data. */

@@ -111,6 +111,7 @@ test('ready() fails at its timeout or with its signal while there is no leader',
     message:
       /^not ready within 0 ms: no leader, none known for \d+\.\d s, in term \d+; this member is alone, and will lead after its election timeout$/,
   });
+  await assert.rejects(node.ready({ timeout: 1 } as object), /timeout is not an option of ready/);
   const stop = new AbortController();
   const waiting = node.ready({ signal: stop.signal });
   stop.abort(new Error('enough'));

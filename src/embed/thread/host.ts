@@ -86,6 +86,7 @@ async function runMember(
   const server = await startServer(config, logger, {
     signal,
     onFailure: (error) => failed.abort(error),
+    onMembershipChange: (change) => nodes.onMembershipChange(change),
   }).catch((thrown: unknown) => {
     if (!signal.aborted) throw thrown;
   });
@@ -104,6 +105,8 @@ async function runMember(
     });
     throw failure;
   }
+  // This can take seconds, in which the member still serves the nodes of other processes.
+  await server.member.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
 }

@@ -8,6 +8,7 @@ import { formatPaddedId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
+import type { MembershipChange } from '../../member/membership/change-reporter.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
@@ -52,34 +53,51 @@ export class NodeServer {
     if (this.#state !== null && !this.#isStopping) session.sendState(this.#state);
   }
 
-  /** Lets the nodes call the member of `server`, and keeps them informed of its state. */
+  /**
+   * Lets the nodes call the member of `server`, and keeps them informed of its state. Call it again
+   * when the server has a new member.
+   */
   serve(server: Server): void {
     const { name, maxRequestBytes } = this.config;
+    const { member } = server;
     const reader = new StateReader(server, name, this.#clock);
-    const tables = [...server.tables, this.#nodeService(server.member)];
+    const tables = [...server.tables, this.#nodeService(member)];
+    // Watches and renewals of the former member continue with the new one.
+    for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#reader = reader;
     this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
     this.#publish();
-    void this.#publishAfterEach(reader, () => server.member.consensus.leadershipChange());
-    void this.#publishAfterEach(reader, () => this.#clock.sleep(TICK_MS));
+    void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
+    void this.#publishAfterEach(member, () => this.#clock.sleep(TICK_MS));
     void server.ready.then(() => {
       reader.onReady();
       this.#publish();
     });
   }
 
+  /** Listeners of the event find the change in `status()`. */
+  onMembershipChange({ memberId, ...change }: MembershipChange): void {
+    if (this.#state === null) return;
+    this.#publish();
+    const id = formatPaddedId(memberId);
+    for (const session of this.#sessions) session.sendChange({ ...change, id });
+  }
+
   /**
-   * Prepares the nodes for the end of the member, so that no write has an unknown outcome.
+   * Waits for the nodes that are closing too.
    * @returns whether a node remains, which will start the member again
    */
-  async drain(): Promise<boolean> {
+  async hasSuccessor(): Promise<boolean> {
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
+    return this.#sessions.size > 0;
+  }
+
+  /** Prepares the nodes for the end of the member, so that no write has an unknown outcome. */
+  async drain(): Promise<void> {
     this.#isStopping = true;
     for (const session of this.#sessions) session.notify({ kind: 'stopping' });
     await this.#untilAll(({ phase }) => phase === 'drained', DRAIN_WAIT_MS);
-    // Watches and renewals continue with the next member.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
-    return this.#sessions.size > 0;
   }
 
   /** The nodes fail too, and do not start the member again. */
@@ -95,8 +113,8 @@ export class NodeServer {
     for (const session of this.#sessions) session.close();
   }
 
-  async #publishAfterEach(reader: StateReader, event: () => Promise<unknown>): Promise<void> {
-    while (!this.#isStopping && this.#reader === reader && !this.#state?.status.isStopped) {
+  async #publishAfterEach(member: Member, event: () => Promise<unknown>): Promise<void> {
+    while (!this.#isStopping && !member.isStopped) {
       await event();
       this.#publish();
     }

@@ -15,6 +15,10 @@ import {
   NO_CALL,
   type NodeHead,
 } from '../protocol.js';
+import type { MembershipChange } from '../status.js';
+
+/** The number of changes that are kept for a blocked node. Older ones are dropped. */
+const MAX_WAITING_CHANGES = 100;
 
 export interface SessionParts {
   /** Nodes send no calls before they have received a state. */
@@ -40,6 +44,7 @@ export class Session {
   /** Streams whose `send` has returned false. */
   readonly #paused = new Set<Call>();
   #unsentState: MemberState | null = null;
+  #unsentChanges: MembershipChange[] = [];
 
   constructor(socket: Socket, parts: SessionParts) {
     this.#parts = parts;
@@ -59,6 +64,11 @@ export class Session {
 
   sendState(state: MemberState): void {
     this.#unsentState = state;
+    if (!this.#frames.isFull) this.#sendUnsent();
+  }
+
+  sendChange(change: MembershipChange): void {
+    this.#unsentChanges = [...this.#unsentChanges, change].slice(-MAX_WAITING_CHANGES);
     if (!this.#frames.isFull) this.#sendUnsent();
   }
 
@@ -156,6 +166,7 @@ export class Session {
   #sendUnsent(): void {
     if (this.#unsentState) this.notify({ kind: 'state', state: this.#unsentState });
     this.#unsentState = null;
+    for (const change of this.#unsentChanges.splice(0)) this.notify({ kind: 'membership', change });
   }
 
   #enter(phase: Session['phase']): void {
