@@ -21,6 +21,7 @@ import { nodeConfig, type NodeOptions } from './node-options.js';
 import { TRANSFER_LEADERSHIP } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
 import type { LeaderChange, MembershipChange, NodeStatus } from './status.js';
+import { temporaryDirectory } from './temporary-directory.js';
 import { warningLogger } from './warning-logger.js';
 
 /** The events of an embedded node. */
@@ -62,8 +63,11 @@ const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 const READY_TIMEOUT_MS = 30_000;
 /** Longer timers fire immediately in Node.js. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
-/** Time after shutdownGraceMs before `close` gives up. The member first waits for other nodes. */
-const STOP_MARGIN_MS = 15_000;
+/**
+ * Time after shutdownGraceMs before `close` gives up. It includes the hand-over of the member, and
+ * its waits for other nodes.
+ */
+const STOP_MARGIN_MS = 25_000;
 /** How long a call waits for a takeover, unless its own timeout is shorter. */
 const TAKEOVER_TIMEOUT_MS = 60_000;
 
@@ -100,7 +104,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.#link.state.status.name;
   }
 
-  /** The id of the member: 16 hexadecimal digits. */
+  /**
+   * The id of the member: 16 hexadecimal digits. It changes when a replica of a self-managed
+   * cluster joins again after its removal.
+   */
   get id(): string {
     return this.#link.state.status.id;
   }
@@ -290,7 +297,8 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
 
 /**
  * Starts a member of a cluster in a worker thread. Resolves when the member runs, but it may not
- * have a leader yet: see {@link EmbeddedNode.ready}.
+ * have a leader yet: see {@link EmbeddedNode.ready}. With `cluster`, it first waits without a time
+ * limit until the replica has joined or founded a cluster.
  *
  * A data directory has one member. Processes that call `startNode` with the same directory share
  * that member, and one of them takes it over when its process ends. A second call in one process
@@ -310,9 +318,13 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger = warningLogger(), signal, ...given } = options;
   const { config } = nodeConfig(given);
   signal?.throwIfAborted();
-  const memberOptions = { ...given, dataDir: resolve(config.dataDir) };
-  const node = await shareNode(memberOptions, signal, async (stopped) => {
-    const link = await MemberLink.open(memberOptions, logger, signal);
+  const isTemporary = given.dataDir === undefined;
+  const storage = isTemporary
+    ? { dataDir: temporaryDirectory(config), leaveOnStop: true }
+    : { dataDir: resolve(config.dataDir) };
+  const plan = { options: { ...given, ...storage }, isTemporary };
+  const node = await shareNode(plan.options, signal, async (stopped) => {
+    const link = await MemberLink.open(plan, logger, signal);
     return new EmbeddedNode(link, config.shutdownGraceMs, stopped);
   });
   const onError = (thrown: unknown): void =>

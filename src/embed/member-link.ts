@@ -6,12 +6,13 @@ import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { unpackError } from './errors.js';
 import { MemberConnection, type Notice } from './member-connection.js';
-import { connectToMember } from './member-socket.js';
+import { connectPrivately, memberSocket } from './member-socket.js';
 import { MemberThread } from './member-thread.js';
-import type { MemberOptions } from './node-options.js';
+import type { MemberPlan } from './node-options.js';
 import { type MemberState, PROTOCOL_VERSION } from './protocol.js';
 import { requireSameOptions } from './same-options.js';
 import type { MembershipChange } from './status.js';
+import { keepData, prepareTemporaryDirectory } from './temporary-directory.js';
 
 /** The pause between attempts to connect. */
 const RETRY_MS = 10;
@@ -30,7 +31,7 @@ interface LinkEvents {
  * A link has at most one connection and one thread. It starts neither once it is over.
  */
 export class MemberLink extends EventEmitter<LinkEvents> {
-  readonly #options: MemberOptions;
+  readonly #plan: MemberPlan;
   readonly #logger: Logger;
   readonly #clock = new SystemClock();
   /** Aborted when the link has failed or is closed. */
@@ -41,11 +42,11 @@ export class MemberLink extends EventEmitter<LinkEvents> {
   #failure: Error | null = null;
   #isClosing = false;
 
-  private constructor(options: MemberOptions, logger: Logger) {
+  private constructor(plan: MemberPlan, logger: Logger) {
     super();
     // Each call that waits for a connection listens.
     this.setMaxListeners(0);
-    this.#options = options;
+    this.#plan = plan;
     this.#logger = logger;
     this.#stayConnected().catch((thrown: unknown) => this.#fail(thrown));
   }
@@ -55,12 +56,17 @@ export class MemberLink extends EventEmitter<LinkEvents> {
    * @throws the error of the start, or the reason of `signal`
    */
   static async open(
-    options: MemberOptions,
+    plan: MemberPlan,
     logger: Logger,
     signal: AbortSignal | undefined,
   ): Promise<MemberLink> {
-    const link = new MemberLink(options, logger);
+    const { isTemporary, options } = plan;
+    if (isTemporary) await prepareTemporaryDirectory(options.dataDir);
+    const link = new MemberLink(plan, logger);
     await link.until(() => link.#state !== null, Infinity, signal);
+    if (isTemporary && link.#state !== null) {
+      await link.#keepData().catch((thrown: unknown) => link.#fail(thrown));
+    }
     if (!link.isOver && signal?.aborted !== true) return link;
     await link.close(Infinity);
     throw link.#failure ?? signal?.reason;
@@ -123,7 +129,7 @@ export class MemberLink extends EventEmitter<LinkEvents> {
 
   async #stayConnected(): Promise<void> {
     while (!this.isOver) {
-      const socket = await connectToMember(this.#options.dataDir);
+      const socket = await connectPrivately(memberSocket(this.#plan.options.dataDir));
       if (this.isOver) {
         socket?.destroy();
       } else if (socket === null) {
@@ -138,8 +144,14 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     }
   }
 
+  async #keepData(): Promise<void> {
+    const release = await keepData(this.#plan.options.dataDir);
+    // The socket closes at once. Its file does no harm, and goes with the directory.
+    onAbort(this.#over.signal, () => void release().catch(() => undefined));
+  }
+
   #startThread(): MemberThread {
-    const thread = new MemberThread(this.#options, this.#logger);
+    const thread = new MemberThread(this.#plan, this.#logger);
     thread.ended.then(
       () => (this.#thread = null),
       (thrown: unknown) => this.#fail(thrown),
@@ -151,8 +163,8 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     switch (notice.kind) {
       case 'hello':
         try {
-          requireSameVersion(notice.version, this.#options.dataDir);
-          requireSameOptions(this.#options, notice.options);
+          requireSameVersion(notice.version, this.#plan.options.dataDir);
+          requireSameOptions(this.#plan.options, notice.options);
         } catch (thrown) {
           this.#fail(thrown);
         }

@@ -25,15 +25,18 @@ export function nodesDirectory(dataDir: string): string {
   return join(dataDir, 'lock', 'nodes');
 }
 
+export function memberSocket(dataDir: string): string {
+  return join(nodesDirectory(dataDir), SOCKET_NAME);
+}
+
 /** Whether `path` is a directory that belongs to this user, and that no other user can enter. */
 export async function isPrivateDirectory(path: string): Promise<boolean> {
   const found = await lstat(path).catch(() => null);
   return !!found?.isDirectory() && found.uid === process.geteuid?.() && (found.mode & 0o077) === 0;
 }
 
-/** Resolves to null if no member of this user listens. */
-export async function connectToMember(dataDir: string): Promise<Socket | null> {
-  const link = join(nodesDirectory(dataDir), SOCKET_NAME);
+/** Resolves to null if no process of this user listens. */
+export async function connectPrivately(link: string): Promise<Socket | null> {
   const path = await readlink(link).catch(() => link);
   if (!(await canHaveSocket(path))) return null;
   const socket = connect({ path });
@@ -47,18 +50,16 @@ export async function connectToMember(dataDir: string): Promise<Socket | null> {
 }
 
 /**
- * Listens in the data directory. If its path is too long, or its file system has no sockets or no
- * permissions, listens in a temporary directory and leaves a symbolic link. The caller must have
- * the lock of `nodesDirectory`.
+ * Listens at `link`, and replaces what is there. If that path is too long, or its file system has
+ * no sockets or no permissions, listens in a temporary directory and leaves a symbolic link.
  *
  * @returns a function that stops listening and removes the socket
  * @throws ConfigError
  */
-export async function listenForNodes(
-  dataDir: string,
+export async function listenPrivately(
+  link: string,
   onConnection: (socket: Socket) => void,
 ): Promise<() => Promise<void>> {
-  const link = join(nodesDirectory(dataDir), SOCKET_NAME);
   await removeSocket(link);
   try {
     const server = await listenAt(link, onConnection).catch(async () => {
@@ -73,7 +74,7 @@ export async function listenForNodes(
   } catch (thrown) {
     await removeSocket(link);
     throw new ConfigError(
-      `cannot create a Unix socket in dataDir ${dataDir} or in ${tmpdir()}: ` +
+      `cannot create a Unix socket in ${dirname(link)} or in ${tmpdir()}: ` +
         `${asError(thrown).message}; set TMPDIR to a writable directory with a short path`,
     );
   }

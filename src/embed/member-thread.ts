@@ -1,14 +1,16 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ConfigError } from '../config/errors.js';
 import type { Logger } from '../lib/logger.js';
-import { unpackError } from './errors.js';
-import type { MemberOptions } from './node-options.js';
+import { packError, unpackError } from './errors.js';
+import type { MemberPlan } from './node-options.js';
 import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
 
 /** thread/main.ts with all that it imports, in the package. One file loads much faster. */
 const PROGRAM = 'dist/program/member-thread.cjs';
+const DISCOVER_TIMEOUT_MS = 10_000;
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
 /**
@@ -24,9 +26,16 @@ export class MemberThread {
   readonly #worker: Worker;
 
   /** @throws ConfigError if the package is not installed */
-  constructor(options: MemberOptions, logger: Logger) {
+  constructor({ options, isTemporary }: MemberPlan, logger: Logger) {
+    const discover = options.cluster?.discover;
     const heapFlags = process.execArgv.filter((flag) => HEAP_FLAG.test(flag));
-    const workerData: ThreadData = { options, heapFlags };
+    const workerData: ThreadData = {
+      // Without the function.
+      options: JSON.parse(JSON.stringify(options)) as ThreadData['options'],
+      hasDiscoverFunction: typeof discover === 'function',
+      isTemporary,
+      heapFlags,
+    };
     // A thread cannot start with some options of the process, such as --input-type.
     const worker = new Worker(findProgram(), { workerData, execArgv: [] });
     this.#worker = worker;
@@ -37,6 +46,8 @@ export class MemberThread {
       if (message.kind === 'log') {
         this.#send({ kind: 'logged' });
         writeLine(logger, message.line);
+      } else if (message.kind === 'discover') {
+        if (typeof discover === 'function') void this.#discover(discover);
       } else {
         failure = message.error && unpackError(message.error);
         void worker.terminate();
@@ -58,6 +69,19 @@ export class MemberThread {
   /** The process may exit although the thread still runs. */
   abandon(): void {
     this.#worker.unref();
+  }
+
+  /** Always answers: the thread asks again only after an answer. */
+  async #discover(discover: () => Promise<readonly string[]>): Promise<void> {
+    const late = sleep(DISCOVER_TIMEOUT_MS, undefined, { ref: false }).then(() => {
+      throw new Error(`cluster.discover has not returned within ${DISCOVER_TIMEOUT_MS} ms`);
+    });
+    try {
+      const addresses = await Promise.race([late, Promise.resolve().then(discover)]);
+      this.#send({ kind: 'discovered', addresses });
+    } catch (thrown) {
+      this.#send({ kind: 'discoveryFailed', error: packError(thrown) });
+    }
   }
 
   #send(message: ToThread): void {

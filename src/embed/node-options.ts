@@ -59,8 +59,11 @@ export interface ClusterOptions {
 export interface NodeOptions extends ServerOptions {
   /** Must be one of the names in `initialCluster`. Default with `cluster`: the host name. */
   readonly name?: string;
-  /** Path to the data directory. Created if it does not exist. */
-  readonly dataDir: string;
+  /**
+   * Path to the data directory. Created if it does not exist. Optional with `cluster`: the data are
+   * then temporary, and the member leaves the cluster when its last node is closed.
+   */
+  readonly dataDir?: string;
   /** The peer URLs of all members, by name. Default: only this member. */
   readonly initialCluster?: Readonly<Record<string, string>>;
   /** Finds the other replicas and manages the members, instead of `initialCluster`. */
@@ -86,8 +89,16 @@ export interface NodeOptions extends ServerOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The options that decide how the member runs. Plain data, which can be sent to a thread. */
+/** The options that decide how the member runs. */
 export type MemberOptions = Omit<NodeOptions, 'logger' | 'signal'>;
+
+/** The member that a node asks for. */
+export interface MemberPlan {
+  /** `dataDir` is absolute. */
+  readonly options: MemberOptions & { readonly dataDir: string };
+  /** The application has given no `dataDir`. */
+  readonly isTemporary: boolean;
+}
 
 /** The ids of a single member are derived from this URL, as in `raftkv server`. */
 const LONE_PEER_URL = 'http://localhost:2380';
@@ -104,6 +115,9 @@ export function nodeConfig(options: MemberOptions): LoadedConfig {
   if (cluster !== undefined) {
     const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
     return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });
+  }
+  if (others.dataDir === undefined) {
+    throw new ConfigError('dataDir is required, except with the option cluster');
   }
   const advertised = advertisePeerUrls ?? [initialCluster?.[name ?? ''] ?? LONE_PEER_URL];
   const isAlone = initialCluster === undefined || Object.keys(initialCluster).length === 1;

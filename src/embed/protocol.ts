@@ -3,7 +3,7 @@
  */
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
-import type { MemberOptions } from './node-options.js';
+import type { MemberOptions, MemberPlan } from './node-options.js';
 import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
@@ -56,15 +56,16 @@ export type MemberHead =
 export interface MemberState {
   readonly status: NodeStatus;
   readonly clientUrls: readonly string[];
-  /** Whether `Server.ready` has resolved. */
+  /** Whether `Server.ready` has resolved, and the member still runs. */
   readonly isReady: boolean;
   /** Null while there is a leader. */
   readonly whyNoLeader: string | null;
 }
 
 /** The `workerData` of the thread. */
-export interface ThreadData {
-  readonly options: MemberOptions;
+export interface ThreadData extends MemberPlan {
+  /** `cluster.discover` is a function. It stays in the application's thread. */
+  readonly hasDiscoverFunction: boolean;
   /** The flags of V8 among `process.execArgv` that set the size of the heap. */
   readonly heapFlags: readonly string[];
 }
@@ -84,8 +85,14 @@ export interface LogLine {
 /** Messages from the thread to the thread that has started it. */
 export type FromThread =
   | { readonly kind: 'log'; readonly line: LogLine }
+  /** Asks for a call of `cluster.discover`. */
+  | { readonly kind: 'discover' }
   /** The thread holds no lock and no port any more. */
   | { readonly kind: 'ended'; readonly error: PackedError | null };
 
 /** Messages to the thread. */
-export type ToThread = { readonly kind: 'logged' } | { readonly kind: 'stop' };
+export type ToThread =
+  | { readonly kind: 'discovered'; readonly addresses: readonly string[] }
+  | { readonly kind: 'discoveryFailed'; readonly error: PackedError }
+  | { readonly kind: 'logged' }
+  | { readonly kind: 'stop' };

@@ -1,5 +1,5 @@
 import { unlessAborted } from '../client/session.js';
-import type { MemberOptions } from './node-options.js';
+import type { MemberOptions, MemberPlan } from './node-options.js';
 import { requireSameOptions } from './same-options.js';
 
 interface SharedNode<Node> {
@@ -20,7 +20,7 @@ const NODES = Symbol.for('raftkv.nodes');
  *   `signal`
  */
 export async function shareNode<Node>(
-  options: MemberOptions,
+  options: MemberPlan['options'],
   signal: AbortSignal | undefined,
   start: (stopped: AbortController) => Promise<Node>,
 ): Promise<Node> {

@@ -12,7 +12,9 @@ const logger = {
 };
 const options = JSON.parse(process.env['NODE_UNDER_TEST'] ?? '') as NodeOptions;
 const starting = startNode({ ...options, logger });
-const opening = starting.then((node) => node.coordinator({ defaultTimeoutMs: 60_000 }));
+const opening = starting.then((node) =>
+  node.coordinator({ defaultTimeoutMs: 60_000, closeGraceMs: 0 }),
+);
 // The command `ready` reports the error.
 opening.catch(() => undefined);
 const locks = new Map<string, Lock>();
@@ -59,8 +61,9 @@ const commands = {
 
 export type Commands = typeof commands;
 
+const untyped = commands as Record<keyof Commands, (...values: unknown[]) => unknown>;
 process.on('message', ([id, name, ...values]: [number, keyof Commands, ...unknown[]]) => {
-  Promise.resolve(Reflect.apply(commands[name], commands, values)).then(
+  Promise.resolve(untyped[name](...values)).then(
     (result) => process.send?.({ id, result }),
     ({ code, message }: NodeJS.ErrnoException) => process.send?.({ id, error: { code, message } }),
   );

@@ -53,6 +53,7 @@ test('rejects options that are unknown or do not fit together', () => {
     [{ listenClientUrls: ['localhost'] }, /listenClientUrls: expected http:\/\/host:port/],
     [{ electionTimeoutMs: 100, heartbeatIntervalMs: 50 }, /electionTimeoutMs 100 ms is too short/],
   ];
+  assert.throws(() => nodeConfig({ name: 'n1' }), /^ConfigError: dataDir is required/);
   for (const [options, message] of mistakes) {
     assert.throws(() => nodeConfig({ name: 'n1', dataDir: 'd', ...options }), {
       code: 'CONFIG_INVALID',

@@ -1,23 +1,29 @@
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LoadedConfig } from '../../config/server-config.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import { identityAtStart, prepareDataDir } from '../../server/data-directory.js';
-import { startServer } from '../../server/server.js';
+import { type Server, startServer } from '../../server/server.js';
 import { lockDirectory } from '../../storage/directory-lock.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
-import { connectToMember, listenForNodes, nodesDirectory } from '../member-socket.js';
-import { type MemberOptions, nodeConfig } from '../node-options.js';
+import {
+  connectPrivately,
+  listenPrivately,
+  memberSocket,
+  nodesDirectory,
+} from '../member-socket.js';
+import { type MemberPlan, nodeConfig } from '../node-options.js';
+import { emptyIfUnused, removeIfUnused } from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
 /** A thread that has the lock listens within moments, unless this user cannot reach its socket. */
 const MAX_UNREACHABLE_MS = 15_000;
 
-export interface HostParts {
-  readonly options: MemberOptions;
+export interface HostParts extends MemberPlan {
   readonly logger: Logger;
   /** Stops the member, or cancels its start. */
   readonly signal: AbortSignal;
@@ -30,21 +36,26 @@ export interface HostParts {
  * @throws the error with which the member has failed, or could not start or stop
  */
 export async function hostMember(parts: HostParts): Promise<void> {
-  const { options, logger, signal } = parts;
+  const { options, isTemporary, logger, signal } = parts;
   const loaded = nodeConfig(options);
   const { config } = loaded;
-  await identityAtStart(config); // report errors before anything is created
+  // Reports errors before anything is created.
+  if (!isTemporary) await identityAtStart(config);
   prepareDataDir(config.dataDir, 'dataDir');
   const unlock = await lockUnlessServed(config.dataDir, signal);
   if (unlock === null) return;
   try {
+    if (isTemporary) await emptyIfUnused(config.dataDir);
     const nodes = new NodeServer(options, config, logger);
     // Before the start, which can take long: other processes connect and wait.
-    const stopListening = await listenForNodes(config.dataDir, (socket) => nodes.accept(socket));
+    const stopListening = await listenPrivately(memberSocket(config.dataDir), (socket) =>
+      nodes.accept(socket),
+    );
     try {
       await runMember(loaded, nodes, parts);
     } finally {
       await stopListening().finally(() => nodes.close());
+      if (isTemporary) await removeIfUnused(config.dataDir);
     }
   } finally {
     await unlock();
@@ -53,38 +64,43 @@ export async function hostMember(parts: HostParts): Promise<void> {
 
 /**
  * The member has a lock of its own, but takes it only after it has tried its ports.
- * @returns null if another thread has the lock and listens, or if `signal` has fired
+ * @returns null if another thread has the lock and listens, or if `signal` has fired meanwhile
  */
 async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
   const directory = nodesDirectory(dataDir);
   const deadline = performance.now() + MAX_UNREACHABLE_MS;
-  while (!signal.aborted) {
+  do {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
       return await lockDirectory(directory);
     } catch (thrown) {
-      if (!(thrown instanceof DirectoryLockedError)) throw thrown;
+      // The last member has removed its temporary directory at this moment.
+      const wasRemoved = !existsSync(directory);
+      if (!(thrown instanceof DirectoryLockedError || wasRemoved)) throw thrown;
     }
-    const socket = await connectToMember(dataDir);
+    const socket = await connectPrivately(memberSocket(dataDir));
     socket?.destroy();
     if (socket !== null) break;
     if (performance.now() > deadline) {
       throw new DirectoryLockedError(dataDir, 'a process whose socket this user cannot reach');
     }
     await sleep(RETRY_MS);
-  }
+  } while (!signal.aborted);
   return null;
 }
 
 async function runMember(
   { config, warnings }: LoadedConfig,
   nodes: NodeServer,
-  { logger, signal }: HostParts,
+  { options, logger, signal }: HostParts,
 ): Promise<void> {
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   const failed = new AbortController();
-  const server = await startServer(config, logger, {
+  const discover = options.cluster?.discover;
+  const server: Server | void = await startServer(config, logger, {
     signal,
+    discover: typeof discover === 'function' ? discover : undefined,
+    onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
     onMembershipChange: (change) => nodes.onMembershipChange(change),
   }).catch((thrown: unknown) => {

@@ -1,11 +1,11 @@
 /* The program of the worker thread that member-thread.ts starts. */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { packError } from '../errors.js';
+import { packError, unpackError } from '../errors.js';
 import type { FromThread, ThreadData, ToThread } from '../protocol.js';
 import { hostMember } from './host.js';
 import { LogSender } from './thread-logger.js';
 
-const { options, heapFlags } = workerData as ThreadData;
+const { options: plain, isTemporary, hasDiscoverFunction, heapFlags } = workerData as ThreadData;
 const port = parentPort as MessagePort;
 const send = (message: FromThread): void => port.postMessage(message);
 
@@ -16,9 +16,27 @@ const logs = new LogSender((line) => send({ kind: 'log', line }));
 const stop = new AbortController();
 port.on('message', (message: ToThread) => {
   if (message.kind === 'logged') logs.onLogged();
-  else stop.abort();
+  if (message.kind === 'stop') stop.abort();
 });
 
-void hostMember({ options, logger: logs.logger, signal: stop.signal })
+let discovery: Promise<readonly string[]> | null = null;
+
+/** Calls the function of the application. Only one request waits for a blocked application. */
+function discover(): Promise<readonly string[]> {
+  return (discovery ??= new Promise((resolve, reject) => {
+    const onMessage = (message: ToThread): void => {
+      if (message.kind === 'discovered') resolve(message.addresses);
+      else if (message.kind === 'discoveryFailed') reject(unpackError(message.error));
+      else return;
+      port.off('message', onMessage);
+      discovery = null;
+    };
+    port.on('message', onMessage);
+    send({ kind: 'discover' });
+  }));
+}
+
+const options = hasDiscoverFunction ? { ...plain, cluster: { ...plain.cluster, discover } } : plain;
+void hostMember({ options, isTemporary, logger: logs.logger, signal: stop.signal })
   .then(() => null, packError)
   .then((error) => send({ kind: 'ended', error }));

@@ -28,7 +28,7 @@ export class StateReader {
     return {
       status,
       clientUrls: this.server.clientUrls,
-      isReady: this.#isReady,
+      isReady: this.#isReady && !status.isStopped,
       whyNoLeader: status.leader === null ? this.whyNoLeader() : null,
     };
   }

@@ -1,0 +1,83 @@
+// Embedded replicas with the option cluster and without dataDir.
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { afterEach, test } from 'node:test';
+import { nodeConfig } from '../../src/embed/node-options.js';
+import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
+import { type MembershipChange, type NodeOptions, startNode } from '../../src/index.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
+import { until } from '../until.js';
+import { startApplications, withFirst } from './applications.js';
+import { atEnd, cleanUp, freeUrl } from './support.js';
+
+afterEach(cleanUp);
+
+const directoryOf = (options: NodeOptions) => temporaryDirectory(nodeConfig(options).config);
+
+test('the workers of a machine share one member, whose data last as long as one of them', async () => {
+  const options = { cluster: { discover: await freeUrl(), voters: 1 } };
+  const workers = await startApplications([options, options]);
+  const [host, guest] = await withFirst(workers, (worker) => worker.ask('runsMember'));
+  const { id } = await host.ask('status');
+  await host.ask('put', 'key', 'value');
+  await host.kill();
+  assert.equal(await guest.ask('get', 'key'), 'value');
+  assert.equal((await guest.ask('status')).id, id);
+
+  await guest.kill();
+  assert.equal(existsSync(directoryOf(options)), true);
+  const node = await startNode({ ...options, logger: silentLogger });
+  atEnd(() => node.close());
+  await node.ready({ timeoutMs: 60_000 });
+  assert.equal(await node.coordinator().get('key'), undefined);
+  await assert.rejects(startNode({ cluster: { ...options.cluster, secret: 'x'.repeat(32) } }), {
+    message: /other options: cluster\.secret;/,
+  });
+  await node.close();
+  assert.equal(existsSync(directoryOf(options)), false);
+});
+
+test('replicas find each other with a function, join again after a removal, and leave', async () => {
+  const [firstUrl, secondUrl] = [await freeUrl(), await freeUrl()];
+  const urls = [firstUrl];
+  let calls = 0;
+  const discover = async () => {
+    if (++calls === 1) throw new Error('the registry is not available');
+    return urls;
+  };
+  const startReplica = async (name: string, url: string) => {
+    const cluster = { discover, voters: 1 };
+    const node = await startNode({ name, listenPeerUrls: [url], cluster, logger: silentLogger });
+    atEnd(() => node.close());
+    await node.ready({ timeoutMs: 60_000 });
+    return node;
+  };
+  const first = await startReplica('first', firstUrl);
+  const changes: MembershipChange[] = [];
+  first.on('membership', (change) => changes.push(change));
+  urls.push(secondUrl);
+  const second = await startReplica('second', secondUrl);
+  const formerId = second.id;
+  const watcher = second.client().watch('key');
+  await watcher.created;
+
+  await first.client().call(ClusterService.MemberRemove, { ID: BigInt(`0x${formerId}`) });
+  await first.client().put('key', 'meanwhile');
+  await until('the replica has another id', () => second.id !== formerId);
+  await second.ready({ timeoutMs: 60_000 });
+  for await (const { events } of watcher) {
+    assert.equal(String(events[0]?.kv.value), 'meanwhile');
+    break;
+  }
+
+  await second.close();
+  const kindsOf = (member: string) =>
+    changes.filter(({ id }) => id === member).map(({ kind }) => kind);
+  await until('the replica has left', () => kindsOf(second.id).includes('remove'));
+  assert.deepEqual([kindsOf(formerId)[0], ...kindsOf(second.id)], ['add', 'add', 'remove']);
+  assert.deepEqual(
+    first.status().members.map(({ name }) => name),
+    ['first'],
+  );
+});
