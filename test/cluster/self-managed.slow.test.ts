@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
+import { Authority } from '../tls/certificates.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, isInstalled, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
@@ -203,5 +204,36 @@ scenario(
     await replicas.remove([waiting, stranger]);
     assert.match(waiting.log, /stopped before the member started/);
     assert.ok(!existsSync(join(waiting.dataDir, 'member.json')));
+  },
+);
+
+scenario(
+  'with certificates, only a replica that can be a member joins',
+  ['--voters=1'],
+  async (replicas, t) => {
+    const authority = new Authority();
+    t.after(() => authority.remove());
+    // Valid for the name in --join, not for the address that it resolves to.
+    const { cert, key } = authority.issue('peer', { hosts: ['localhost'] });
+    const start = (replica: Replica, advertisedHost: string) =>
+      replicas.start(replica, [
+        `--join=localhost:${(replicas.all[0] as Replica).peerPort}`,
+        `--listen-peer-urls=https://${replica.address}`,
+        `--initial-advertise-peer-urls=https://${advertisedHost}:${replica.peerPort}`,
+        '--peer-secret-file=',
+        `--peer-cert-file=${cert}`,
+        `--peer-key-file=${key}`,
+        `--peer-trusted-ca-file=${authority.ca}`,
+      ]);
+    const [founder, joiner, impostor] = (await replicas.create(3)) as Three;
+    start(founder, 'localhost');
+    await founder.ready();
+    start(joiner, 'localhost');
+    start(impostor, '127.0.0.1');
+
+    await joiner.ready();
+    await impostor.logs(/has not added this replica: .*its certificate is not for 127\.0\.0\.1/);
+    const { members } = await callOnce(founder.clientPort, methods.memberList, {});
+    assert.equal((members as unknown[]).length, 2);
   },
 );
