@@ -143,10 +143,10 @@ export const groups = {
       kind: list,
       defaultText: '',
       help:
-        'Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses ' +
-        'of a name count. The replicas found a cluster or join it, and it manages its members ' +
-        'itself. Name and peer URLs are then derived, unless given. Needs --peer-secret-file or ' +
-        'peer certificates, except on loopback.',
+        'Peer addresses of the replicas as host:port, instead of --initial-cluster. ' +
+        'All addresses of a name count. The replicas found a cluster or join it, and it manages ' +
+        'its members itself. Name and peer URLs are then derived, unless given. ' +
+        'Needs --peer-secret-file or peer certificates, except on loopback.',
     }),
     voters: option({
       flag: 'voters',

@@ -30,8 +30,8 @@ export function setAside(directories: Directories, isKept: boolean): Promise<voi
 /** Call it before a member starts. @throws DirectoryLockedError */
 export async function finishSettingAside(directories: Directories): Promise<void> {
   for (const folder of [SET_ASIDE, DISCARDED]) {
-    if (await exists(join(directories.dataDir, folder + PARTIAL)))
-      await moveTo(folder, directories);
+    const isBegun = await exists(join(directories.dataDir, folder + PARTIAL));
+    if (isBegun) await moveTo(folder, directories);
   }
 }
 

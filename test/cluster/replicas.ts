@@ -144,7 +144,7 @@ export class Replicas {
       const voters = (members as Decoded[]).filter(({ isLearner }) => isLearner !== true);
       const isAt = ({ peerUrl }: Replica, place: number) =>
         (members as Decoded[]).some(
-          ({ ID, peerURLs }) => ID === ids[place] && String(peerURLs) === peerUrl,
+          ({ ID, peerURLs }) => ID === ids[place] && (peerURLs as string[])[0] === peerUrl,
         );
       return (
         voters.length === count &&
@@ -232,7 +232,7 @@ export class Increments {
   }
 }
 
-/** The outcome of a write is unknown if its member is killed. Under the lock, it can be repeated. */
+/** The outcome of a write is unknown if its member is killed. The lock allows a repetition. */
 async function putOnce(coordinator: Coordinator, value: string): Promise<void> {
   for (;;) {
     try {
