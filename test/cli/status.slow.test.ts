@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { isInstalled, TEST_TIMEOUT_MS } from '../cluster/harness.js';
+import { type Replica, Replicas } from '../cluster/replicas.js';
+import { raftkv } from './raftkv.js';
+
+const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'needs npm run build' };
+
+test('status and the metrics describe a self-managed cluster', options, async (t) => {
+  const replicas = await Replicas.prepare(t, ['--voters=2']);
+  const [asked, voter] = (await replicas.add(2)) as [Replica, Replica];
+  const shows = (expected: RegExp) =>
+    asked.until(`status shows ${String(expected)}`, async () => {
+      const endpoints = `--endpoints=127.0.0.1:${asked.clientPort}`;
+      return expected.test((await raftkv(['status', endpoints])).stdout);
+    });
+
+  const learners = await replicas.add(1);
+  await replicas.remove(learners);
+  await shows(/r3 .* unreachable \(learner, stopped\) .*\n.*2 of 2 members, quorum 2, 1 learner/);
+  const { text } = await asked.probe('/metrics');
+  assert.match(text, /^raftkv_automatic_member_changes_total{kind="add"} 1$/m);
+  await asked.until('the leader reports its tolerance', async () =>
+    /^raftkv_failure_tolerance 0$/m.test((await (await replicas.leader()).probe('/metrics')).text),
+  );
+
+  await voter.kill();
+  await shows(/without a leader: 1 of 2 members.*--force-new-cluster/s);
+});
