@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { test } from 'node:test';
+import { startNode } from '../../src/index.js';
 import { isInstalled, TEST_TIMEOUT_MS } from '../cluster/harness.js';
+import { freePort } from '../cluster/ports.js';
 import { type Replica, Replicas } from '../cluster/replicas.js';
 import { raftkv } from './raftkv.js';
 
@@ -15,8 +18,17 @@ test('status and the metrics describe a self-managed cluster', options, async (t
       return expected.test((await raftkv(['status', endpoints])).stdout);
     });
 
-  const learners = await replicas.add(1);
-  await replicas.remove(learners);
+  // It has no port for clients, so status learns of it from its peers.
+  const node = await startNode({
+    name: 'r3',
+    dataDir: join(replicas.directory, 'r3'),
+    listenPeerUrls: [`http://127.0.0.1:${await freePort()}`],
+    peerSecretFile: join(replicas.directory, 'secret'),
+    cluster: { discover: asked.address, voters: 2 },
+  });
+  t.after(() => node.close());
+  await shows(/^r3 +\w+ +learner +\d+/m);
+  await node.close();
   await shows(/r3 .* unreachable \(learner, stopped\) .*\n.*2 of 2 members, quorum 2, 1 learner/);
   const { text } = await asked.probe('/metrics');
   assert.match(text, /^raftkv_automatic_member_changes_total{kind="add"} 1$/m);

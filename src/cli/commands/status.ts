@@ -1,14 +1,17 @@
 import { ClientError } from '../../client/errors.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import { hasLostMajority, LOST_MAJORITY_REMEDY } from '../../member/membership/lost-majority.js';
 import {
   ClusterService,
   MaintenanceService,
   type Member,
   StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
-import { ClusterStatusService, type DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import {
+  ClusterStatusService,
+  type DescribedMember,
+  type MembersResponse,
+} from '../../rpc/generated/raftkv.status.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { ExitCode } from '../failure.js';
@@ -57,12 +60,14 @@ export async function viewMembers(globals: Globals, linearizable = false): Promi
 }
 
 /** The members as one of them sees them. None if the server is etcd, or refuses the user. */
-async function describeMembers(globals: Globals): Promise<readonly DescribedMember[]> {
+async function describeMembers(
+  globals: Globals,
+): Promise<Pick<MembersResponse, 'members' | 'remedy'>> {
   try {
     const call = ClusterStatusService.Members;
-    return (await withClient(globals, (client) => client.call(call, {}))).members;
+    return await withClient(globals, (client) => client.call(call, {}));
   } catch (thrown) {
-    if (thrown instanceof ClientError) return [];
+    if (thrown instanceof ClientError) return { members: [], remedy: '' };
     throw thrown;
   }
 }
@@ -193,7 +198,10 @@ export const status = defineCommand({
     'Exit code 5 when there is no leader.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const [asked, described] = await Promise.all([viewMembers(globals), describeMembers(globals)]);
+    const [asked, { members: described, remedy }] = await Promise.all([
+      viewMembers(globals),
+      describeMembers(globals),
+    ]);
     const views = asked.map((view) => withStatusFromPeers(view, described));
     const { line, serves } = verdict(views);
     const rows = rowsOf(views, described);
@@ -209,9 +217,7 @@ export const status = defineCommand({
     const errors = rows.flatMap(({ member, errors }) =>
       errors.map((text) => `${member}: ${text}\n`),
     );
-    if (!serves && rows.some(({ phase }) => phase !== '') && hasLostMajority(described)) {
-      errors.push(`${LOST_MAJORITY_REMEDY}\n`);
-    }
+    if (!serves && remedy !== '') errors.push(`${remedy}\n`);
     const isJson = globals.format === 'json';
     await writeOut(
       isJson
