@@ -327,7 +327,7 @@ export class Member implements MemberApi {
   /**
    * Call this before `stop`. Gives the leadership away, and in a self-managed cluster also the
    * vote. The member serves meanwhile and afterwards. With `leavesOnStop`, the leader removes it
-   * when it has stopped. Never rejects, and gives up after five election timeouts. Later calls
+   * when it has stopped. Never rejects, and gives up after at most 15 seconds. Later calls
    * wait for the first.
    *
    * @param staysMember overrides `leavesOnStop`, because another process will use the directory
