@@ -37,7 +37,6 @@ export interface ReplicaParts extends SelfManagement {
   /** See ServerHooks. */
   readonly signal?: AbortSignal | undefined;
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
-  readonly onWaiting?: (reason: string) => void;
 }
 
 /**
@@ -196,6 +195,5 @@ export class Replica {
 
   #onWaiting(reason: string): void {
     this.parts.logger.warn({ reason }, 'waiting to join a cluster');
-    this.parts.onWaiting?.(reason);
   }
 }

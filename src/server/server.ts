@@ -106,8 +106,6 @@ export interface ServerHooks {
   readonly signal?: AbortSignal | undefined;
   /** In a self-managed cluster: returns the addresses of the replicas, instead of `--join`. */
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
-  /** Called now and then while a replica waits to join a self-managed cluster. */
-  readonly onWaiting?: (reason: string) => void;
   /**
    * Called when a replica has joined a self-managed cluster again, after its member was removed.
    * `Server.member`, `tables` and `ready` are then those of a new member, with another id.

@@ -13,6 +13,8 @@ class Replicas {
   readonly identities = new Map<string, NewIdentity>();
   /** What each replica discovers. */
   readonly views = new Map<string, string>();
+  /** The answers of members that the test has made up. */
+  readonly members = new Map<string, Replica>();
   readonly silent = new Set<string>();
   /** A replica that has its identity is silent from then on, as if it had crashed. */
   crashesAtStart = '';
@@ -33,7 +35,7 @@ class Replicas {
           discover: async () => [...(this.views.get(url) as string)],
           describe: async (other) => this.#describe(other),
         },
-        admit: () => Promise.reject(new Error('no member leads in these tests')),
+        admit: () => Promise.reject(new Error('admission is refused')),
         onWaiting: () => undefined,
       });
       this.newcomers.set(url, newcomer);
@@ -54,6 +56,8 @@ class Replicas {
   }
 
   #describe(url: string): Replica {
+    const member = this.members.get(url);
+    if (member !== undefined) return member;
     const newcomer = this.newcomers.get(url);
     if (newcomer === undefined || this.silent.has(url)) throw new Error('silence');
     const identity = this.identities.get(url);
@@ -129,4 +133,25 @@ test('a founder that returns after a crash cannot count on those that have moved
   for (const url of 'bcd') {
     assert.ok(!awaited.includes(replicas.identities.get(url)?.memberId as bigint));
   }
+});
+
+test('a replica joins neither of two clusters, also if only their histories differ', async () => {
+  const replicas = new Replicas();
+  const lead = (url: string, id: bigint, clusterId: bigint, historyId: bigint) => {
+    const history = { id: historyId, origin: 0n, isOpen: false };
+    const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
+    const cluster = { clusterId, history, ...rest };
+    const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, proposal: [] };
+    replicas.members.set(url, answer);
+  };
+  lead('a', 1n, 7n, 70n);
+  lead('b', 2n, 7n, 70n);
+  lead('c', 3n, 7n, 71n);
+  lead('d', 4n, 8n, 70n);
+  replicas.start('x', 'ab');
+  replicas.start('y', 'ac');
+  replicas.start('z', 'ad');
+  await replicas.clock.run(100);
+  assert.match(replicas.reasonOf('x'), /admission is refused/);
+  for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
 });

@@ -4,6 +4,7 @@ import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
+import { areDifferent, UNNAMED_HISTORY } from '../../raft/history.js';
 import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import { requireUpToDate } from '../command-version.js';
@@ -111,10 +112,10 @@ export class Newcomer {
 
     const led = members.filter(({ leaderId }) => leaderId !== 0n);
     if (led.length === 0) return whyLeaderless(members);
-    const clusterIds = new Set(led.map(({ cluster }) => formatId(cluster.clusterId)));
-    if (clusterIds.size > 1) {
+    const stranger = led.find((one) => led.some((other) => areApart(one.cluster, other.cluster)));
+    if (stranger !== undefined) {
       return (
-        `the replicas belong to different clusters (${[...clusterIds].sort().join(', ')}); ` +
+        `${stranger.url} belongs to another cluster than some other replicas; ` +
         'stop all clusters but one, or give each its own addresses'
       );
     }
@@ -196,6 +197,12 @@ type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
 
 function hasCluster(answer: Answer): answer is MemberAnswer {
   return answer.cluster !== undefined;
+}
+
+/** A cluster that was restored from a backup can have the id of the one that it replaces. */
+function areApart(one: ClusterDescription, other: ClusterDescription): boolean {
+  if (one.clusterId !== other.clusterId) return true;
+  return areDifferent(one.history ?? UNNAMED_HISTORY, other.history ?? UNNAMED_HISTORY);
 }
 
 function isListed(id: bigint, { members }: ClusterDescription): boolean {

@@ -10,8 +10,9 @@ import type { RaftStatus } from '../../raft/status.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
-import { MemberError } from '../errors.js';
+import type { MemberError } from '../errors.js';
 import { type Discovery, type Survey, survey } from './discovery.js';
+import { AbandonedClusterError } from './replica-life.js';
 
 const PAUSE_MS = 500;
 
@@ -142,7 +143,7 @@ function checkCluster(
     const text =
       `the voters of cluster ${formatId(member.clusterId)} are gone, ` +
       'and this member has received nothing from them';
-    member.leave(new MemberError('MEMBER_CANNOT_JOIN', text));
+    member.leave(new AbandonedClusterError(text));
   } else if (other !== undefined) {
     log.error(
       'other cluster',

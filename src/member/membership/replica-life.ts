@@ -7,8 +7,14 @@ const REJOIN_CODES: readonly MemberErrorCode[] = [
   'MEMBER_REMOVED',
   'MEMBER_DATA_LOST',
   'MEMBER_DATA_COPIED',
-  'MEMBER_CANNOT_JOIN',
 ];
+
+/** A member that has no entries gives up its cluster. Only then are its data deleted. */
+export class AbandonedClusterError extends MemberError {
+  constructor(message: string) {
+    super('MEMBER_CANNOT_JOIN', message);
+  }
+}
 
 interface Stoppable {
   /** Closes the data directory. Can be called several times. */
@@ -94,13 +100,15 @@ export class ReplicaLife<Running extends Stoppable> {
     }
   }
 
-  #setAside({ code }: MemberError): Promise<void> {
+  #setAside(reason: MemberError): Promise<void> {
+    const { code } = reason;
     this.parts.logger.warn({ code }, 'this member has ended, joining again as a new one');
-    // A member that could not join has no entries. They must not replace data that are kept.
-    return this.parts.setAside(code !== 'MEMBER_CANNOT_JOIN');
+    // Empty databases must not replace those that are kept.
+    return this.parts.setAside(!(reason instanceof AbandonedClusterError));
   }
 }
 
 function canRejoin(thrown: unknown): thrown is MemberError {
+  if (thrown instanceof AbandonedClusterError) return true;
   return thrown instanceof MemberError && REJOIN_CODES.includes(thrown.code);
 }
