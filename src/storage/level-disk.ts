@@ -1,4 +1,4 @@
-import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Level } from 'level';
 import { asError } from '../lib/errors.js';
@@ -85,10 +85,22 @@ export async function openDataDirectory(
       makeDirectory(directory);
       unlocks.push(await lockDirectory(directory));
     }
+    if (await disk.exists(RAFT_DATABASE)) await renameJsonFiles(path);
     return { disk, meters: disk.meters, close };
   } catch (thrown) {
     await close();
     throw thrown;
+  }
+}
+
+/**
+ * Earlier builds gave these files the extension `.json`, and nodemon restarts an application
+ * whenever such a file changes. A rename that a power failure undoes is repeated at the next start.
+ */
+async function renameJsonFiles(path: string): Promise<void> {
+  for (const name of ['member', 'log']) {
+    const [earlier, current] = [join(path, `${name}.json`), join(path, `${name}.meta`)];
+    if ((await exists(earlier)) && !(await exists(current))) await rename(earlier, current);
   }
 }
 

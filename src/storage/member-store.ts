@@ -7,7 +7,7 @@ import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 
 /** Says whose data directory this is. */
-export const MEMBER_FILE = 'member.json';
+export const MEMBER_FILE = 'member.meta';
 
 /** Format of the whole data directory. Rises when older versions cannot read it. */
 const FORMAT = 4;

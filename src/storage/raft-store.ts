@@ -30,7 +30,7 @@ const MEMBERS_KEY = Buffer.from('m');
  * before a change of term, vote, starts or generation is acknowledged, and when the store is
  * closed. For entries that would cost too much: docs/decisions/0003.
  */
-export const CHECKPOINT_FILE = 'log.json';
+export const CHECKPOINT_FILE = 'log.meta';
 type Checkpoint = Pick<LogState, 'serial' | 'writes'>;
 
 /** Enough for a LogState with more than 100 members. */

@@ -254,7 +254,7 @@ test(
     import { dirname } from 'node:path';
     const { rename } = fs;
     fs.rename = async (from, to) => {
-      const isLast = to.endsWith('member.json') && (await fs.readdir(dirname(to))).includes('kv-0');
+      const isLast = to.endsWith('member.meta') && (await fs.readdir(dirname(to))).includes('kv-0');
       if (isLast) process.kill(process.pid, 'SIGKILL');
       return rename(from, to);
     };

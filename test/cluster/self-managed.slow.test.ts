@@ -66,7 +66,7 @@ scenario('replicas with lasting directories need no manual step', [], async (rep
     await removed.logs(/set the data aside/);
     await removed.ready();
     assert.notEqual((await removed.status()).id, id);
-    assert.ok(existsSync(join(removed.dataDir, 'set-aside', 'member.json')));
+    assert.ok(existsSync(join(removed.dataDir, 'set-aside', 'member.meta')));
     await replicas.hasVoters(3);
   });
   await clients.verify();
@@ -172,7 +172,7 @@ scenario(
       const { status, text } = await replica.probe('/readyz');
       assert.equal(status, 503);
       assert.match(text, /waiting to join a cluster: cluster \w+ has no leader/);
-      assert.ok(!existsSync(join(replica.dataDir, 'member.json')));
+      assert.ok(!existsSync(join(replica.dataDir, 'member.meta')));
     }
     await survivor.logs(/--force-new-cluster/);
     await assert.rejects(callOnce(survivor.clientPort, methods.range, { key: 'kept' }, 500));
@@ -203,7 +203,7 @@ scenario(
     assert.equal((await waiting.probe('/readyz')).status, 503);
     await replicas.remove([waiting, stranger]);
     assert.match(waiting.log, /stopped before the member started/);
-    assert.ok(!existsSync(join(waiting.dataDir, 'member.json')));
+    assert.ok(!existsSync(join(waiting.dataDir, 'member.meta')));
   },
 );
 

@@ -193,14 +193,14 @@ function placeOf(
   if (names.length === 0) return `${by}: content of ${kindOf(basename(path))}`;
   const isDatabase = names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name));
   if (isDatabase) return `${by}: names in a database`;
-  if (names[0]!.endsWith('.json.part')) return `${by}: name of *.json`;
+  if (names[0]!.endsWith('.meta.part')) return `${by}: name of *.meta`;
   return `${by}: name of ${names.map(kindOf).reverse().join(', was ')}`;
 }
 
 function kindOf(name: string): string {
   if (/^m\d(-log)?$/.test(name)) return 'a data directory';
   if (name.startsWith('kv-')) return 'a key space';
-  return name.replace(/^\w+\.json/, '*.json').replace(/\d{6}/, '*');
+  return name.replace(/^\w+\.meta/, '*.meta').replace(/\d{6}/, '*');
 }
 
 function imageOf({ durable, pending }: Directory, cut: PowerCut): Image {

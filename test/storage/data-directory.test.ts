@@ -16,6 +16,18 @@ test('creates a data directory and its parents for the owner only', async (t) =>
   await directory.close();
 });
 
+test('renames the .json files of an earlier build', async (t) => {
+  const path = await temporaryDirectory(t);
+  await mkdir(join(path, 'raft'));
+  for (const name of ['member', 'log']) await writeFile(join(path, `${name}.json`), name);
+  const directory = await openDataDirectory(path);
+  for (const name of ['member', 'log']) {
+    assert.equal(String(await directory.disk.readFile(`${name}.meta`)), name);
+    assert.equal(await directory.disk.readFile(`${name}.json`), null);
+  }
+  await directory.close();
+});
+
 test('only one member of a process gets a directory, by any path', async (t) => {
   const path = await temporaryDirectory(t);
   await symlink(path, join(path, 'link'));

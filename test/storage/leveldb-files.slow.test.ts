@@ -83,7 +83,7 @@ test('uses the newest complete MANIFEST, whatever CURRENT says, but no older one
 });
 
 /**
- * A data directory after a crash: each payload is one write, and `log.json` knows of none of them.
+ * A data directory after a crash: each payload is one write, and `log.meta` knows of none of them.
  */
 async function crashed(t: TestContext, payloads: readonly Buffer[]) {
   const [disk, image, copy] = [

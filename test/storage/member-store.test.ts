@@ -36,11 +36,11 @@ async function memberWith(t: TestContext, applied: number) {
 const refusals: readonly (readonly [string, (disk: Disk) => Promise<void>, RegExp])[] = [
   ['without its log', (disk) => disk.remove('raft'), /raft does not exist; check --wal-dir/],
   ['with an empty log', (disk) => rewrite(disk, 'raft', []), /term and vote is missing/],
-  ['without log.json', (disk) => disk.remove('log.json'), /log.json: the file is missing/],
-  ['without member.json', (disk) => disk.remove('member.json'), /member.json: the file is missing/],
+  ['without log.meta', (disk) => disk.remove('log.meta'), /log.meta: the file is missing/],
+  ['without member.meta', (disk) => disk.remove('member.meta'), /member.meta: the file is missing/],
   [
     'of another format',
-    (disk) => writeJsonFile(disk, 'member.json', { format: 17 }),
+    (disk) => writeJsonFile(disk, 'member.meta', { format: 17 }),
     /has format 17/,
   ],
   [
@@ -87,7 +87,7 @@ test('begins again after an interrupted creation', async (t) => {
   await member.close();
 });
 
-test('detects any changed byte of member.json', async (t) => {
+test('detects any changed byte of member.meta', async (t) => {
   const disk = await temporaryDisk(t);
   const marker = {
     ...IDS,
@@ -96,7 +96,7 @@ test('detects any changed byte of member.json', async (t) => {
   } as const;
   await writeMemberMarker(disk, marker);
   assert.deepEqual(await readMemberMarker(disk), marker);
-  const bytes = (await disk.readFile('member.json'))!;
+  const bytes = (await disk.readFile('member.meta'))!;
   for (const position of bytes.keys()) {
     await assert.rejects(
       readMemberMarker({ path: '', readFile: async () => flipped(bytes, position) }),
@@ -158,7 +158,7 @@ for (const [step, applied, database] of [
     await Promise.all([leader.close(), member.close()]);
     const again = await open(member.disk);
     assert.equal(again.keySpace.kv.appliedIndex, applied);
-    assert.deepEqual(readdirSync(member.disk.path), [database, 'log.json', 'member.json', 'raft']);
+    assert.deepEqual(readdirSync(member.disk.path), [database, 'log.meta', 'member.meta', 'raft']);
     await again.close();
   });
 }

@@ -14,7 +14,7 @@ function directories(t: TestContext) {
       fs.mkdirSync(path, { recursive: true });
       fs.writeFileSync(join(path, text), '');
     }
-    fs.writeFileSync(join(dataDir, 'member.json'), text);
+    fs.writeFileSync(join(dataDir, 'member.meta'), text);
   };
   const files = (): string[] =>
     fs
@@ -26,7 +26,7 @@ function directories(t: TestContext) {
 
 const kept = (text: string) => [
   `data/set-aside/kv-0/${text}`,
-  'data/set-aside/member.json',
+  'data/set-aside/member.meta',
   `wal/set-aside/raft/${text}`,
 ];
 
@@ -48,7 +48,7 @@ test('continues after a crash, and otherwise leaves the data alone', async (t) =
 
   const partial = join(place.dataDir, 'set-aside.part');
   fs.mkdirSync(partial);
-  fs.renameSync(join(place.dataDir, 'member.json'), join(partial, 'member.json'));
+  fs.renameSync(join(place.dataDir, 'member.meta'), join(partial, 'member.meta'));
   await finishSettingAside(place);
   assert.deepEqual(place.files(), kept('data'));
 });
