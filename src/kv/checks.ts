@@ -1,4 +1,4 @@
-import sortedBtree from 'sorted-btree';
+import { BTree } from '../lib/btree.js';
 import {
   type DeleteRangeRequest,
   type PutRequest,
@@ -12,8 +12,6 @@ import { DELIMITED, tagOf, WireReader } from '../rpc/wire.js';
 import { KvError } from './errors.js';
 import { compareKeys, FROM_KEY, type KeyString } from './key.js';
 import { KeySet } from './key-set.js';
-
-const { default: BTree } = sortedBtree;
 
 /*
  * Validates requests without reading the key space. The gRPC services call these functions before

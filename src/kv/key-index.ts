@@ -1,11 +1,8 @@
-import sortedBtree from 'sorted-btree';
 import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
+import { BTree } from '../lib/btree.js';
 import { rootOf, type TreeNode } from '../lib/private-fields.js';
 import { compareKeys, keyAfter, type KeyString } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
-
-const { default: BTree } = sortedBtree;
-type SortedBTree<K, V> = InstanceType<typeof BTree<K, V>>;
 
 /** Keys per node of the tree. The fastest value in a measurement with a million keys. */
 const FAN_OUT = 64;
@@ -106,16 +103,12 @@ export class KeyIndex {
   }
 }
 
-function countRange<V>(
-  tree: SortedBTree<KeyString, V>,
-  from: KeyString,
-  end: KeyString | null,
-): number {
+function countRange<V>(tree: BTree<KeyString, V>, from: KeyString, end: KeyString | null): number {
   return Math.max(0, (end === null ? tree.size : positionOf(tree, end)) - positionOf(tree, from));
 }
 
 /** The number of keys before `key`. */
-function positionOf<V>(tree: SortedBTree<KeyString, V>, key: KeyString): number {
+function positionOf<V>(tree: BTree<KeyString, V>, key: KeyString): number {
   let position = 0;
   for (let node: TreeNode<KeyString> | undefined = rootOf(tree); node;) {
     const { keys, children }: TreeNode<KeyString> = node;

@@ -1,7 +1,5 @@
-import sortedBtree from 'sorted-btree';
+import { BTree } from '../lib/btree.js';
 import { compareKeys, endOf, type KeyRange, type KeyString } from './key.js';
-
-const { default: BTree } = sortedBtree;
 
 /** Greater than every key, because the characters of keys are bytes. */
 const NO_END = '\u0100';

@@ -1,10 +1,9 @@
-import BTreeModule from 'sorted-btree';
+import { BTree } from '../../lib/btree.js';
 import type { BatchOperation } from '../../storage/disk.js';
 import type { SeededRandom } from './random.js';
 
-const BTree = BTreeModule.default;
 /** Keys are latin1 strings, which sort like their bytes. */
-export type Pairs = InstanceType<typeof BTree<string, Buffer>>;
+export type Pairs = BTree<string, Buffer>;
 
 /** A write that is in progress or done. */
 export interface Batch {
