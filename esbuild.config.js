@@ -1,12 +1,25 @@
-// Makes dist/program and dist/console from src. dist/program is what bin/raftkv runs: our modules
-// and those of the packages in one file, because loading hundreds of files takes most of the time
-// of a command (docs/decisions/0008).
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+// Makes dist/program, dist/commonjs and dist/console from src. dist/program is what bin/raftkv
+// runs: our modules and those of the packages in one file, because loading hundreds of files takes
+// most of the time of a command (docs/decisions/0008).
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
 
 const FOLDER = 'dist/program';
 const PROGRAM = { bundle: true, platform: 'node', target: 'node20', logLevel: 'warning' };
+/** CommonJS has no `import.meta`. */
+const IMPORT_META = {
+  banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
+  define: { 'import.meta.url': 'importMetaUrl', 'import.meta.dirname': '__dirname' },
+};
 
 rmSync(FOLDER, { recursive: true, force: true });
 mkdirSync(FOLDER, { recursive: true });
@@ -27,8 +40,7 @@ const { metafile } = await build({
   // The first contains native code. grpc-js needs the second only for a service that raftkv does
   // not offer.
   external: ['level', '@grpc/proto-loader'],
-  banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
-  define: { 'import.meta.url': 'importMetaUrl' },
+  ...IMPORT_META,
   metafile: true,
 });
 await build({
@@ -43,6 +55,46 @@ await build({
   format: 'esm',
   outfile: join(FOLDER, 'bcrypt-thread.mjs'),
 });
+
+// dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest, and for
+// TypeScript in CommonJS projects. Its entries share one bundle, and so their classes.
+const COMMONJS = 'dist/commonjs';
+const ENTRIES = ['index', 'client', 'testing/index'];
+
+rmSync(COMMONJS, { recursive: true, force: true });
+await build({
+  ...PROGRAM,
+  stdin: {
+    contents: ENTRIES.map((entry) => `exports['${entry}'] = () => require('./${entry}.ts');`).join(
+      '\n',
+    ),
+    resolveDir: 'src',
+  },
+  outfile: join(COMMONJS, 'library.js'),
+  format: 'cjs',
+  packages: 'external',
+  supported: { 'dynamic-import': false },
+  ...IMPORT_META,
+});
+writeFileSync(join(COMMONJS, 'package.json'), '{ "type": "commonjs" }\n');
+for (const entry of ENTRIES) {
+  copyDeclarations(`${entry}.d.ts`);
+  const library = entry.includes('/') ? '../library.js' : './library.js';
+  writeFileSync(
+    join(COMMONJS, `${entry}.js`),
+    `module.exports = require('${library}')['${entry}']();\n`,
+  );
+}
+
+/** Copies a file of declarations from dist to dist/commonjs, with all that it imports. */
+function copyDeclarations(file) {
+  if (existsSync(join(COMMONJS, file))) return;
+  cpSync(join('dist', file), join(COMMONJS, file));
+  const text = readFileSync(join('dist', file), 'utf8');
+  for (const [, imported] of text.matchAll(/(?:from |import\()['"](\.[^'"]*)\.js['"]/g)) {
+    copyDeclarations(join(file, '..', `${imported}.d.ts`));
+  }
+}
 
 const CONSOLE = 'dist/console';
 

@@ -31,6 +31,7 @@ export default tseslint.config(
       'node_modules/**',
       '.raftkv-dev/**',
       'test/package/consumer/**',
+      'test/clients/node-tools/**',
       'src/*/generated/**',
     ],
   },

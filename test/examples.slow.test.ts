@@ -5,6 +5,9 @@ import { dirname, join, resolve } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { Running } from './cli/processes.js';
+import { freePort } from './cluster/ports.js';
+import { until } from './until.js';
 
 const run = promisify(execFile);
 const root = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -26,8 +29,8 @@ const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
   ],
   'partition-test.ts': [/^20 partitions: never two jobs at the same time, increasing tokens$/m],
 };
-/** Needs a running cluster: test/cluster/clients.slow.test.ts runs it. */
-const RUN_ELSEWHERE = ['counter.ts'];
+/** By test/cluster/clients.slow.test.ts, with a running cluster, and by the last test here. */
+const RUN_ELSEWHERE = ['counter.ts', 'service.ts'];
 
 test('every example has a test', () => {
   const examples = readdirSync(join(root, 'examples')).filter((file) => file.endsWith('.ts'));
@@ -41,3 +44,40 @@ for (const [example, lines] of Object.entries(EXPECTED)) {
     for (const line of lines) assert.match(stdout, line);
   });
 }
+
+test('examples/service.ts shares its flags, runs each job once, and stops cleanly', async (t) => {
+  const ports: { http: number; peer: number }[] = [];
+  while (ports.length < 3) ports.push({ http: await freePort(), peer: await freePort() });
+  const replicas = ports.map(({ http, peer }) => {
+    const settings = {
+      PEERS: ports.map((other) => `127.0.0.1:${other.peer}`).join(),
+      PEER_URL: `http://127.0.0.1:${peer}`,
+      PORT: String(http),
+      SCHEDULE: '* * * * * *',
+    };
+    const program = [process.execPath, '--import', 'tsx'] as const;
+    const replica = new Running([join(root, 'examples', 'service.ts')], settings, { program });
+    t.after(() => replica.kill());
+    return replica;
+  });
+  for (const replica of replicas) await replica.said(/Server listening/);
+  const urls = ports.map(({ http }) => `http://localhost:${http}`);
+
+  const headers = { 'content-type': 'application/json' };
+  await fetch(`${urls[0]}/flags/new-checkout`, { method: 'PUT', headers, body: 'true' });
+  for (const url of urls) {
+    assert.equal((await fetch(`${url}/readyz`)).status, 200);
+    const checkout = async () => (await fetch(`${url}/checkout`)).text();
+    await until('the flag arrives', async () => (await checkout()).includes('new'));
+  }
+
+  const runs = () =>
+    replicas.flatMap(({ stdout }) => stdout.match(/"run":"[^"]+","msg":"sent the report"/g) ?? []);
+  for (const replica of replicas) {
+    const before = runs().length;
+    await until('the job has run again', () => runs().length > before);
+    replica.signal('SIGTERM');
+    assert.equal(await replica.ended, 0, replica.stdout + replica.stderr);
+  }
+  assert.deepEqual(runs(), [...new Set(runs())]);
+});

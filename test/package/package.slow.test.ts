@@ -45,7 +45,13 @@ before(async () => {
   await run('tar', ['-xzf', tarball, '-C', modules], { timeout: TIMEOUT_MS });
   await run('mv', [join(modules, 'package'), join(modules, 'raftkv')]);
   symlinkSync(join('..', 'raftkv', 'bin', 'raftkv'), join(modules, '.bin', 'raftkv'));
-  for (const name of [...Object.keys(manifest.dependencies), '@types/node']) {
+  for (const name of [
+    ...Object.keys(manifest.dependencies),
+    '@types/node',
+    'fastify',
+    'node-cron',
+    'zod',
+  ]) {
     mkdirSync(dirname(join(modules, name)), { recursive: true });
     symlinkSync(join(root, 'node_modules', name), join(modules, name));
   }
@@ -72,16 +78,15 @@ test('an embedded member hashes and verifies passwords in a thread', async () =>
   assert.equal(await printed('passwords.mjs'), 'right 200, wrong 400\n');
 });
 
-test('CommonJS can require or import() the package, depending on the version of Node', async () => {
-  assert.equal(await printed('app.cjs'), 'required connect, imported startNode\n');
-  const output = await printed('--no-experimental-require-module', 'app.cjs');
-  assert.match(output, /^ERR_REQUIRE_ESM: .*\n?.*change the require .* to a dynamic import\(\)/);
-  assert.match(output, /imported startNode\n$/);
+test('CommonJS requires the package, also where it cannot require an ES module', async () => {
+  const used = 'embedded b, in memory b, one class of errors';
+  assert.equal(await printed('app.cjs'), `${used}, the ES module\n`);
+  assert.equal(await printed('--no-experimental-require-module', 'app.cjs'), `${used}, a copy\n`);
 });
 
 const typed = [
   // What others declare is checked once.
-  ['nodenext', 'nodenext', 'app.mts', 'app.cts'],
+  ['node16', 'node16', 'app.mts', 'app.cts'],
   ['esnext', 'bundler', '--skipLibCheck', 'app.mts'],
 ] as const;
 
@@ -117,12 +122,17 @@ for (const [module, resolution, ...files] of typed) {
 const APPLICATION = `
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
+import type { EmbeddedNode } from 'raftkv';
 import type { Coordinator, Lock } from 'raftkv/client';
+declare const node: EmbeddedNode;
+declare function sendInvoices(options: { signal: AbortSignal; day?: string; fence?: number }): Promise<void>;
+declare const day: string;
 declare const c: Coordinator;
 declare const lock: Lock;
 declare const value: string;
 declare const stop: AbortController;
-declare const flags: Map<string, Flag>;
+declare const flags: Coordinator<Flag>;
+declare const copy: Map<string, Flag>;
 declare function writeInvoices(options: { signal: AbortSignal; fence: number }): Promise<void>;
 declare function runCron(options: { signal: AbortSignal; fence: number }): Promise<void>;
 interface Flag { readonly isOn: boolean }
@@ -211,7 +221,8 @@ test('the package contains no unused files', () => {
   const dist = join(project, 'node_modules', 'raftkv', 'dist');
   const files = readdirSync(dist, { recursive: true }).map(String);
   const isUsed = (file: string) =>
-    /(\.([cm]?js|d\.m?ts|m?js\.map)|LICENSES\.txt)$/.test(file) || file.startsWith('console/');
+    /(\.([cm]?js|d\.m?ts|m?js\.map)|LICENSES\.txt|commonjs\/package\.json)$/.test(file) ||
+    file.startsWith('console/');
   const odd = files.filter((file) => /\.\w+$/.test(file) && !isUsed(file));
   assert.deepEqual(odd, []);
   const map = JSON.parse(readFileSync(join(dist, 'client/index.js.map'), 'utf8')) as {

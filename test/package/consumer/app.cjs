@@ -1,9 +1,29 @@
-// Run by package.test.ts in a project of its own: what CommonJS makes of the package.
+// Run by package.slow.test.ts in a project of its own: the package in CommonJS.
 'use strict';
-try {
-  const { connect } = require('raftkv/client');
-  process.stdout.write(`required ${connect.name}, `);
-} catch (error) {
-  process.stdout.write(`${error.code}: ${error.message}\n`);
+const { ClientError, startNode } = require('raftkv');
+const client = require('raftkv/client');
+const { testCluster } = require('raftkv/testing');
+
+async function putAndGet(coordinator) {
+  await coordinator.put('a', 'b');
+  return (await coordinator.get('a')).value;
 }
-import('raftkv').then(({ startNode }) => process.stdout.write(`imported ${startNode.name}\n`));
+
+async function main() {
+  const node = await startNode({ name: 'commonjs', dataDir: 'commonjs-data' });
+  await node.ready();
+  const embedded = await putAndGet(node.coordinator());
+  await node.close();
+
+  const cluster = await testCluster({ seed: 1 });
+  const inMemory = await cluster.run(putAndGet(cluster.coordinator()));
+  await cluster.close();
+
+  const classes = ClientError === client.ClientError ? 'one class' : 'two classes';
+  const build = (await import('raftkv')).startNode === startNode ? 'the ES module' : 'a copy';
+  process.stdout.write(
+    `embedded ${embedded}, in memory ${inMemory}, ${classes} of errors, ${build}\n`,
+  );
+}
+
+void main();

@@ -1,0 +1,62 @@
+/*
+ * A Fastify service with several replicas that need no other server to coordinate: a scheduled job
+ * runs on one of them, and all have the same feature flags. Run three of them:
+ *
+ *   export PEERS=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+ *   PORT=3001 PEER_URL=http://127.0.0.1:7001 npx tsx examples/service.ts &
+ *   PORT=3002 PEER_URL=http://127.0.0.1:7002 npx tsx examples/service.ts &
+ *   PORT=3003 PEER_URL=http://127.0.0.1:7003 npx tsx examples/service.ts &
+ *   curl -X PUT localhost:3001/flags/new-checkout --json true
+ *   curl localhost:3002/checkout
+ *
+ * On several machines all replicas have the same settings: PEERS=api-headless:2380 and PEER_SECRET.
+ */
+import Fastify from 'fastify';
+import { schedule } from 'node-cron';
+import { json, startNode } from 'raftkv';
+
+const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET, SCHEDULE = '* * * * *' } = process.env;
+
+const app = Fastify({ logger: true });
+
+// Without dataDir, a replica keeps its copy of the data only while it runs.
+const node = await startNode({
+  cluster: { discover: PEERS.split(','), secret: PEER_SECRET },
+  ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
+  logger: app.log.child({ part: 'raftkv' }),
+});
+node.on('failed', () => process.exit(1)); // the error is in the log
+await node.ready({ timeoutMs: Infinity });
+const coordinator = node.coordinator();
+
+// Requests read the flags from memory. A change reaches all replicas within milliseconds.
+const storedFlags = coordinator.namespace('flags/', { codec: json<boolean>() });
+const flags = await storedFlags.mirror('');
+
+app.get('/checkout', () => ({ checkout: flags.get('new-checkout') ? 'new' : 'old' }));
+app.put<{ Params: { name: string }; Body: boolean }>(
+  '/flags/:name',
+  { schema: { body: { type: 'boolean' } } },
+  ({ params, body }) => storedFlags.put(params.name, body),
+);
+
+// All replicas have the schedule. The scheduled time is the same for all, so it names the run.
+const job = schedule(SCHEDULE, async ({ date }) => {
+  const run = `reports/${date.toISOString()}`;
+  try {
+    await coordinator.once(run, () => app.log.info({ run }, 'sent the report'));
+  } catch (err) {
+    app.log.warn({ err, run }, 'the report is left to another replica');
+  }
+});
+
+// The port opens only now, so a deploy waits until this replica is a full member.
+app.get('/readyz', () => 'ok');
+await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' });
+
+async function stop(): Promise<void> {
+  await job.stop();
+  await app.close(); // waits for requests
+  await node.close(); // waits for a running job, and hands the vote to another replica
+}
+process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());

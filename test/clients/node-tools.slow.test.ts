@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict';
+import { appendFileSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { before, beforeEach, test, type TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { VERSION } from '../../src/lib/version.js';
+import { Running } from '../cli/processes.js';
+import { freePort } from '../cluster/ports.js';
+import { until } from '../until.js';
+import { run } from './programs.js';
+
+/* The packed package under the tools that Node.js applications use, installed from npm. */
+
+const root = fileURLToPath(new URL('../..', import.meta.url));
+/** Kept for the next run. Not below node_modules, which nodemon and Jest ignore. */
+const project = join(tmpdir(), 'raftkv-node-tools');
+const tarball = join(project, `raftkv-${VERSION}.tgz`);
+const binary = (name: string) => join(project, 'node_modules', '.bin', name);
+const tool = (name: string, ...args: string[]) => run(binary(name), args, { cwd: project });
+/** nodemon restarts a second after a change. */
+const QUIET_MS = 4_000;
+
+before(async () => {
+  cpSync(new URL('node-tools', import.meta.url), project, { recursive: true });
+  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', project], { cwd: root });
+  // npm keeps an installed package of the same version.
+  rmSync(join(project, 'node_modules', 'raftkv'), { recursive: true, force: true });
+  await run('npm', ['install', '--prefer-offline', '--no-audit', tarball], { cwd: project });
+});
+
+beforeEach(() => {
+  for (const data of ['data', 'next/data']) {
+    rmSync(join(project, data), { recursive: true, force: true });
+  }
+});
+
+/** Starts a program in a folder of the project, and stops it after the test. */
+function start(t: TestContext, folder: string, ...command: string[]): Running {
+  const program = ['env', '-C', join(project, folder)] as const;
+  const running = new Running(command, { NEXT_TELEMETRY_DISABLED: '1' }, { program });
+  t.after(async () => {
+    running.signal('SIGTERM');
+    await running.ended;
+  });
+  return running;
+}
+
+const restarters = { nodemon: [binary('nodemon')], 'node --watch': [process.execPath, '--watch'] };
+
+for (const [name, command] of Object.entries(restarters)) {
+  test(`${name} restarts once for an edit, and the new process leads at once`, async (t) => {
+    const application = start(t, '.', ...command, 'restarted.mjs');
+    await application.said(/start 1 leads/);
+    await sleep(QUIET_MS);
+    appendFileSync(join(project, 'restarted.mjs'), '// edited\n');
+    await application.said(/start 2 leads/);
+    await sleep(QUIET_MS);
+    assert.equal(application.stdout.match(/restarting/gi)?.length, 1, application.stdout);
+    assert.doesNotMatch(application.stderr, /Error/);
+  });
+}
+
+test('Next.js in development keeps the node after an edit', async (t) => {
+  const port = await freePort();
+  const next = start(t, 'next', binary('next'), 'dev', '--port', String(port));
+  await next.said(/Ready/);
+  const visit = async () => (await fetch(`http://127.0.0.1:${port}/`)).text();
+  assert.equal(await visit(), 'original, visit 1', next.stdout + next.stderr);
+
+  const route = join(project, 'next', 'app', 'route.js');
+  writeFileSync(route, readFileSync(route, 'utf8').replace('original', 'edited'));
+  let visits = 1;
+  await until('the edit is served', async () => {
+    const page = await visit();
+    assert.match(page, new RegExp(`, visit ${++visits}$`), next.stdout + next.stderr);
+    return page.startsWith('edited');
+  });
+});
+
+test('Jest loads the package, and ends by itself', async () => {
+  const { testResults } = JSON.parse(await tool('jest', '--json')) as {
+    testResults: { assertionResults: { status: string }[] }[];
+  };
+  const outcomes = testResults.flatMap((file) => file.assertionResults.map(({ status }) => status));
+  assert.deepEqual(outcomes, ['passed', 'passed']);
+});
+
+for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-all']] as const) {
+  test(`${name} runs an embedded member and a simulated cluster`, async () => {
+    assert.equal(await tool(name, ...args, 'runtime.mjs'), 'embedded b, in memory b\n');
+  });
+}
+
+test('publint finds no problem', async () => {
+  await tool('publint', '--strict', tarball);
+});
+
+test('arethetypeswrong finds no problem', async () => {
+  assert.match(await tool('attw', tarball), /No problems found/);
+});
