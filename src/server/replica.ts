@@ -14,6 +14,7 @@ import { clusterOf, describeMember, runRediscovery } from '../member/membership/
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
+import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
@@ -147,6 +148,9 @@ export class Replica {
   async #verify({ id, peerURLs }: AdmitArgs): Promise<void> {
     if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {
       throw new Error('its peer URLs are not valid');
+    }
+    if (this.#peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
+      throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
     }
     const { peerTls, secret } = this.parts;
     for (const url of peerURLs) {

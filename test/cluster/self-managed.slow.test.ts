@@ -215,24 +215,28 @@ scenario(
     t.after(() => authority.remove());
     // Valid for the name in --join, not for the address that it resolves to.
     const { cert, key } = authority.issue('peer', { hosts: ['localhost'] });
-    const start = (replica: Replica, advertisedHost: string) =>
+    const start = (replica: Replica, advertisedHost: string, scheme = 'https') =>
       replicas.start(replica, [
-        `--join=localhost:${(replicas.all[0] as Replica).peerPort}`,
-        `--listen-peer-urls=https://${replica.address}`,
-        `--initial-advertise-peer-urls=https://${advertisedHost}:${replica.peerPort}`,
+        `--join=https://localhost:${(replicas.all[0] as Replica).peerPort}`,
+        `--listen-peer-urls=${scheme}://${replica.address}`,
+        `--initial-advertise-peer-urls=${scheme}://${advertisedHost}:${replica.peerPort}`,
         '--peer-secret-file=',
         `--peer-cert-file=${cert}`,
         `--peer-key-file=${key}`,
         `--peer-trusted-ca-file=${authority.ca}`,
       ]);
     const [founder, joiner, impostor] = (await replicas.create(3)) as Three;
+    const [withoutTls] = (await replicas.create(1)) as [Replica];
     start(founder, 'localhost');
     await founder.ready();
     start(joiner, 'localhost');
     start(impostor, '127.0.0.1');
+    start(withoutTls, '127.0.0.1', 'http');
 
     await joiner.ready();
     await impostor.logs(/has not added this replica: .*its certificate is not for 127\.0\.0\.1/);
+    await withoutTls.logs(/has not added this replica|joining a cluster/);
+    assert.match(withoutTls.log, /has not added this replica: .*without TLS/);
     const { members } = await callOnce(founder.clientPort, methods.memberList, {});
     assert.equal((members as unknown[]).length, 2);
   },
