@@ -62,9 +62,9 @@ export function withHost(at: HostPort, host: string): HostPort {
  * or else its only one. Null if that cannot be known yet.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
-  const known = replicas.filter(({ host }) => isIP(host) !== 0);
   // The name of this machine often resolves to a loopback address here, but not elsewhere.
-  const target = known.find(({ host }) => !isLoopback(host)) ?? known[0];
+  const remote = replicas.filter(({ host }) => !isLoopback(host));
+  const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
   const routed = target && (await sourceAddress(target).catch(() => null));
   if (routed) return routed;
   const [only, ...others] = Object.values(networkInterfaces())

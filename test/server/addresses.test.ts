@@ -35,3 +35,8 @@ test('a malformed address is an error', async () => {
 test('a replica advertises the address from which it reaches the others', async () => {
   assert.equal(await ownAddress([parseUrl('', 'http://127.0.0.1:2380')]), '127.0.0.1');
 });
+
+test('a replica advertises no loopback address while other names have no address yet', async () => {
+  const replicas = ['http://127.0.1.1:2380', 'http://late:2380'].map((url) => parseUrl('', url));
+  assert.doesNotMatch(String(await ownAddress(replicas)), /^127\./);
+});
