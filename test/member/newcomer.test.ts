@@ -6,6 +6,8 @@ import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
 
+const NO_PROPOSAL = { proposal: [], founderId: 0n };
+
 /** Replicas whose URLs are single letters. */
 class Replicas {
   readonly clock = new ManualClock();
@@ -65,7 +67,7 @@ class Replicas {
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
     const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
     const cluster = { ...described, history: undefined };
-    return { id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision, proposal: [] };
+    return { ...NO_PROPOSAL, id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision };
   }
 }
 
@@ -141,7 +143,7 @@ test('a replica joins neither of two clusters, also if only their histories diff
     const history = { id: historyId, origin: 0n, isOpen: false };
     const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
     const cluster = { clusterId, history, ...rest };
-    const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, proposal: [] };
+    const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, ...NO_PROPOSAL };
     replicas.members.set(url, answer);
   };
   lead('a', 1n, 7n, 70n);
@@ -154,4 +156,21 @@ test('a replica joins neither of two clusters, also if only their histories diff
   await replicas.clock.run(100);
   assert.match(replicas.reasonOf('x'), /admission is refused/);
   for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
+});
+
+test('a new founder at the address of a crashed one gets other ids', async () => {
+  const replicas = new Replicas();
+  const founderIds = () => replicas.identities.get('a')?.initialMembers.map(({ id }) => id) ?? [];
+  replicas.crashesAtStart = 'a';
+  replicas.start('abc', 'abc');
+  await replicas.clock.run(3_000);
+  const former = founderIds();
+
+  replicas.crashesAtStart = '';
+  replicas.identities.clear();
+  replicas.silent.clear();
+  replicas.start('a', 'abc');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, 'abc');
+  assert.equal(new Set([...former, ...founderIds()]).size, 6);
 });

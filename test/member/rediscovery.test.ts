@@ -12,7 +12,15 @@ const empty = (id: bigint, url: string): Replica => ({
   leaderId: 0n,
   firstRevision: 0,
   proposal: [],
+  founderId: 0n,
 });
+
+const HISTORY = { id: 5n, origin: 0n, isOpen: false };
+
+function leader(id: bigint, url: string, clusterId: bigint, history = HISTORY): Replica {
+  const cluster = { clusterId, memberId: id, members: [], removedIds: [], commandVersion: 0 };
+  return { ...empty(id, url), leaderId: id, cluster: { ...cluster, history } };
+}
 
 /**
  * Runs member 1 of the voters 1, 2 and 3 without a leader, and returns why it has ended.
@@ -27,7 +35,7 @@ async function endOf(lastIndex: number, others: readonly Replica[]): Promise<str
   const member = {
     memberId: 1n,
     clusterId: 7n,
-    starts: { history: { id: 0n, origin: 0n, isOpen: false } },
+    starts: { history: HISTORY },
     consensus,
     removedIds: new Set(),
     members: () => members,
@@ -64,6 +72,13 @@ test('a founder stays while another one may still come', async () => {
   assert.equal(await endOf(0, [empty(9n, 'c')]), null);
 });
 
+test('a voter that leads another cluster or history is gone, although it has its id', async () => {
+  assert.equal(await endOf(0, [leader(2n, 'b', 7n)]), null);
+  assert.equal(await endOf(0, [leader(2n, 'b', 6n)]), 'MEMBER_CANNOT_JOIN');
+  const restored = leader(2n, 'b', 7n, { ...HISTORY, id: 9n });
+  assert.equal(await endOf(0, [restored]), 'MEMBER_CANNOT_JOIN');
+});
+
 test('a member with entries never gives up', async () => {
   assert.equal(await endOf(1, [empty(8n, 'b'), empty(9n, 'c')]), null);
 });
@@ -72,7 +87,7 @@ test('a member learns of its removal from members that it has never known', asyn
   const cluster = { memberId: 8n, members: [], removedIds: [1n], commandVersion: 0 };
   const memberOf = (clusterId: bigint) => ({
     ...empty(8n, 'b'),
-    cluster: { ...cluster, clusterId, history: undefined },
+    cluster: { ...cluster, clusterId, history: HISTORY },
   });
   assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
   assert.equal(await endOf(1, [memberOf(6n)]), null);

@@ -1,4 +1,5 @@
 import { asError } from '../../lib/errors.js';
+import { areDifferent, type History, UNNAMED_HISTORY } from '../../raft/history.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 
 /** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
@@ -16,7 +17,7 @@ export interface Answer extends Replica {
 
 /** The result of asking all replicas once. */
 export interface Survey {
-  /** One for each replica, also if it has several addresses. Without the replica that asks. */
+  /** One for each other replica, also if it has several addresses. Sorted by `url`. */
   readonly answers: readonly Answer[];
   /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
   readonly gaps: readonly string[];
@@ -50,5 +51,17 @@ export async function survey(
     }
   };
   await Promise.all([...new Set([...discovered, ...known])].map(ask));
-  return { answers: [...answers.values()], gaps: gaps.sort() };
+  const sorted = [...answers.values()].sort((a, b) => (a.url < b.url ? -1 : 1));
+  return { answers: sorted, gaps: gaps.sort() };
+}
+
+interface ClusterIdentity {
+  readonly clusterId: bigint;
+  readonly history: History | undefined;
+}
+
+/** The cluster id is not enough: each restore with the same flags has the same one. */
+export function isSameCluster(one: ClusterIdentity, other: ClusterIdentity): boolean {
+  if (one.clusterId !== other.clusterId) return false;
+  return !areDifferent(one.history ?? UNNAMED_HISTORY, other.history ?? UNNAMED_HISTORY);
 }

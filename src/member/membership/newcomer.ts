@@ -4,12 +4,11 @@ import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
-import { areDifferent, UNNAMED_HISTORY } from '../../raft/history.js';
 import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import { requireUpToDate } from '../command-version.js';
 import type { MemberOptions } from '../options.js';
-import { type Answer, type Discovery, type Survey, survey } from './discovery.js';
+import { type Answer, type Discovery, isSameCluster, type Survey, survey } from './discovery.js';
 import { LOST_MAJORITY_REMEDY } from './lost-majority.js';
 
 /** The pause between two rounds doubles, from the first value to the second. */
@@ -49,16 +48,17 @@ export interface NewcomerParts {
  * cluster. When they all propose the same replicas, the first of these creates a cluster whose
  * voters are the first `voters` of them. The other voters find their ids in it, and start too.
  *
- * Invariant: an id belongs to one proposal. A replica that proposes other replicas draws a new id,
- * so a founder that is slow, or returns after a crash, cannot count on it any more. No founder has
- * a majority alone, unless one voter is wanted.
+ * Invariant: an id belongs to one proposal and one founder. A replica that agrees to others draws a
+ * new id, so a founder that is slow, or returns after a crash, cannot count on it any more. No
+ * founder has a majority alone, unless one voter is wanted.
  */
 export class Newcomer {
   /** What the replica is waiting for. */
   reason = 'discovery has not answered yet';
   #id: bigint;
-  /** The proposal to which the id belongs. */
+  /** The proposal and the founder to which the id belongs. */
   #promised: readonly string[] = [];
+  #founderId = 0n;
   #isProposing = false;
 
   constructor(private readonly parts: NewcomerParts) {
@@ -74,6 +74,7 @@ export class Newcomer {
       leaderId: 0n,
       firstRevision: 0,
       proposal: this.#isProposing ? this.#promised : [],
+      founderId: this.#founderId,
     };
   }
 
@@ -112,7 +113,9 @@ export class Newcomer {
 
     const led = members.filter(({ leaderId }) => leaderId !== 0n);
     if (led.length === 0) return whyLeaderless(members);
-    const stranger = led.find((one) => led.some((other) => areApart(one.cluster, other.cluster)));
+    const stranger = led.find((one) =>
+      led.some((other) => !isSameCluster(one.cluster, other.cluster)),
+    );
     if (stranger !== undefined) {
       return (
         `${stranger.url} belongs to another cluster than some other replicas; ` +
@@ -141,24 +144,32 @@ export class Newcomer {
 
   /** Returns the identity, or the reason to wait. */
   #found({ answers, gaps }: Survey): NewIdentity | string {
-    const { peerURLs, random } = this.parts;
+    const { peerURLs } = this.parts;
     const proposal = [{ peerURLs }, ...answers].map(urlOf).sort();
     const obstacle = gaps.length > 0 ? gaps.join('; ') : this.#obstacleTo(proposal);
     this.#isProposing = obstacle === null;
     if (obstacle !== null) return obstacle;
-    if (proposal.join() !== this.#promised.join()) {
-      this.#promised = proposal;
-      this.#id = randomId(random);
-    }
-    const dissenters = answers.filter((other) => other.proposal.join() !== proposal.join());
+    const founder = answers.find((other) => urlOf(other) === proposal[0]);
+    this.#promise(proposal, founder);
+    const dissenters = answers.filter(
+      (other) => other.proposal.join() !== proposal.join() || other.founderId !== this.#founderId,
+    );
     if (dissenters.length > 0) {
       return (
         `${dissenters.map(urlOf).sort().join(', ')} must agree to found a cluster with ` +
         `${proposal.join(', ')}; see the log there`
       );
     }
-    if (proposal[0] !== peerURLs[0]) return `${proposal[0]} is about to found the cluster`;
-    return this.#create(answers);
+    return founder ? `${urlOf(founder)} is about to found the cluster` : this.#create(answers);
+  }
+
+  /** @param founder undefined: this replica */
+  #promise(proposal: readonly string[], founder: Answer | undefined): void {
+    const isKept =
+      proposal.join() === this.#promised.join() && (founder?.id ?? this.#id) === this.#founderId;
+    if (!isKept && this.#promised.length > 0) this.#id = randomId(this.parts.random);
+    this.#promised = proposal;
+    this.#founderId = founder?.id ?? this.#id;
   }
 
   #obstacleTo(proposal: readonly string[]): string | null {
@@ -199,12 +210,6 @@ function hasCluster(answer: Answer): answer is MemberAnswer {
   return answer.cluster !== undefined;
 }
 
-/** A cluster that was restored from a backup can have the id of the one that it replaces. */
-function areApart(one: ClusterDescription, other: ClusterDescription): boolean {
-  if (one.clusterId !== other.clusterId) return true;
-  return areDifferent(one.history ?? UNNAMED_HISTORY, other.history ?? UNNAMED_HISTORY);
-}
-
 function isListed(id: bigint, { members }: ClusterDescription): boolean {
   return members.some((member) => member.id === id);
 }
@@ -235,7 +240,7 @@ function randomId(random: Random): bigint {
 }
 
 function whyLeaderless(members: readonly MemberAnswer[]): string {
-  const [{ cluster }] = members.toSorted((a, b) => (a.url < b.url ? -1 : 1)) as [MemberAnswer];
+  const [{ cluster }] = members as [MemberAnswer];
   const voters = cluster.members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ id }) => !members.some((member) => member.id === id));
   const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;

@@ -11,7 +11,7 @@ import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
 import type { MemberError } from '../errors.js';
-import { type Discovery, type Survey, survey } from './discovery.js';
+import { type Answer, type Discovery, isSameCluster, type Survey, survey } from './discovery.js';
 import { AbandonedClusterError } from './replica-life.js';
 
 const PAUSE_MS = 500;
@@ -43,6 +43,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     leaderId: member.consensus.leaderId ?? 0n,
     firstRevision: isNew ? member.revision : 0,
     proposal: [],
+    founderId: 0n,
   };
 }
 
@@ -95,7 +96,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     const result = await survey(discovery, memberId, listed);
     if (consensus.isStopped) return;
     for (const { id, peerURLs, cluster } of result.answers) {
-      if (cluster?.clusterId !== member.clusterId) continue;
+      if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved = canBelieve(member.starts.history, cluster.history ?? UNNAMED_HISTORY);
       if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
@@ -132,13 +133,16 @@ function checkCluster(
   log: LimitedLog,
 ): void {
   const voters = member.peersAndSelf().filter(({ isLearner }) => !isLearner);
-  const presentIds = new Set([member.memberId, ...answers.map(({ id }) => id)]);
+  // A member keeps its id when it becomes a new cluster by force, or is restored.
+  const isForeign = ({ cluster }: Answer) => cluster && !isSameCluster(cluster, clusterOf(member));
+  const present = answers.filter((answer) => !isForeign(answer));
+  const presentIds = new Set([member.memberId, ...present.map(({ id }) => id)]);
   if (voters.filter(({ id }) => presentIds.has(id)).length >= majorityOf(voters.length)) return;
   const led = answers.filter(({ leaderId }) => leaderId !== 0n);
-  if (led.some(({ cluster }) => cluster?.clusterId === member.clusterId)) return;
+  if (!led.every(isForeign)) return;
 
   const [other] = led;
-  const canFound = gaps.length === 0 && presentIds.size >= wanted;
+  const canFound = gaps.length === 0 && answers.length + 1 >= wanted;
   if (member.consensus.log.lastIndex === 0 && (other !== undefined || canFound)) {
     const text =
       `the voters of cluster ${formatId(member.clusterId)} are gone, ` +
