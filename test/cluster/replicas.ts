@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createPeerSecret } from '../../src/config/peer-secret.js';
 import { connect } from '../../src/coordination/connect.js';
@@ -10,7 +10,7 @@ import type { Coordinator } from '../../src/coordination/coordinator.js';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
-import { callOnce, MemberProcess, peerUrlOf } from './harness.js';
+import { callOnce, isInstalled, MemberProcess, peerUrlOf, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
 
 /** Most replicas that run at once. Clients know all their ports, as if behind a load balancer. */
@@ -158,6 +158,29 @@ export class Replicas {
     const endpoints = this.clientPorts.map((port) => `127.0.0.1:${port}`);
     return connect({ endpoints, defaultTimeoutMs: 60_000, closeGraceMs: 0 });
   }
+}
+
+export type Three = [Replica, Replica, Replica];
+
+const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'needs npm run build' };
+
+/** A test that shows the logs of its replicas when it fails. */
+export function scenario(
+  title: string,
+  flags: readonly string[],
+  run: (replicas: Replicas, t: TestContext) => Promise<void>,
+): void {
+  test(title, options, async (t) => {
+    const replicas = await Replicas.prepare(t, flags);
+    await run(replicas, t).catch((thrown: unknown) => {
+      throw new Error(`${String(thrown)}\nAll replicas:\n${replicas.log}`, { cause: thrown });
+    });
+  });
+}
+
+export async function loseVolume(replica: Replica): Promise<void> {
+  await replica.kill();
+  rmSync(replica.dataDir, { recursive: true });
 }
 
 const PAUSE_MS = 20;
