@@ -18,10 +18,6 @@ startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'
   await node.close();
 });`;
 
-/** Packages in CommonJS need it in an ES module. */
-const REQUIRE =
-  "import { createRequire } from 'node:module'; const require = createRequire(import.meta.filename);";
-
 const PASSWORDS = "import './test/package/consumer/passwords.mjs';";
 
 /** Bundles an application into an empty folder. */
@@ -35,7 +31,6 @@ async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) 
     alias: { raftkv: join(root, 'dist/index.js') },
     outfile,
     format,
-    banner: { js: format === 'esm' ? REQUIRE : '' },
     bundle: true,
     platform: 'node',
     // Within node_modules, esbuild does not report this either.
