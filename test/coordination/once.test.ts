@@ -62,11 +62,13 @@ test('work that returns after its claim was lost is recorded, and reports the lo
 });
 
 test('runs the work once although responses are lost', async () => {
-  for (const method of ['LeaseGrant', 'Txn', 'Put']) {
+  // The first of each is for the claim, the second for the record.
+  const losses = ['LeaseGrant', 'Txn'].flatMap((method) => [1, 2].map((nth) => ({ method, nth })));
+  for (const { method, nth } of losses) {
     const { clock, cluster, join } = world();
     const { coordinator, channel } = join();
     let [requests, runs] = [0, 0];
-    channel.fate = (request) => (request === method && ++requests === 1 ? 'lost' : 'done');
+    channel.fate = (request) => (request === method && ++requests === nth ? 'lost' : 'done');
     const result = watched(coordinator.once('k', () => ++runs));
     await clock.run(1_000);
     assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
@@ -85,6 +87,20 @@ test('the record is written when the cluster is back, or its absence is reported
   channel.fate = () => 'done';
   await clock.run(1_000);
   assert.deepEqual([patient.value?.ran, cluster.valueOf('a')], [true, 'done']);
+});
+
+test('reports a claim that was lost between the end of the work and its record', async () => {
+  const { clock, join } = world();
+  const { coordinator, channel } = join();
+  const first = watched(coordinator.once('k', () => (channel.fate = () => 'noLeader')));
+  await settle();
+  const second = watched(join().coordinator.once('k', () => 0));
+  await clock.run(12_000);
+  assert.equal(second.value?.ran, true);
+  channel.fate = () => 'done';
+  await clock.run(1_000);
+  assert.equal(codeOf(first.error), 'COORDINATION_LEASE_LOST');
+  assert.match(String(first.error), /another client may run it too/);
 });
 
 test('close() waits for the work and its record, so no other client repeats it', async () => {

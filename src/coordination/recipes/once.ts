@@ -106,8 +106,8 @@ export async function once<R>(
       reason: unknown;
     };
     // Also after a loss. Otherwise work that blocks the event loop would run on every client.
-    await recordAsDone(context, key, options);
-    if (wasLost) throw mayRunTwice(key, 'its claim was lost before', reason);
+    const wasClaimed = await recordAsDone(context, claim, options);
+    if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);
     return { ran: true, value };
   } finally {
     await claim.release();
@@ -172,14 +172,23 @@ async function tryToClaim(
 /**
  * Replaces the claim with the record. Waits for an unavailable cluster like the other clients:
  * giving up would make one of them repeat the work.
+ *
+ * @returns whether the claim has lasted until then, so that no other client has begun the work
  */
-async function recordAsDone(context: Context, key: string, options: OnceOptions): Promise<void> {
+async function recordAsDone(
+  context: Context,
+  { key, token }: Claim,
+  options: OnceOptions,
+): Promise<boolean> {
   const { keepMs = DEFAULT_KEEP_MS, waitMs = Infinity } = options;
   const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
   try {
-    await run(untilClosed(context), { timeoutMs }, async (operation) => {
+    return await run(untilClosed(context), { timeoutMs }, async (operation) => {
       const lease = await grantOnce(context, keepMs, operation);
-      await context.client.put(key, DONE, { lease }, operation.repeatable);
+      const record = [opPut(key, DONE, { lease })];
+      // The record keeps the create revision, so a repeated request has the same result.
+      const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
+      return (await context.client.txn(txn, operation.repeatable)).succeeded;
     });
   } catch (thrown) {
     throw mayRunTwice(key, `this could not be recorded (${asError(thrown).message})`, thrown);
