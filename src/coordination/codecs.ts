@@ -1,4 +1,5 @@
-import { isBytes, isObject, problemWith, rule } from '../lib/options.js';
+import { isUint8Array } from 'node:util/types';
+import { isObject, problemWith, rule } from '../lib/options.js';
 
 /**
  * Converts between values of the type `T` and stored bytes. The codec of a namespace decides the
@@ -79,7 +80,7 @@ export const text: Codec<string> = {
 /** Bytes, stored as they are. */
 export const bytes: Codec<Uint8Array> = {
   encode(value) {
-    if (ArrayBuffer.isView(value)) return value;
+    if (isUint8Array(value)) return value;
     throw new TypeError(`expected a Uint8Array, not ${typeOf(value)}`);
   },
   decode: (stored) => stored,
@@ -169,5 +170,5 @@ function utf8(stored: Uint8Array): string {
 
 function typeOf(value: unknown): string {
   if (value === null) return 'null';
-  return typeof value === 'object' && isBytes(value) ? 'bytes' : typeof value;
+  return isUint8Array(value) ? 'bytes' : typeof value;
 }

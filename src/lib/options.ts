@@ -2,6 +2,7 @@
  * Checks the arguments of the public API. The compiler does not see callers in JavaScript, nor the
  * excess properties of an object in a variable, and an option that is ignored can do harm.
  */
+import { isUint8Array } from 'node:util/types';
 
 /** The values that an argument or an option accepts. */
 export interface Rule {
@@ -49,7 +50,7 @@ export function isObject(value: unknown): value is object {
 
 /** Not `instanceof`: test environments have their own Uint8Array. */
 export function isBytes(value: unknown): value is string | Uint8Array {
-  return typeof value === 'string' || ArrayBuffer.isView(value);
+  return typeof value === 'string' || isUint8Array(value);
 }
 
 /**

@@ -30,6 +30,9 @@ test('values are strings, unless a codec says otherwise', async () => {
   );
   // @ts-expect-error: not a string
   await assert.rejects(strings.put('n', Uint8Array.of(1)), { ...BAD_VALUE, message: /or bytes/ });
+  const blobs = strings.namespace('', { codec: bytes });
+  // @ts-expect-error: its elements would be cut to bytes
+  await assert.rejects(blobs.put('n', Uint16Array.of(256)), BAD_VALUE);
   // @ts-expect-error: only a codec selects a type
   strings.namespace<number>('');
 
