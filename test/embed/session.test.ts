@@ -6,7 +6,14 @@ import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { LocalServices } from '../../src/api/local-channel.js';
 import { FrameSocket } from '../../src/embed/frames.js';
-import type { CallHead, MemberHead, MemberState, NodeHead } from '../../src/embed/protocol.js';
+import {
+  type CallHead,
+  type MemberHead,
+  type MemberState,
+  NO_CALL,
+  type NodeHead,
+} from '../../src/embed/protocol.js';
+import { NodeServer } from '../../src/embed/thread/node-server.js';
 import { Session } from '../../src/embed/thread/session.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
@@ -17,7 +24,7 @@ afterEach(cleanUp);
 
 const MIB = 2 ** 20;
 
-async function connected(unary: UnaryHandler, stream: StreamHandler) {
+async function socketPair() {
   const path = join(folder(), 'socket');
   const server = createServer().listen(path);
   const nodeSocket = connect(path);
@@ -25,6 +32,11 @@ async function connected(unary: UnaryHandler, stream: StreamHandler) {
   const [[memberSocket]] = await Promise.all([accepted, once(nodeSocket, 'connect')]);
   server.close();
   atEnd(() => nodeSocket.destroy());
+  return { nodeSocket, memberSocket };
+}
+
+async function connected(unary: UnaryHandler, stream: StreamHandler) {
+  const { nodeSocket, memberSocket } = await socketPair();
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
   const services = new LocalServices([table], MIB, silentLogger);
   const session = new Session(memberSocket, {
@@ -101,4 +113,18 @@ test('cancels the calls of a node that cancels them or disconnects', async () =>
   frames.close();
   await until('all are cancelled', () => cancelled.length === 3);
   assert.deepEqual(cancelled, ['second', 'first', 'stream']);
+});
+
+test('a node is no successor if its request to stop overtakes the end of its connection', async () => {
+  const { nodeSocket, memberSocket } = await socketPair();
+  const nodes = new NodeServer({}, { name: 'n1', maxRequestBytes: MIB }, silentLogger);
+  nodes.accept(memberSocket);
+  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, {
+    onFrame: ignore,
+    onClose: ignore,
+  });
+  assert.equal(await nodes.hasSuccessor(), true);
+  frames.send(NO_CALL, { kind: 'closing' });
+  frames.close();
+  assert.equal(await nodes.hasSuccessor(), false);
 });

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SERVER_STOPPED } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-channel.js';
 import type { ServerConfig } from '../../config/server-config.js';
@@ -88,6 +89,10 @@ export class NodeServer {
    * @returns whether a node remains, which will start the member again
    */
   async hasSuccessor(): Promise<boolean> {
+    // The request to stop can overtake the last frames of the node that sent it. The event loop
+    // reads the sockets between two turns.
+    await nextTurn();
+    await nextTurn();
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
     return this.#sessions.size > 0;
   }
