@@ -197,6 +197,8 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     this.#failure = asError(thrown);
     this.emit('failed', this.#failure);
     this.#end();
+    // In each process, because it may have no listener. A failed start is reported by `open`.
+    if (this.#state !== null) this.#logger.error({ err: this.#failure }, 'the member has failed');
   }
 
   #end(): void {

@@ -17,7 +17,9 @@ const KEEP_ALIVE = '/etcdserverpb.Lease/LeaseKeepAlive';
 test('the end of the thread is the event failed, and the directory can be used again', async () => {
   const dataDir = folder();
   const started = once(process, 'worker') as Promise<[Worker]>;
-  const node = await start({ dataDir, electionTimeoutMs: 40_000 });
+  const errors: string[] = [];
+  const logger = { ...silentLogger, error: (_: object, line: string) => void errors.push(line) };
+  const node = await start({ dataDir, logger, electionTimeoutMs: 40_000 });
   const client = node.client({ commandTimeoutMs: 60_000 });
   const waiting = assert.rejects(node.ready(), { code: 'NODE_FAILED' });
 
@@ -28,6 +30,7 @@ test('the end of the thread is the event failed, and the directory can be used a
   assert.ok(failure instanceof NodeError);
   assert.match(failure.message, /^member n1 has stopped: its thread has exited with code \d$/);
   assert.equal(node.status().isStopped, true);
+  assert.deepEqual(errors, ['the member has failed']);
   await waiting;
   await assert.rejects(client.put('a', 'b'), { code: 'CLIENT_UNAVAILABLE' });
   await assert.rejects(node.transferLeadership(), { code: 'NODE_FAILED' });

@@ -114,7 +114,6 @@ async function runMember(
   }
   if (failed.signal.aborted) {
     const failure = asError(failed.signal.reason);
-    logger.error({ err: failure }, 'the member has failed');
     nodes.fail(failure);
     await server.stop().catch((thrown: unknown) => {
       logger.error({ err: asError(thrown) }, 'failed to clean up after a failure');
