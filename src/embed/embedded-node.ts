@@ -6,14 +6,15 @@ import { fromStatus } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
 import {
   COORDINATOR,
-  type Coordinator,
+  Coordinator,
   type CoordinatorOptions,
   createCoordinator,
 } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
+import { silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { is, problemWithOptions, type Rule, type Rules } from '../lib/options.js';
+import { is, problemWithOptions, type Rule, rule, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
@@ -60,9 +61,14 @@ export interface ReadyOptions {
 
 const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
+/** A method that is missing would throw in an event of the thread, and end the process. */
+const LOGGER = rule('an object with debug, info, warn, error, fatal and child', (value) =>
+  Object.keys(silentLogger).every(
+    (method) => typeof (Object(value) as Record<string, unknown>)[method] === 'function',
+  ),
+);
+
 const READY_TIMEOUT_MS = 30_000;
-/** Longer timers fire immediately in Node.js. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 /**
  * Time after shutdownGraceMs before `close` gives up. It includes the hand-over of the member, and
  * its waits for other nodes.
@@ -82,7 +88,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /** Aborted, with the reason, when the member has failed or the node is closed. */
   readonly #stopped: AbortController;
   /** The channels of open coordinators and clients. */
-  readonly #open = new Map<LinkChannel, { close(): unknown }>();
+  readonly #open = new Map<LinkChannel, Coordinator | ClusterClient>();
   #leader: LeaderChange;
   #closing: Promise<void> | null = null;
 
@@ -130,9 +136,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   async ready(options: ReadyOptions = {}): Promise<void> {
     checkOptions('ready', options, READY);
     const { timeoutMs = READY_TIMEOUT_MS, signal } = options;
-    const late = AbortSignal.timeout(Math.min(timeoutMs, MAX_TIMER_MS));
-    const over = AbortSignal.any([this.#stopped.signal, late, ...(signal ? [signal] : [])]);
+    const ended = new AbortController();
+    const over = AbortSignal.any([this.#stopped.signal, ended.signal, ...(signal ? [signal] : [])]);
     over.throwIfAborted();
+    void this.#clock.sleep(timeoutMs, over).then(() => ended.abort(this.#notReady(timeoutMs)));
     const client = this.client();
     try {
       await this.#link.until(() => this.#link.state.isReady, Infinity, over);
@@ -140,16 +147,17 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       const call = { signal: over, timeoutMs: Infinity, waitForReady: true };
       await client.get('\0', { keysOnly: true }, call);
     } catch (thrown) {
-      if (late.aborted && over.reason === late.reason) throw this.#notReady(timeoutMs);
       throw over.aborted ? over.reason : thrown;
     } finally {
+      ended.abort(null);
       client.close();
     }
   }
 
   /**
-   * Creates a coordinator for locks, leases, elections, watches and keys. It is closed with the
-   * node. It renews its leases in the calling thread: an application that hangs loses its locks.
+   * Creates a coordinator for locks, leases, elections, watches and keys. Create one and share it:
+   * each stays in memory until it or the node is closed. It renews its leases in the calling
+   * thread: an application that hangs loses its locks.
    *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
@@ -207,9 +215,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Closes all clients and coordinators, which wait for their work: see {@link Coordinator.close}.
-   * If the member runs in this process, it then transfers the leadership and stops, and another
-   * process with the same data directory takes over. Can be called several times.
+   * Closes all coordinators, which wait for their work ({@link Coordinator.close}), and then all
+   * clients. If the member runs in this process, it then transfers the leadership and stops, and
+   * another process with the same data directory takes over. Can be called several times.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(): Promise<void> {
@@ -262,8 +270,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   async #close(): Promise<void> {
     this.#stopped.abort(new NodeError('NODE_CLOSED', `node ${this.name} is closed`));
     this.#link.announceClose();
-    // Coordinators revoke their leases while the member is still running.
-    await Promise.all([...this.#open.values()].map(async (open) => open.close()));
+    // Coordinators wait for work, which can still use the clients, and then revoke their leases.
+    const coordinators = [...this.#open.values()].filter((open) => open instanceof Coordinator);
+    await Promise.all(coordinators.map((coordinator) => coordinator.close()));
+    for (const client of this.#open.values()) void client.close();
     if (await this.#link.close(this.#stopTimeoutMs)) return;
     throw new NodeError(
       'NODE_CLOSE_TIMEOUT',
@@ -308,7 +318,8 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
  * ```ts
  * const node = await startNode({ name: 'n1', dataDir: './data' });
  * await node.ready();
- * await node.coordinator().put('greeting', 'hello');
+ * const coordinator = node.coordinator();
+ * await coordinator.put('greeting', 'hello');
  * await node.close();
  * ```
  * @throws ConfigError, also if the member of the directory runs with other options; an error with
@@ -316,6 +327,7 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger = warningLogger(), signal, ...given } = options;
+  checkOptions('startNode', { logger, signal }, { logger: LOGGER, signal: is.signal });
   const { config } = nodeConfig(given);
   signal?.throwIfAborted();
   const isTemporary = given.dataDir === undefined;

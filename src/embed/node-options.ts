@@ -6,19 +6,26 @@ import type { LoadedConfig } from '../config/server-config.js';
 import type { HostPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 
-/** Options of `raftkv server` that concern only the program. */
-type ProgramOption =
-  | 'logLevel'
-  | 'logFormat'
-  | 'logOutputs'
-  | 'enableLogRotation'
-  | 'logRotation'
-  | 'discoverySrv'
-  | 'discoverySrvName';
+/**
+ * Options of `raftkv server` that startNode does not have: they concern only the program, or have
+ * another name or form in NodeOptions.
+ */
+const OMITTED = [
+  'logLevel',
+  'logFormat',
+  'logOutputs',
+  'enableLogRotation',
+  'logRotation',
+  'discoverySrv',
+  'discoverySrvName',
+  'initialCluster',
+  'initialAdvertisePeerUrls',
+  'join',
+  'voters',
+  'allowFounding',
+] as const;
 
-/** Options that have another name or form in NodeOptions. */
-type RenamedOption =
-  'initialCluster' | 'initialAdvertisePeerUrls' | 'join' | 'voters' | 'allowFounding';
+type OmittedOption = (typeof OMITTED)[number];
 
 /** How an application writes the value of an option. */
 type Written<T> = T extends readonly HostPort[]
@@ -34,7 +41,7 @@ type Written<T> = T extends readonly HostPort[]
  * describes them.
  */
 type ServerOptions = {
-  readonly [Key in Exclude<OptionKey, ProgramOption | RenamedOption>]?: Written<OptionValues[Key]>;
+  readonly [Key in Exclude<OptionKey, OmittedOption>]?: Written<OptionValues[Key]>;
 };
 
 /** A cluster that manages its members itself (docs/self-managed.md). The same on all replicas. */
@@ -106,12 +113,7 @@ const LONE_PEER_URL = 'http://localhost:2380';
 /** @throws ConfigError */
 export function nodeConfig(options: MemberOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
-  const unknown = Object.keys(others).find((key) => !optionKeys.includes(key as OptionKey));
-  if (unknown !== undefined) {
-    throw new ConfigError(
-      `${unknown} is not an option of startNode${didYouMean(unknown, optionKeys)}`,
-    );
-  }
+  requireKnown(others);
   if (cluster !== undefined) {
     const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
     return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });
@@ -127,6 +129,15 @@ export function nodeConfig(options: MemberOptions): LoadedConfig {
     listenClientUrls: [],
   };
   return programConfig({ ...urls, ...others, name, initialCluster }, nameOf);
+}
+
+/** @throws ConfigError */
+function requireKnown(options: object): void {
+  const known: string[] = optionKeys.filter((key) => !OMITTED.includes(key as OmittedOption));
+  const unknown = Object.keys(options).find((key) => !known.includes(key));
+  if (unknown === undefined) return;
+  const hint = didYouMean(nameOf(unknown as OptionKey), [...known, ...Object.values(NAMES)]);
+  throw new ConfigError(`${unknown} is not an option of startNode${hint}`);
 }
 
 function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {

@@ -49,6 +49,8 @@ test('rejects options that are unknown or do not fit together', () => {
       { listenPeerUrl: [] },
       /listenPeerUrl is not an option of startNode; did you mean listenPeerUrls\?/,
     ],
+    [{ logLevel: 'debug' }, /^logLevel is not an option of startNode/],
+    [{ cluster: { discover: 'localhost:1' }, voters: 1 }, /^voters is not .* cluster\.voters\?$/],
     [{ certFile: 'a' }, /^certFile needs keyFile$/],
     [{ listenClientUrls: ['localhost'] }, /listenClientUrls: expected http:\/\/host:port/],
     [{ electionTimeoutMs: 100, heartbeatIntervalMs: 50 }, /electionTimeoutMs 100 ms is too short/],
@@ -60,6 +62,12 @@ test('rejects options that are unknown or do not fit together', () => {
       message,
     });
   }
+});
+
+test('rejects a logger or a signal that is none', async () => {
+  const invalid = (message: RegExp) => ({ code: 'CONFIG_INVALID', message });
+  await assert.rejects(start({ logger: console as never }), invalid(/logger .* fatal and child/));
+  await assert.rejects(start({ signal: new AbortController() as never }), invalid(/AbortSignal/));
 });
 
 test('rejects ports in use and unusable directories, and releases what it has opened', async () => {
@@ -112,6 +120,9 @@ test('ready() fails at its timeout or with its signal while there is no leader',
     message:
       /^not ready within 0 ms: no leader, none known for \d+\.\d s, in term \d+; this member is alone, and will lead after its election timeout$/,
   });
+  for (const timeoutMs of [0.5, -1]) {
+    await assert.rejects(node.ready({ timeoutMs }), { code: 'NODE_NOT_READY' });
+  }
   await assert.rejects(node.ready({ timeout: 1 } as object), /timeout is not an option of ready/);
   const stop = new AbortController();
   const waiting = node.ready({ signal: stop.signal });
@@ -153,10 +164,12 @@ test('close() keeps the member running until the work under a lock has ended', a
   const node = await start();
   await node.ready();
   const coordinator = node.coordinator({ closeGraceMs: 600_000, defaultTimeoutMs: 600_000 });
+  const client = node.client({ commandTimeoutMs: 600_000 });
   const work = async (lock: Lock) => {
     void node.close();
     assert.equal(lock.signal.aborted, true);
     await coordinator.put('progress', 'saved');
+    await client.put('progress', 'saved again');
     return coordinator.get(lock.key);
   };
   assert.notEqual(await coordinator.withLock('job', work, { ttlMs: 600_000 }), undefined);
