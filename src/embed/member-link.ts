@@ -12,7 +12,7 @@ import type { MemberPlan } from './node-options.js';
 import { type MemberState, PROTOCOL_VERSION } from './protocol.js';
 import { requireSameOptions } from './same-options.js';
 import type { MembershipChange } from './status.js';
-import { keepData, prepareTemporaryDirectory } from './temporary-directory.js';
+import { keepData } from './temporary-directory.js';
 
 /** The pause between attempts to connect. */
 const RETRY_MS = 10;
@@ -60,11 +60,9 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     logger: Logger,
     signal: AbortSignal | undefined,
   ): Promise<MemberLink> {
-    const { isTemporary, options } = plan;
-    if (isTemporary) await prepareTemporaryDirectory(options.dataDir);
     const link = new MemberLink(plan, logger);
     await link.until(() => link.#state !== null, Infinity, signal);
-    if (isTemporary && link.#state !== null) {
+    if (plan.isTemporary && link.#state !== null) {
       await link.#keepData().catch((thrown: unknown) => link.#fail(thrown));
     }
     if (!link.isOver && signal?.aborted !== true) return link;

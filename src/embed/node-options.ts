@@ -114,6 +114,10 @@ const LONE_PEER_URL = 'http://localhost:2380';
 export function nodeConfig(options: MemberOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   requireKnown(others);
+  // The log would outlast the temporary data that it belongs to.
+  if (others.walDir !== undefined && others.dataDir === undefined) {
+    throw new ConfigError('walDir needs dataDir; set both, or neither');
+  }
   if (cluster !== undefined) {
     const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
     return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });

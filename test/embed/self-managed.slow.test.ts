@@ -1,6 +1,8 @@
 // Embedded replicas with the option cluster and without dataDir.
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { chmodSync, existsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { nodeConfig } from '../../src/embed/node-options.js';
 import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
@@ -8,8 +10,8 @@ import { type MembershipChange, type NodeOptions, startNode } from '../../src/in
 import { silentLogger } from '../../src/lib/logger.js';
 import { ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
-import { startApplications, withFirst } from './applications.js';
-import { atEnd, cleanUp, freeUrl } from './support.js';
+import { Application, startApplications, withFirst } from './applications.js';
+import { atEnd, cleanUp, folder, freeUrl } from './support.js';
 
 afterEach(cleanUp);
 
@@ -36,6 +38,24 @@ test('the workers of a machine share one member, whose data last as long as one 
   });
   await node.close();
   assert.equal(existsSync(directoryOf(options)), false);
+});
+
+test('no member starts in a temporary directory that others can enter, also at a takeover', async () => {
+  const original = tmpdir();
+  process.env['TMPDIR'] = folder();
+  atEnd(() => (process.env['TMPDIR'] = original));
+  const options = { cluster: { discover: await freeUrl(), voters: 1 } };
+  const host = new Application(options);
+  await host.ask('ready');
+  const guest = await startNode({ ...options, logger: silentLogger });
+  atEnd(() => guest.close());
+
+  // As if the system had deleted the directory, and another user had created it again.
+  chmodSync(dirname(directoryOf(options)), 0o777);
+  await host.kill();
+  await until('the member has stopped', () => guest.status().isStopped);
+  await assert.rejects(guest.ready({ timeoutMs: 60_000 }), /only this user can enter/);
+  await assert.rejects(startNode(options), { code: 'CONFIG_INVALID', message: /only this user/ });
 });
 
 test('replicas find each other with a function, join again after a removal, and leave', async () => {

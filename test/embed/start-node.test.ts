@@ -56,6 +56,8 @@ test('rejects options that are unknown or do not fit together', () => {
     [{ electionTimeoutMs: 100, heartbeatIntervalMs: 50 }, /electionTimeoutMs 100 ms is too short/],
   ];
   assert.throws(() => nodeConfig({ name: 'n1' }), /^ConfigError: dataDir is required/);
+  const cluster = { discover: 'localhost:1' };
+  assert.throws(() => nodeConfig({ cluster, walDir: 'w' }), /^ConfigError: walDir needs dataDir/);
   for (const [options, message] of mistakes) {
     assert.throws(() => nodeConfig({ name: 'n1', dataDir: 'd', ...options }), {
       code: 'CONFIG_INVALID',

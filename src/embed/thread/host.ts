@@ -16,7 +16,11 @@ import {
   nodesDirectory,
 } from '../member-socket.js';
 import { type MemberPlan, nodeConfig } from '../node-options.js';
-import { emptyIfUnused, removeIfUnused } from '../temporary-directory.js';
+import {
+  emptyIfUnused,
+  prepareTemporaryDirectory,
+  removeIfUnused,
+} from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
@@ -39,8 +43,9 @@ export async function hostMember(parts: HostParts): Promise<void> {
   const { options, isTemporary, logger, signal } = parts;
   const loaded = nodeConfig(options);
   const { config } = loaded;
-  // Reports errors before anything is created.
-  if (!isTemporary) await identityAtStart(config);
+  // Both report errors before the data directory is created.
+  if (isTemporary) await prepareTemporaryDirectory(config.dataDir);
+  else await identityAtStart(config);
   prepareDataDir(config.dataDir, 'dataDir');
   const unlock = await lockUnlessServed(config.dataDir, signal);
   if (unlock === null) return;
