@@ -1,71 +1,69 @@
-# Three members on one machine, each with its own volume. Client endpoints: 127.0.0.1:2379, :22379 and :32379.
-# The cluster has no users, so all ports are published to this machine only.
+# A self-managed cluster of three members on one machine, each with its own volume. Clients connect
+# to 127.0.0.1:2379, :22379 and :32379. The cluster has no users, so all ports are published to this
+# machine only.
 #
 #   docker compose up --build --wait        (docker-compose 1.x: up --build -d)
 #   docker compose exec raftkv1 raftkv status
 #   docker compose down                     keeps the data; --volumes deletes it
 #
-# `docker compose --profile monitoring up` also starts Prometheus (localhost:9090) and Grafana (localhost:3000) with a dashboard.
+# A member whose volume was deleted joins again by itself, and gets the data from the others.
+#
+# `docker compose --profile monitoring up` also starts Prometheus (localhost:9090) and Grafana
+# (localhost:3000) with a dashboard.
 
 x-member: &member
   image: raftkv:latest
   pull_policy: never # the image is built locally and is not in a registry
   init: true
   restart: unless-stopped
-  stop_grace_period: 15s
-  # The members prove to each other that they know the secret in a shared volume. The first one that starts creates it: `ln` does not
-  # replace the file of another member.
+  stop_grace_period: 30s
+  environment:
+    RAFTKV_JOIN: raftkv1:2380,raftkv2:2380,raftkv3:2380
+    RAFTKV_PEER_SECRET_FILE: /run/raftkv/peer-secret
+    # For commands that run inside a container.
+    RAFTKV_ENDPOINTS: http://raftkv1:2379,http://raftkv2:2379,http://raftkv3:2379
+  # The members prove to each other that they know the secret in a shared volume. The first one that
+  # starts creates it: `ln` does not replace the file of another member.
+  # They advertise their host names, because Docker may give a container another address.
   entrypoint:
     - sh
     - -c
     - |
+      host=$$(uname -n)
       secret=$$RAFTKV_PEER_SECRET_FILE
       if [ ! -e "$$secret" ]; then
-        (umask 077; head -c 32 /dev/urandom | base64 > "$$secret.$$RAFTKV_NAME")
-        ln "$$secret.$$RAFTKV_NAME" "$$secret" 2> /dev/null
-        rm "$$secret.$$RAFTKV_NAME"
+        draft=$$(mktemp "$$secret.XXXXXX")
+        head -c 32 /dev/urandom | base64 > "$$draft"
+        ln "$$draft" "$$secret" 2> /dev/null
+        rm "$$draft"
       fi
-      exec raftkv server
-
-x-environment: &environment
-  RAFTKV_INITIAL_CLUSTER: raftkv1=http://raftkv1:2380,raftkv2=http://raftkv2:2380,raftkv3=http://raftkv3:2380
-  RAFTKV_INITIAL_CLUSTER_TOKEN: raftkv-compose
-  RAFTKV_PEER_SECRET_FILE: /run/raftkv/peer-secret
-  # For commands that run inside a container.
-  RAFTKV_ENDPOINTS: http://raftkv1:2379,http://raftkv2:2379,http://raftkv3:2379
+      exec raftkv server --name "$$host" \
+        --initial-advertise-peer-urls "http://$$host:2380" \
+        --advertise-client-urls "http://$$host:2379"
+  # With this, `up --wait` returns when all members serve and vote.
+  healthcheck:
+    test: [CMD, node, /opt/raftkv/dist/program/healthcheck.js, /readyz]
+    timeout: 10s
+    retries: 6
+    start_period: 2m
 
 services:
   raftkv1:
     <<: *member
     build: . # only here: all members use the same image
     hostname: raftkv1
-    environment:
-      <<: *environment
-      RAFTKV_NAME: raftkv1
-      RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv1:2380
-      RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv1:2379
     ports: ['127.0.0.1:2379:2379']
     volumes: ['raftkv1:/var/lib/raftkv', 'secret:/run/raftkv']
 
   raftkv2:
     <<: *member
     hostname: raftkv2
-    environment:
-      <<: *environment
-      RAFTKV_NAME: raftkv2
-      RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv2:2380
-      RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv2:2379
     ports: ['127.0.0.1:22379:2379']
     volumes: ['raftkv2:/var/lib/raftkv', 'secret:/run/raftkv']
 
   raftkv3:
     <<: *member
     hostname: raftkv3
-    environment:
-      <<: *environment
-      RAFTKV_NAME: raftkv3
-      RAFTKV_INITIAL_ADVERTISE_PEER_URLS: http://raftkv3:2380
-      RAFTKV_ADVERTISE_CLIENT_URLS: http://raftkv3:2379
     ports: ['127.0.0.1:32379:2379']
     volumes: ['raftkv3:/var/lib/raftkv', 'secret:/run/raftkv']
 

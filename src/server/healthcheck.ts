@@ -1,6 +1,7 @@
 /*
- * The HEALTHCHECK of the container image: requests /livez from the member in this container. Exits
- * with 0 or 1. It finds the URL in the RAFTKV_* environment variables, and prefers one without TLS.
+ * The HEALTHCHECK of the container image: requests /livez, or the path in its argument, from the
+ * member in this container. Exits with 0 or 1. It finds the URL in the RAFTKV_* environment
+ * variables, and prefers one without TLS.
  */
 import { readFileSync } from 'node:fs';
 import { get as getPlain } from 'node:http';
@@ -23,7 +24,7 @@ const chosen = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
 /** Undefined unless it is a Unix domain socket. */
 const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen ?? '')?.[1];
 const url = new URL(
-  '/livez',
+  process.argv[2] ?? '/livez',
   socketPath === undefined
     ? chosen
     : /^unixs:/i.test(chosen ?? '')

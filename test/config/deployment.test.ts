@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { parseAllDocuments } from 'yaml';
+import { parse } from 'yaml';
 import { loadConfig } from '../../src/config/config.js';
-import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
+import type { ServerConfig } from '../../src/config/server-config.js';
 
 const read = (name: string): string =>
   readFileSync(fileURLToPath(new URL(`../../config/${name}`, import.meta.url)), 'utf8');
@@ -54,74 +54,26 @@ test('the systemd unit uses options that exist', async () => {
   assert.deepEqual(of('RestartPreventExitStatus'), ['2 3']);
 });
 
-interface Named {
-  readonly name: string;
-}
-
-interface Container {
-  readonly env: readonly (Named & { readonly value?: string; readonly valueFrom?: object })[];
-  readonly ports: readonly (Named & { readonly containerPort: number })[];
-  readonly livenessProbe: { readonly httpGet: { readonly path: string; readonly port: string } };
-  readonly volumeMounts: readonly (Named & { readonly mountPath: string })[];
-}
-
-interface StatefulSet {
-  readonly kind: string;
-  readonly metadata: Named;
-  readonly spec: {
-    readonly replicas: number;
-    readonly serviceName: string;
-    readonly template: {
-      readonly spec: {
-        readonly containers: readonly Container[];
-        readonly terminationGracePeriodSeconds: number;
-      };
-    };
-  };
-}
-
-test('the Kubernetes manifest gives each pod a valid configuration of the same cluster', async () => {
-  const documents = parseAllDocuments(read('kubernetes/raftkv.yaml')).map(
-    (document) => document.toJS() as { kind: string; metadata: Named },
+test('the Compose file and the Helm chart set only options that exist', () => {
+  const flags = new Set(read('README.md').match(/(?<=^\| `)[a-z-]+(?=`)/gm));
+  const [chartOptions = ''] = /"raftkv.options"[^]*?\n\n/.exec(
+    read('helm/templates/_helpers.tpl'),
+  )!;
+  const variables = read('../docker-compose.yml').match(/(?<=RAFTKV_)\w+/g) ?? [];
+  const used = [
+    ...(chartOptions.match(/^[a-z-]+(?=:)/gm) ?? []),
+    ...variables.map((variable) => variable.toLowerCase().replaceAll('_', '-')),
+  ];
+  assert.ok(used.length > 20);
+  const ofCommands = ['endpoints', 'cacert', 'cert', 'key'];
+  assert.deepEqual(
+    used.filter((flag) => !flags.has(flag) && !ofCommands.includes(flag)),
+    [],
   );
-  const set = documents.find(({ kind }) => kind === 'StatefulSet') as unknown as StatefulSet;
-  const { spec } = set;
-  const [container] = spec.template.spec.containers;
-  assert.ok(container);
-  const services = documents
-    .filter(({ kind }) => kind === 'Service')
-    .map(({ metadata }) => metadata.name);
-  assert.ok(services.includes(spec.serviceName));
-  for (let place = 0; place < spec.replicas; place++) {
-    const name = `${set.metadata.name}-${place}`;
-    const environment = Object.fromEntries(
-      container.env.map((variable) => [
-        variable.name,
-        (variable.value ?? name).replaceAll('$(RAFTKV_NAME)', name),
-      ]),
-    );
-    const config = await load([], environment);
-    assert.equal(config.name, name);
-    assert.deepEqual(
-      config.initialAdvertisePeerUrls.map(({ url }) => url),
-      [`http://${name}.${spec.serviceName}:2380`],
-    );
-    assert.equal(requireBootstrap(config).members.length, spec.replicas);
-    assert.ok(config.dataDir.startsWith(`${container.volumeMounts[0]?.mountPath}/`));
-    assert.ok(config.shutdownGraceMs < spec.template.spec.terminationGracePeriodSeconds * 1000);
-    const listened = [
-      config.listenClientUrls,
-      config.listenPeerUrls,
-      config.listenMetricsUrls,
-      config.listenClientHttpUrls,
-    ].flat();
-    const ports: string[] = container.ports.map(
-      ({ containerPort }) => `http://0.0.0.0:${containerPort}`,
-    );
-    assert.deepEqual(
-      listened.map(({ url }) => url),
-      ports,
-    );
-  }
-  assert.equal(container.livenessProbe.httpGet.path, '/livez');
+});
+
+test('the Helm chart has the version of the package', () => {
+  const { version } = JSON.parse(read('../package.json')) as { version: string };
+  const chart = parse(read('helm/Chart.yaml')) as { version: string; appVersion: string };
+  assert.deepEqual([chart.version, chart.appVersion], [version, version]);
 });

@@ -104,6 +104,17 @@ export class ApiServer {
     });
   }
 
+  /** The contents of a file with which other programs connect as the administrator. */
+  get kubeconfig(): string {
+    const cluster = { server: `https://127.0.0.1:${this.port}`, 'insecure-skip-tls-verify': true };
+    return JSON.stringify({
+      clusters: [{ name: 'test', cluster }],
+      users: [{ name: 'test', user: { token: this.#token } }],
+      contexts: [{ name: 'test', context: { cluster: 'test', user: 'test' } }],
+      'current-context': 'test',
+    });
+  }
+
   /** Runs kubectl with the words of `command`, and returns its output. @throws Error if it fails */
   kubectl(command: string, input = ''): string {
     const access = [

@@ -1,0 +1,316 @@
+// The Helm chart under Kubernetes' API server and controllers. main.ts runs this file in namespaces
+// of its own. The tests of a suite change one cluster, one after the other.
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { parse, parseAllDocuments } from 'yaml';
+import { Authority } from '../tls/certificates.js';
+import { Counter } from './counter.js';
+import { startKubernetes } from './kubernetes/cluster.js';
+import { Release } from './release.js';
+import { eventually, idsOf, leaderOf, type MemberStatus, PROJECT } from './support.js';
+
+assert.equal(process.pid, 1, 'run this file with `npm run test:deployments`');
+
+const folder = mkdtempSync(join(tmpdir(), 'raftkv-chart-'));
+console.log(`The logs are in ${folder}, and stay there if a test fails.`);
+const kubernetes = await startKubernetes(folder);
+
+process.once('exit', () => {
+  if (!process.exitCode) rmSync(folder, { recursive: true });
+});
+
+/** The names of the members that have an ID which they did not have earlier. */
+function replaced(earlier: readonly MemberStatus[], now: readonly MemberStatus[]): string[] {
+  return now.filter(({ id }) => !idsOf(earlier).includes(id)).map(({ member }) => member);
+}
+
+describe('values', () => {
+  const render = (flags: string) => kubernetes.run(`helm template raftkv config/helm ${flags}`);
+
+  test('helm lint has no objection', async () => {
+    await kubernetes.run('helm lint --strict config/helm');
+  });
+
+  test('values that are misspelled or would stop the cluster are rejected', async () => {
+    await assert.rejects(render('--set replica=5'), /replica.* not allowed/);
+    await assert.rejects(render('--set replicas=1'), /needs a replica for each voter/);
+    await assert.rejects(render('--set replicas=1 --is-upgrade'), /keep their votes/);
+    await assert.rejects(render('--set disruptionBudget.maxUnavailable=2'), /at most 1/);
+  });
+
+  test('the API server accepts the values for scheduling and for existing objects', async () => {
+    const values = join(PROJECT, 'test/deployments/other-values.yaml');
+    const release = new Release(kubernetes, 'other');
+    await release.install(`--values ${values}`);
+    const set = await release.run('kubectl get statefulset raftkv --output=yaml');
+    for (const [expected] of readFileSync(values, 'utf8').matchAll(/my-[a-z]+|\d{10}/g)) {
+      assert.ok(set.includes(expected), `${expected} is missing in\n${set}`);
+    }
+  });
+
+  test('monitoring passes on the shipped alerts and dashboard', async () => {
+    const alerts = 'config/monitoring/alerts.yml';
+    const dashboard = 'config/monitoring/grafana/dashboards/raftkv.json';
+    const rendered = await render(
+      '--set monitoring.podMonitor=true --show-only templates/monitoring.yaml ' +
+        `--set-file monitoring.alerts=${alerts},monitoring.dashboard=${dashboard}`,
+    );
+    const objects = parseAllDocuments(rendered).map(
+      (document) => document.toJS() as { kind: string; spec?: object; data?: object },
+    );
+    const objectOf = (wanted: string) => objects.find(({ kind }) => kind === wanted);
+    const read = (file: string) => readFileSync(join(PROJECT, file), 'utf8');
+    assert.ok(objectOf('PodMonitor'));
+    assert.deepEqual(objectOf('PrometheusRule')?.spec, parse(read(alerts)));
+    assert.deepEqual(objectOf('ConfigMap')?.data, { 'raftkv.json': read(dashboard) });
+  });
+});
+
+describe('with storage', () => {
+  const release = new Release(kubernetes, 'storage');
+  let counter: Counter;
+
+  before(async () => {
+    await release.install();
+    await release.settled(3);
+    counter = await Counter.start({ endpoints: ['raftkv.storage.svc:2379'] });
+  });
+
+  after(async () => {
+    await counter?.stop();
+    await release.stop();
+  });
+
+  test('3, 7, 3 replicas', (t) =>
+    counter.during(t, async () => {
+      await release.upgrade('--set replicas=7');
+      await release.settled(7);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+    }));
+
+  test('a rolling update keeps the members', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      const first = release.pod('raftkv-0');
+      await release.upgrade('--set options.snapshot-count=5000');
+      assert.deepEqual(replaced(earlier, await release.settled(3)), []);
+      assert.notEqual(release.pod('raftkv-0'), first);
+    }));
+
+  test('kill -9 of the leader', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      await release.pod(leaderOf(earlier)).kill({ restarts: true });
+      assert.deepEqual(replaced(earlier, await release.settled(3)), []);
+    }));
+
+  test('the leader loses its volume', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      await release.loseVolumes(leaderOf(earlier));
+      assert.deepEqual(replaced(earlier, await release.settled(3)), [leaderOf(earlier)]);
+    }));
+
+  test('a member with an old volume follows a leader that has joined after it stopped', (t) =>
+    counter.during(t, async () => {
+      await release.upgrade('--set replicas=4');
+      await release.settled(4);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+      await release.loseVolumes('raftkv-2');
+      const members = await release.settled(3);
+      const { id = '' } = members.find(({ member }) => member === 'raftkv-2') ?? {};
+      await release.pod(leaderOf(members)).exec('raftkv', 'move-leader', id);
+      await release.upgrade('--set replicas=4');
+      await release.settled(4);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+    }));
+
+  test('all pods stop, and start again at other addresses', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      await release.stop();
+      await release.upgrade('--set replicas=3');
+      assert.deepEqual(replaced(earlier, await release.settled(3)), []);
+    }));
+
+  test('the disruption budget lets a drain evict one pod, not two', (t) =>
+    counter.during(t, async () => {
+      const evict = async (name: string) => {
+        const path = `/api/v1/namespaces/storage/pods/${name}/eviction`;
+        const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } };
+        return (await kubernetes.api.send('POST', path, eviction)).status;
+      };
+      const evicted = release.pod('raftkv-1');
+      await eventually(async () => assert.equal(await evict('raftkv-1'), 201));
+      assert.equal(await evict('raftkv-2'), 429);
+      await eventually(() => assert.notEqual(release.pod('raftkv-1'), evicted));
+      await release.settled(3);
+    }));
+
+  test('two lost volumes of three: nothing is served until an operator decides', (t) =>
+    counter.during(t, async () => {
+      // The leader has all acknowledged increments.
+      const earlier = await release.settled(3);
+      const name = leaderOf(earlier);
+      const survivor = release.pod(name);
+      const lost = earlier.map(({ member }) => member).filter((member) => member !== name);
+      const logged = survivor.log.length;
+      await release.loseVolumes(...lost);
+      const acknowledged = counter.acknowledged;
+
+      await eventually(() => assert.match(survivor.log.slice(logged), /--force-new-cluster/));
+      for (const { member } of earlier) {
+        const pod = release.pod(member);
+        const [{ livenessProbe, readinessProbe }] = pod.pod.spec.containers;
+        await eventually(async () => assert.ok(await pod.passes(livenessProbe)));
+        await assert.rejects(pod.exec('raftkv', 'get', 'counter'));
+        assert.equal(await pod.passes(readinessProbe), false);
+      }
+      await assert.rejects(survivor.exec('raftkv', 'status'), /--force-new-cluster/);
+      assert.equal(counter.acknowledged, acknowledged);
+
+      // The steps of docs/kubernetes.md.
+      const configMap = 'configmap raftkv-force-new-cluster';
+      await release.run(`kubectl create ${configMap} --from-literal=pod=${name}`);
+      await survivor.restart();
+      await release.settled(3);
+      await release.run(`kubectl delete ${configMap}`);
+      await survivor.restart();
+      await release.settled(3);
+    }));
+});
+
+describe('without storage', () => {
+  const release = new Release(kubernetes, 'none');
+  let counter: Counter;
+
+  before(async () => {
+    await release.install('--set storage.enabled=false');
+    await release.settled(3);
+    counter = await Counter.start({ endpoints: ['raftkv.none.svc:2379'] });
+  });
+
+  after(async () => {
+    await counter?.stop();
+    await release.stop();
+  });
+
+  test('a rolling update replaces every member', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      await release.upgrade('--set allowFounding=false');
+      assert.equal(replaced(earlier, await release.settled(3)).length, 3);
+    }));
+
+  test('3, 7, 3 replicas', (t) =>
+    counter.during(t, async () => {
+      await release.upgrade('--set replicas=7');
+      await release.settled(7);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+    }));
+
+  test('3, 1, 3 replicas', (t) =>
+    counter.during(t, async () => {
+      await release.upgrade('--set replicas=1');
+      await release.settled(1, 1);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+    }));
+
+  test('kill -9 of the leader, and a new pod', (t) =>
+    counter.during(t, async () => {
+      const earlier = await release.settled(3);
+      const leader = leaderOf(earlier);
+      await release.pod(leader).kill({ restarts: false });
+      await release.run(`kubectl delete pod ${leader}`);
+      assert.deepEqual(replaced(earlier, await release.settled(3)), [leader]);
+    }));
+});
+
+describe('from one replica', () => {
+  const release = new Release(kubernetes, 'growing');
+  let counter: Counter;
+
+  before(async () => {
+    await release.install('--set replicas=1,voters=1');
+    await release.settled(1, 1);
+    counter = await Counter.start({ endpoints: ['raftkv.growing.svc:2379'] });
+  });
+
+  after(async () => {
+    await counter?.stop();
+    await release.stop();
+  });
+
+  test('to 5 voters in one step, and then to 3', (t) =>
+    counter.during(t, async () => {
+      await release.upgrade('--set replicas=5,voters=5');
+      await release.settled(5, 5);
+      await release.upgrade('--set voters=3');
+      await release.settled(5);
+      await release.upgrade('--set replicas=3');
+      await release.settled(3);
+    }));
+});
+
+describe('with TLS and backups', () => {
+  const release = new Release(kubernetes, 'secure');
+  const endpoints = ['https://raftkv.secure.svc:2379'];
+  let authority: Authority;
+  let counter: Counter;
+
+  before(async () => {
+    authority = new Authority();
+    // The names that values.yaml asks for.
+    const hosts = ['raftkv.secure.svc', 'raftkv-peers.secure.svc', '*.raftkv-peers.secure.svc'];
+    const { cert, key } = authority.issue('members', { commonName: 'raftkv', hosts });
+    await kubernetes.run('kubectl create namespace secure');
+    await release.run(
+      'kubectl create secret generic raftkv-tls ' +
+        `--from-file=tls.crt=${cert} --from-file=tls.key=${key} --from-file=ca.crt=${authority.ca}`,
+    );
+    await release.install(
+      '--set tls.existingSecret=raftkv-tls --set backups.enabled=true,backups.interval=10s,backups.retention=0',
+    );
+    await release.settled(3);
+    const client = authority.issue('client', { commonName: 'app', hosts: [], usages: ['client'] });
+    const tls = { caFile: authority.ca, certFile: client.cert, keyFile: client.key };
+    counter = await Counter.start({ endpoints, tls });
+  });
+
+  after(async () => {
+    await counter?.stop();
+    await release.stop();
+    authority.remove();
+  });
+
+  test('clients need TLS and a certificate', async () => {
+    const unreachable = { code: 'CLIENT_UNREACHABLE' };
+    await assert.rejects(Counter.start({ endpoints: ['raftkv.secure.svc:2379'] }), unreachable);
+    await assert.rejects(Counter.start({ endpoints, tls: { caFile: authority.ca } }), unreachable);
+  });
+
+  test('metrics need no certificate', async () => {
+    const metrics = await release.pod('raftkv-0').get('metrics', '/metrics');
+    assert.match(metrics?.text ?? '', /^etcd_server_has_leader 1$/m);
+  });
+
+  test('a member that loses its volume joins again, and its backups remain', (t) =>
+    counter.during(t, async () => {
+      const backup = await eventually(async () => {
+        const files = await release.pod('raftkv-2').exec('sh', '-c', 'ls /backups/*.db');
+        return files.trim().split('\n').at(-1) ?? '';
+      });
+      const earlier = await release.settled(3);
+      await release.loseVolumes('raftkv-2');
+      assert.deepEqual(replaced(earlier, await release.settled(3)), ['raftkv-2']);
+      await release.pod('raftkv-2').exec('raftkv', 'snapshot', 'status', backup);
+    }));
+});

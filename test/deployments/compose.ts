@@ -1,0 +1,86 @@
+// docker-compose.yml and the Dockerfile on a Docker engine.
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { run } from '../clients/programs.js';
+import { freePort } from '../cluster/ports.js';
+import { Counter } from './counter.js';
+import { assertMembers, eventually, idsOf, leaderOf, PROJECT } from './support.js';
+
+const NAME = `raftkv-test-${process.pid}`;
+const MEMBERS = ['raftkv1', 'raftkv2', 'raftkv3'];
+const folder = mkdtempSync(join(tmpdir(), 'raftkv-compose-'));
+const override = join(folder, 'override.yml');
+const ports = [await freePort(), await freePort(), await freePort()];
+
+// A cluster that you run from the same file keeps its ports and its image. The network of the host
+// lets npm reach its registry in the same way as outside of Docker.
+const services = MEMBERS.map(
+  (member, place) => `
+  ${member}:
+    image: ${NAME}
+    ports: !override ['127.0.0.1:${ports[place]}:2379']
+    ${place === 0 ? 'build: { network: host }' : ''}`,
+);
+writeFileSync(override, `services:${services.join('')}\n`);
+
+function compose(command: string): Promise<string> {
+  const files = ['--file', join(PROJECT, 'docker-compose.yml'), '--file', override];
+  return run('docker', ['compose', '--project-name', NAME, ...files, ...command.split(' ')]);
+}
+
+async function members() {
+  return assertMembers(await compose('exec -T raftkv1 raftkv status -w json'), MEMBERS, 3);
+}
+
+describe('docker-compose.yml', () => {
+  let counter: Counter;
+
+  before(async () => {
+    await compose('up --build --wait');
+    // As in the README: the next command finds the cluster complete.
+    await members();
+    counter = await Counter.start({ endpoints: ports.map((port) => `127.0.0.1:${port}`) });
+  });
+
+  after(async () => {
+    await counter?.stop();
+    await compose('down --volumes --rmi all');
+    rmSync(folder, { recursive: true });
+  });
+
+  test('a member whose volume is deleted comes back by itself', (t) =>
+    counter.during(t, async () => {
+      const earlier = await members();
+      const leader = leaderOf(earlier);
+      await compose(`rm --stop --force ${leader}`);
+      await run('docker', ['volume', 'rm', `${NAME}_${leader}`]);
+      await compose('up --wait');
+      const now = await members();
+      const replaced = now.filter(({ id }) => !idsOf(earlier).includes(id));
+      assert.deepEqual(
+        replaced.map(({ member }) => member),
+        [leader],
+      );
+    }));
+
+  test('a leader that is killed starts again as the same member', (t) =>
+    counter.during(t, async () => {
+      const earlier = await members();
+      await compose(`kill ${leaderOf(earlier)}`);
+      await compose('up --wait');
+      assert.deepEqual(idsOf(await eventually(members)), idsOf(earlier));
+    }));
+
+  test('down and up keep the data and the members', (t) =>
+    counter.during(t, async () => {
+      const earlier = await members();
+      await compose('down');
+      // In the reverse order, so that the containers get other addresses.
+      for (const member of MEMBERS.toReversed()) await compose(`up --detach ${member}`);
+      await compose('up --wait');
+      assert.deepEqual(idsOf(await eventually(members)), idsOf(earlier));
+    }));
+});
