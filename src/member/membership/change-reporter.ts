@@ -47,7 +47,7 @@ export class ChangeReporter {
     if (reason === undefined || kind === 'update' || kind === 'announce') return;
     const name = before.find((member) => member.id === id)?.name ?? '';
     this.counts[kind]++;
-    logger.info({ member: formatId(id), memberName: name, reason }, MESSAGES[kind]);
+    logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
     onChange?.({ kind, memberId: id, name, reason });
   }
 }
