@@ -173,7 +173,7 @@ export class Invariants {
     seen: Seen,
   ): void {
     const ascending = (names: string, ...values: number[]): void => {
-      if (values.some((value, at) => value < (values[at - 1] ?? 0))) {
+      if (values.some((value, at) => value < (at === 0 ? 0 : values[at - 1]!))) {
         this.#violate('index order', member, `has ${names}: ${values.join(', ')}`);
       }
     };

@@ -74,8 +74,9 @@ async function main(): Promise<void> {
   };
   process.on('unhandledRejection', onFailure);
   for (; seed < first + seeds && performance.now() < untilMs; seed++) {
-    if (seed > first && (seed - first) % PROGRESS_SEEDS === 0)
+    if (seed > first && (seed - first) % PROGRESS_SEEDS === 0) {
       console.log(`${seed - first} seeds: ${failures} failed`);
+    }
     const run = { seed, counts, trace: options.trace ? console.log : undefined };
     await (
       isSelfManaged ? runSelfManagedSeed(run) : runSeed({ ...run, profile: profileOf(seed) })

@@ -124,6 +124,7 @@ export class Clusters {
   /** A change of the voters must leave a majority that runs. */
   #checkChange(leader: MemberProcess, { index, configuration }: Invariants['changes'][0]): void {
     const { scheduler, profile } = this.world;
+    this.world.count('change: appended');
     const before = raftOf(leader.member as Member).log.configurationAt(index - 1);
     const delayMs = profile.network.reorder > 0 ? MAX_OVERTAKEN_MS : 0;
     const sinceMs = scheduler.nowMs - delayMs - UNNOTICED_TIMEOUTS * profile.raft.electionTimeoutMs;

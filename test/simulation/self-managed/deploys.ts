@@ -61,7 +61,7 @@ async function untilReady(world: World): Promise<boolean> {
   const deadlineMs = scheduler.nowMs + profile.readyWithinMs;
   while (world.phase === 'faults') {
     if (scheduler.nowMs > deadlineMs || world.wanted.every(({ isReady }) => isReady)) return true;
-    await world.sleep(20);
+    await world.sleep(40);
   }
   return false;
 }

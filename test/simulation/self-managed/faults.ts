@@ -66,17 +66,38 @@ export const FAULTS = {
   },
 } satisfies Record<string, (strike: Strike) => void>;
 
+/** The steps after which a fault does most harm, by their log messages. */
+const CRITICAL_STEPS = new Set([
+  'log: founding a cluster',
+  'log: joining a cluster',
+  'log: receiving snapshot',
+  'log: transferring the leadership',
+  'log: this member has ended, joining again as a new one',
+  'change: appended',
+]);
+
 /** Causes the faults of the profile until the first phase ends. */
 export function startFaults(world: World): void {
-  for (const [name, meanMs] of Object.entries(world.profile.faults)) {
-    world.repeat(name, meanMs, (random) => {
-      if (world.replicas.length === 0) return;
-      const target = (random.chance(0.3) && world.leader) || random.pick(world.replicas);
-      const holdMs = random.logUniform(50, 5_000);
-      world.scheduler.note(`fault: ${name}, ${target.name}, ${holdMs.toFixed(0)} ms`);
-      FAULTS[name as keyof typeof FAULTS]({ world, random, target, holdMs });
-    });
+  const { scheduler, profile } = world;
+  const strike = (name: string, random: SeededRandom): void => {
+    if (world.phase !== 'faults' || world.replicas.length === 0) return;
+    const target = (random.chance(0.3) && world.leader) || random.pick(world.replicas);
+    const holdMs = random.logUniform(50, 5_000);
+    scheduler.note(`fault: ${name}, ${target.name}, ${holdMs.toFixed(0)} ms`);
+    FAULTS[name as keyof typeof FAULTS]({ world, random, target, holdMs });
+  };
+  for (const [name, meanMs] of Object.entries(profile.faults)) {
+    world.repeat(name, meanMs, (random) => strike(name, random));
   }
+  const random = world.random.fork('ambush');
+  world.onCounted = (what) => {
+    if (!CRITICAL_STEPS.has(what)) return;
+    // Several faults can follow one step.
+    while (random.chance(profile.ambush)) {
+      const name = random.pick(Object.keys(profile.faults));
+      scheduler.after(random.logUniform(0.1, 100), 'ambush', () => strike(name, random));
+    }
+  };
 }
 
 function mayDestroy({ profile, clusters }: World, replica: Replica): boolean {

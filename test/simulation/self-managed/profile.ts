@@ -23,6 +23,8 @@ export interface Profile {
   readonly readyWithinMs: number;
   /** Mean time between two faults of a kind, in milliseconds. */
   readonly faults: Partial<Record<keyof typeof FAULTS, number>>;
+  /** Probability that one of these faults follows a step of a founding or of a change at once. */
+  readonly ambush: number;
   /** Faults destroy data even if the majority is lost with them. */
   readonly isReckless: boolean;
   /** How long deploys and faults begin. */
@@ -74,8 +76,9 @@ export function drawProfile(random: SeededRandom): Profile {
     deploys: someOf(Object.keys(DEPLOYS) as Profile['deploys'], hasFaults ? 0.4 : 0.7),
     readyWithinMs: hasFaults && random.chance(0.3) ? random.logUniform(100, 2_000) : Infinity,
     faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(1_000, 8_000)])),
+    ambush: hasFaults ? random.pick([0, 0.2, 0.5]) : 0,
     isReckless: random.chance(0.1),
-    faultsMs: random.real(2_000, 10_000),
+    faultsMs: random.logUniform(1_500, 8_000),
   };
 }
 
@@ -97,6 +100,7 @@ export const calm: Profile = {
   deploys: [],
   readyWithinMs: Infinity,
   faults: {},
+  ambush: 0,
   isReckless: false,
   faultsMs: 6_000,
 };

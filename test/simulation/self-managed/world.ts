@@ -31,6 +31,8 @@ export class World extends Timeline {
   readonly clusters: Clusters;
   /** Those that exist, running or not. */
   replicas: Replica[] = [];
+  /** Called with everything that is counted, such as each log message. */
+  onCounted: (what: string) => void = () => undefined;
   /** Positions in the network that no replica has. */
   readonly #freeIndexes = Array.from({ length: MAX_REPLICAS }, (_, index) => index);
   #created = 0;
@@ -60,6 +62,11 @@ export class World extends Timeline {
       machine.cluster.invariants.check(machine, raftOf(machine.member));
       this.clusters.check(machine);
     };
+  }
+
+  override count(what: string): void {
+    super.count(what);
+    this.onCounted(what);
   }
 
   /** Those that are not about to be deleted. */
