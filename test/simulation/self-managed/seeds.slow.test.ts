@@ -22,7 +22,7 @@ test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async
     );
   }
   assert.deepEqual(
-    EXPECTED.filter((what) => (counts.get(what) ?? 0) < SEEDS / 2),
+    EXPECTED.filter((what) => (counts.get(what) ?? 0) < 5),
     [],
   );
 });
