@@ -20,10 +20,15 @@ export function release(parent: string, version: string): string {
   return executable;
 }
 
-/** Replaces a text in `raftkv server` of a release. The program has no unnecessary spaces. */
+/**
+ * Replaces a text in `raftkv server` of a release. The program has no unnecessary spaces, but a
+ * line can end between any two tokens.
+ */
 export function patch(executable: string, text: string, replacement: string): void {
   const path = join(dirname(executable), '..', 'dist', 'program', 'server.cjs');
   const program = readFileSync(path, 'utf8');
-  if (program.split(text).length !== 2) throw new Error(`${path} must contain ${text} once`);
-  writeFileSync(path, program.replace(text, replacement));
+  const characters = text.split('').map((character) => character.replace(/\W/, '\\$&'));
+  const pattern = new RegExp(characters.join('\n?'));
+  if (program.split(pattern).length !== 2) throw new Error(`${path} must contain ${text} once`);
+  writeFileSync(path, program.replace(pattern, replacement));
 }
