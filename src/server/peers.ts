@@ -2,10 +2,10 @@ import type { ServerConfig } from '../config/server-config.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
+import { clusterOf } from '../member/membership/rediscovery.js';
 import type { Account } from '../net/account.js';
 import { canBelieve, UNNAMED_HISTORY } from '../raft/history.js';
 import type { PeerAddress, StartCheck } from '../raft/ports.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
@@ -132,30 +132,12 @@ export class PeerNetwork {
         const members = await this.currentMembers();
         return members && urlsById(members);
       },
-      describeCluster: () => descriptionOf(member),
+      describeCluster: () => (member.members().length > 0 ? clusterOf(member) : null),
       maxConnections,
       account,
       join,
     });
   }
-}
-
-/**
- * The answer to a member that wants to join the cluster. Null while this member has no member list
- * yet.
- */
-function descriptionOf(member: Member): ClusterDescription | null {
-  const { clusterId, memberId } = member;
-  const members = member.members();
-  if (members.length === 0) return null;
-  return {
-    clusterId,
-    members,
-    removedIds: [...member.removedIds],
-    memberId,
-    commandVersion: member.commandVersion,
-    history: member.starts.history,
-  };
 }
 
 function peersOf(member: Pick<Member, 'memberId' | 'members'>): readonly MemberRecord[] {

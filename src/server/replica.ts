@@ -9,7 +9,7 @@ import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import type { Member } from '../member/member.js';
 import type { Discovery } from '../member/membership/discovery.js';
-import { Newcomer, type NewIdentity } from '../member/membership/newcomer.js';
+import { Newcomer, type NewIdentity, WAITING_TO_JOIN } from '../member/membership/newcomer.js';
 import { clusterOf, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
@@ -101,7 +101,6 @@ export class Replica {
       logger,
       discovery: this.#discovery(signal),
       admit: (url, args) => requestAdmission(url, this.#securityFor(url), args, signal),
-      onWaiting: (reason) => this.#onWaiting(reason),
     });
     this.#reason = () => newcomer.reason;
     const server = await startNewcomerServer(
@@ -192,12 +191,8 @@ export class Replica {
       signal.throwIfAborted();
       if (address !== null) return address;
       this.#reason = () => NO_ADDRESS;
-      if (attempt === 1) this.#onWaiting(NO_ADDRESS);
+      if (attempt === 1) this.parts.logger.warn({ reason: NO_ADDRESS }, WAITING_TO_JOIN);
       await new SystemClock().sleep(ADDRESS_PAUSE_MS, signal);
     }
-  }
-
-  #onWaiting(reason: string): void {
-    this.parts.logger.warn({ reason }, 'waiting to join a cluster');
   }
 }

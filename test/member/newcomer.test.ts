@@ -38,7 +38,6 @@ class Replicas {
           describe: async (other) => this.#describe(other),
         },
         admit: () => Promise.reject(new Error('admission is refused')),
-        onWaiting: () => undefined,
       });
       this.newcomers.set(url, newcomer);
       void newcomer.run().then((identity) => {

@@ -18,6 +18,8 @@ const MAX_PAUSE_MS = 500;
 const FIRST_REPORT_MS = 2_000;
 const REPORT_INTERVAL_MS = 10_000;
 
+export const WAITING_TO_JOIN = 'waiting to join a cluster';
+
 /** What a replica needs to start its member for the first time. */
 export type NewIdentity = Pick<
   MemberOptions,
@@ -36,8 +38,6 @@ export interface NewcomerParts {
   readonly discovery: Discovery;
   /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
   readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
-  /** Called now and then while the replica waits. */
-  readonly onWaiting: (reason: string) => void;
 }
 
 /**
@@ -84,7 +84,7 @@ export class Newcomer {
    * @throws MemberError MEMBER_OUTDATED, or the reason of `signal`
    */
   async run(signal?: AbortSignal): Promise<NewIdentity> {
-    const { clock, discovery, onWaiting } = this.parts;
+    const { clock, discovery, logger } = this.parts;
     let reportAt = clock.now() + FIRST_REPORT_MS;
     let known: readonly string[] = [];
     for (let pauseMs = MIN_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
@@ -98,7 +98,7 @@ export class Newcomer {
       this.reason = outcome;
       if (clock.now() >= reportAt) {
         reportAt = clock.now() + REPORT_INTERVAL_MS;
-        onWaiting(outcome);
+        logger.warn({ reason: outcome }, WAITING_TO_JOIN);
       }
       await clock.sleep(pauseMs, signal);
     }

@@ -216,7 +216,6 @@ export class Replica extends Machine {
         logger: this.#logger,
         discovery: addresses.discovery(this, this),
         admit: (url, args) => addresses.admit(this, url, args),
-        onWaiting: (reason) => this.#logger.warn({ reason }, 'waiting to join a cluster'),
       }),
     );
     this.handler = {
