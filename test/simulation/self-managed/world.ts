@@ -11,7 +11,7 @@ import { MemberProcess } from './member-process.js';
 import { drawProfile, type Profile } from './profile.js';
 import { Replica } from './replica.js';
 
-export const MAX_REPLICAS = 10;
+const MAX_REPLICAS = 10;
 
 export interface WorldOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
