@@ -87,7 +87,7 @@ export default {
     {
       name: 'only-ports-of-raft',
       from: { path: inFolders(['storage', 'transport']) },
-      to: { path: '^src/raft/', pathNot: '/(ports|messages|entry-codec|errors)\\.ts$' },
+      to: { path: '^src/raft/', pathNot: '/(ports|messages|history|entry-codec|errors)\\.ts$' },
     },
     {
       name: 'only-ports-of-kv',
@@ -100,7 +100,7 @@ export default {
       from: { pathNot: inFolders(['raft']) },
       to: {
         path: '^src/raft/',
-        pathNot: '/(node|status|ports|messages|options|errors|entry-codec|log)\\.ts$',
+        pathNot: '/(node|status|ports|messages|history|options|errors|entry-codec|log)\\.ts$',
       },
     },
     {
@@ -124,7 +124,7 @@ export default {
       name: 'no-modules-of-node',
       comment: 'The simulator runs this code: time, disk and network come in through ports.',
       from: { path: inFolders(['raft', 'kv', 'member', 'coordination']) },
-      to: { dependencyTypes: ['core'], pathNot: '^zlib$' },
+      to: { dependencyTypes: ['core'], pathNot: '^(zlib|util/types)$' },
     },
     {
       name: 'no-dynamic-import-of-packages',

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
-import type { HistoryRecord } from '../kv/members.js';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
+import type { History } from '../raft/history.js';
 import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
@@ -224,11 +224,11 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /** The id is 0 until `saveHistory` is called. */
-  get history(): HistoryRecord {
+  get history(): Pick<History, 'id' | 'origin'> {
     return { id: this.#state.historyId, origin: this.#state.historyOrigin };
   }
 
-  saveHistory({ id, origin }: HistoryRecord): Promise<void> {
+  saveHistory({ id, origin }: Pick<History, 'id' | 'origin'>): Promise<void> {
     this.#state = { ...this.#state, historyId: id, historyOrigin: origin };
     return this.#enqueue({});
   }

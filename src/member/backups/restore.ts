@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto';
 import { type StateRecord, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
+import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY } from './etcd-backup.js';
@@ -52,11 +52,12 @@ async function fill(
 ): Promise<void> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;
-  const content = createHash('sha256');
+  let checksum = 0;
   for (const writes of backup.writes(bumpRevision === 0)) {
     for (const write of writes) {
       batch.push(write);
-      content.update(write.key).update(write.value ?? '');
+      checksum = crc32(write.key, checksum);
+      if (write.value?.length) checksum = crc32(write.value, checksum);
       batchBytes += write.key.length + (write.value?.length ?? 0);
     }
     if (batchBytes < BATCH_BYTES) continue;
@@ -68,7 +69,7 @@ async function fill(
   });
   const restored = bumped(backup.state(), bumpRevision);
   // The same for all members that are restored with the same data.
-  const historyOrigin = content.update(String(restored.revision)).digest().readBigUInt64BE();
+  const historyOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
   await kv.write([...batch, ...records, stateWrite({ ...restored, historyOrigin })]);
 }
 

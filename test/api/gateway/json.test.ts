@@ -16,7 +16,7 @@ const converted = (method: string, json: string): string =>
 
 test('every method has a path in the JSON gateway, except RangeStream and the services of gRPC', () => {
   const withoutPath = [...METHODS.values()].filter(
-    ({ http, service }) => http.length === 0 && !/^(grpc|raftkv\.raft)\./.test(service),
+    ({ http, service }) => http.length === 0 && !/^(grpc|raftkv\.(raft|join))\./.test(service),
   );
   assert.deepEqual(
     withoutPath.map(({ path }) => path),
