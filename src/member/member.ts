@@ -330,7 +330,8 @@ export class Member implements MemberApi {
    * when it has stopped. Never rejects, and gives up after at most 15 seconds. Later calls
    * wait for the first.
    *
-   * @param staysMember overrides `leavesOnStop`, because another process will use the directory
+   * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
+   *   member still gives up its vote, but the leader keeps it as a learner
    */
   handOver(staysMember = false): Promise<void> {
     return (this.#handedOver ??= this.#parts.selfManagement.handOver(staysMember));

@@ -48,13 +48,12 @@ export interface SelfManagementParts {
  */
 export class SelfManagement {
   #isAwaitingVote: boolean;
-  #isTemporary: boolean;
   #isStopping = false;
+  #staysMember = false;
   #isAnnouncing = false;
 
   constructor(private readonly parts: SelfManagementParts) {
     this.#isAwaitingVote = parts.options !== undefined;
-    this.#isTemporary = parts.options?.leavesOnStop ?? false;
   }
 
   /** See `MemberApi.isAwaitingVote`. */
@@ -79,7 +78,7 @@ export class SelfManagement {
   async handOver(staysMember: boolean): Promise<void> {
     const { options, consensus, node, logger } = this.parts;
     this.#isStopping = true;
-    if (staysMember) this.#isTemporary = false;
+    this.#staysMember = staysMember;
     if (options && this.#canAnnounce) {
       await this.#waitForAutopilot(options.voters);
       return;
@@ -103,7 +102,10 @@ export class SelfManagement {
 
   get #announcement(): Management | undefined {
     const { options } = this.parts;
-    return options && { isTemporary: this.#isTemporary, isStopping: this.#isStopping };
+    if (options === undefined) return undefined;
+    // The process that should start this member again may end too. So only a learner may stay.
+    const isKept = this.#staysMember && this.#own?.isLearner === true;
+    return { isTemporary: options.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
 
   get #isAnnounced(): boolean {
