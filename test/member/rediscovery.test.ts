@@ -92,3 +92,11 @@ test('a member learns of its removal from members that it has never known', asyn
   assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
   assert.equal(await endOf(1, [memberOf(6n)]), null);
 });
+
+test('a copy of a data directory gives way to the member that runs in the cluster', async () => {
+  assert.equal(await endOf(1, [leader(1n, 'b', 7n)]), 'MEMBER_DATA_COPIED');
+  assert.equal(await endOf(1, [{ ...leader(1n, 'b', 7n), leaderId: 0n }]), null);
+  assert.equal(await endOf(1, [leader(1n, 'b', 6n)]), null);
+  // Its own answer, from a moment at which it had a leader.
+  assert.equal(await endOf(1, [leader(1n, 'a', 7n)]), null);
+});

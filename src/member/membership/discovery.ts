@@ -19,6 +19,8 @@ export interface Answer extends Replica {
 export interface Survey {
   /** One for each other replica, also if it has several addresses. Sorted by `url`. */
   readonly answers: readonly Answer[];
+  /** The answers with the id of this replica: its own, and those from copies of its data. */
+  readonly withOwnId: readonly Answer[];
   /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
   readonly gaps: readonly string[];
 }
@@ -42,17 +44,19 @@ export async function survey(
     gaps.push(`discovery has failed: ${asError(thrown).message}`);
   }
   const answers = new Map<bigint, Answer>();
+  const withOwnId: Answer[] = [];
   const ask = async (url: string): Promise<void> => {
     try {
       const replica = await discovery.describe(url);
-      if (replica.id !== ownId) answers.set(replica.id, { ...replica, url });
+      if (replica.id === ownId) withOwnId.push({ ...replica, url });
+      else answers.set(replica.id, { ...replica, url });
     } catch (thrown) {
       if (discovered.includes(url)) gaps.push(`no answer from ${url}: ${asError(thrown).message}`);
     }
   };
   await Promise.all([...new Set([...discovered, ...known])].map(ask));
   const sorted = [...answers.values()].sort((a, b) => (a.url < b.url ? -1 : 1));
-  return { answers: sorted, gaps: gaps.sort() };
+  return { answers: sorted, withOwnId, gaps: gaps.sort() };
 }
 
 interface ClusterIdentity {

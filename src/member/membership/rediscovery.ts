@@ -10,7 +10,7 @@ import type { RaftStatus } from '../../raft/status.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
-import type { MemberError } from '../errors.js';
+import { MemberError } from '../errors.js';
 import { type Answer, type Discovery, isSameCluster, type Survey, survey } from './discovery.js';
 import { AbandonedClusterError } from './replica-life.js';
 
@@ -102,8 +102,34 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }
     onFound([...found.values()]);
-    if (consensus.leaderId === null) checkCluster(parts, result, log);
+    if (consensus.leaderId !== null) continue;
+    const copyError = findCopyError(parts, result);
+    if (copyError) member.leave(copyError);
+    else checkCluster(parts, result, log);
   }
+}
+
+/**
+ * For a member without a leader. Two processes with the same id take each other's connections, so
+ * the cluster may never learn of the later start. The one that has a leader stays.
+ */
+function findCopyError(
+  { member, peerURLs }: RediscoveryParts,
+  { withOwnId }: Survey,
+): MemberError | null {
+  const twin = withOwnId.find(
+    (other) =>
+      other.peerURLs.join() !== peerURLs.join() &&
+      other.leaderId !== 0n &&
+      other.cluster !== undefined &&
+      isSameCluster(other.cluster, clusterOf(member)),
+  );
+  if (twin === undefined) return null;
+  return new MemberError(
+    'MEMBER_DATA_COPIED',
+    `member ${formatId(member.memberId)} already runs at ${twin.url}: ` +
+      'one of the two data directories is a copy',
+  );
 }
 
 /** Resolves to whether the list of members has the present URLs now. */
