@@ -73,6 +73,10 @@ function* changesOfVotes(members: readonly MemberHealth[], wanted: number): Gene
     const isGone = voter.silence >= REPLACE_AFTER || hasReturned(voter, members);
     if (canReplace && (isGone || isUrgent)) yield change('demote', voter, 'it does not answer');
   }
+  // The other order would leave too few voters for a moment, and a crash then costs the majority.
+  if (spare && isUrgent && voters.length === wanted) {
+    yield change('promote', spare, 'a voter stops');
+  }
   for (const voter of followers.filter(isStopping)) {
     if (canReplace || isLeaving(voter)) yield change('demote', voter, 'it stops');
   }

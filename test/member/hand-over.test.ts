@@ -1,8 +1,20 @@
-/* Members with temporary directories that stop, and expect another process to start them again. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../simulation/cluster.js';
 import { Deployment, electionTimeoutMs, TEMPORARY } from './self-managed-cluster.js';
+
+test('the cluster survives a crash of its leader in the middle of a hand-over', async () => {
+  const deployment = await Deployment.start(TEMPORARY, 4);
+  const { sim } = deployment;
+  await sim.pass(electionTimeoutMs);
+  const [leader, stopping] = deployment.voters as [Host, Host];
+  const handedOver = sim.member(stopping).handOver();
+  await sim.until('the demotion', () => sim.member(stopping).membership.isLearner);
+  deployment.kill(leader);
+  await sim.finish('the hand-over', handedOver);
+  deployment.kill(stopping);
+  await sim.put(await sim.electAny(), 'key', 'value');
+});
 
 test('takeovers that never happen do not cost the majority', async () => {
   const deployment = await Deployment.start(TEMPORARY);
