@@ -12,9 +12,12 @@ import type { MembershipApi } from '../api.js';
 import type { SelfManagementOptions } from '../options.js';
 import { nextChange } from './next-change.js';
 
-/** A member stops without a hand-over when a leader has changed nothing for so many timeouts. */
+/**
+ * A member with a lasting directory stops without a hand-over when a leader has changed nothing for
+ * so many election timeouts. Others wait on, because their vote and their data end with them.
+ */
 const HAND_OVER_TIMEOUTS = 5;
-/** It stops after this time in any case: platforms kill a process after about 30 s. */
+/** A member stops after this time in any case: platforms kill a process after about 30 s. */
 const MAX_HAND_OVER_MS = 15_000;
 /** How often a member checks whether it has handed over, in ms. */
 const HAND_OVER_POLL_MS = 20;
@@ -80,7 +83,7 @@ export class SelfManagement {
     this.#isStopping = true;
     this.#staysMember = staysMember;
     if (options && this.#canAnnounce) {
-      await this.#waitForAutopilot(options.voters);
+      await this.#waitForAutopilot(options);
       return;
     }
     if (consensus.isStopped || !consensus.isLeader || consensus.otherVoters.length === 0) return;
@@ -144,16 +147,16 @@ export class SelfManagement {
    * Voters that stop too early take the majority with them, perhaps for good. So a time without a
    * leader is no reason to give up, unless the processes of too many voters have ended.
    */
-  async #waitForAutopilot(voters: number): Promise<void> {
+  async #waitForAutopilot({ voters, leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger, kv } = this.parts;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
+    const patienceMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
     let [members, unchangedSince] = ['', clock.now()];
     while (!consensus.isStopped && !this.#hasHandedOver(voters)) {
       const [now, current] = [clock.now(), membersText(kv().members())];
       const hasLeader = consensus.hasActiveLeader();
       if (!hasLeader || current !== members) [members, unchangedSince] = [current, now];
-      const isLate =
-        now >= Math.min(deadline, unchangedSince + HAND_OVER_TIMEOUTS * electionTimeoutMs);
+      const isLate = now >= Math.min(deadline, unchangedSince + patienceMs);
       if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
         const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
         logger.warn({ reason }, 'stopping without a complete hand-over');
