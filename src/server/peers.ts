@@ -34,6 +34,7 @@ export class PeerNetwork {
 
   /** Set before the first connection. */
   #starts!: StartCheck;
+  #members = (): readonly MemberRecord[] => [];
 
   /** @param onRemoved called when a peer reports that this member was removed from the cluster */
   constructor(
@@ -61,6 +62,7 @@ export class PeerNetwork {
         return starts();
       },
       onRemoved,
+      mayBeAbsent: (id) => this.#mayBeAbsent(id),
     });
   }
 
@@ -76,6 +78,7 @@ export class PeerNetwork {
   async connect(member: Member): Promise<void> {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#starts = member.starts;
+    this.#members = () => member.members();
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);
     this.setPeers(peersOf(member));
   }
@@ -92,6 +95,19 @@ export class PeerNetwork {
     this.#peers = urlsById(peers);
     this.transport.setPeers(peers);
   };
+
+  /**
+   * In a self-managed cluster, learners come and go with each deploy. A voter that is absent always
+   * matters.
+   */
+  #mayBeAbsent(id: bigint): boolean {
+    const members = this.#members();
+    const record = members.find((member) => member.id === id);
+    // Its addition is not applied yet.
+    if (!record) return members.some(({ management }) => management);
+    const { isLearner, management, start } = record;
+    return isLearner && !!management && (management.isStopping || !start);
+  }
 
   /** Asks the peers for the current members. Null when no peer answers. */
   async currentMembers(): Promise<readonly MemberRecord[] | null> {

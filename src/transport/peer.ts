@@ -42,6 +42,8 @@ export interface PeerOptions extends IntroducedMember, PeerSecurity {
   readonly logger: Logger;
   /** Called when a peer responds that this member was removed from the cluster. */
   readonly onRemoved?: () => void;
+  /** Whether the cluster knows that this peer may not run. Its absence is then no warning. */
+  readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
 
 /** Answers the requests of peers. */
@@ -172,7 +174,8 @@ export class Peer {
     if (this.#messages.stream || this.#entries.stream || this.#closing.signal.aborted) return;
     this.meter.isActive = false;
     this.meter.disconnections++;
-    this.#logger.warn({ reason }, 'peer is unreachable');
+    const level = this.options.mayBeAbsent?.(this.id) ? 'info' : 'warn';
+    this.#logger[level]({ reason }, 'peer is unreachable');
   }
 
   /** A request got no reply. */
@@ -225,15 +228,19 @@ export class Peer {
     const { signal } = this.#closing;
     const clock = new SystemClock();
     let failures = 0;
+    /** Failures in a row while the peer should have run. */
+    let unexpected = 0;
     while (!signal.aborted) {
       const url = this.urls[failures % this.urls.length] as string;
       line.isConnecting = true;
       try {
         await this.#connect(line, url);
         failures = 0;
+        unexpected = 0;
       } catch (thrown) {
         failures++;
-        if (!signal.aborted) this.#onUnconnected(url, asError(thrown), failures);
+        unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
+        if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);
       }
       line.isConnecting = false;
       this.#changed.notifyAll();
@@ -272,11 +279,13 @@ export class Peer {
     if (!wasOpen) throw new RejectedError(status.message);
   }
 
-  #onUnconnected(url: string, error: Error, failures: number): void {
+  #onUnconnected(url: string, error: Error, unexpected: number): void {
     if (error instanceof PortClosedError) this.#closedUrls.add(url);
     else this.#closedUrls.delete(url);
     const { message: reason } = error;
-    if (error instanceof RejectedError || failures === QUIET_FAILURES + 1) {
+    if (unexpected === 0) {
+      this.#logger.debug({ url, reason }, 'failed to connect to peer');
+    } else if (error instanceof RejectedError || unexpected === QUIET_FAILURES + 1) {
       this.#limitedLog.warn(reason, { url, reason }, 'failed to connect to peer');
     }
   }

@@ -12,6 +12,14 @@ scenario('replicas with lasting directories need no manual step', [], async (rep
 
   await clients.during('3 to 7', () => replicas.add(4));
   await replicas.hasVoters(3);
+  for (const { peerUrl } of replicas.all.slice(3)) {
+    const lines = founders.flatMap(({ log }) => log.split('\n'));
+    const warnings = lines.filter((line) => line.includes('failed to connect to peer'));
+    assert.deepEqual(
+      warnings.filter((line) => line.includes(peerUrl)),
+      [],
+    );
+  }
   // All three voters are among those that stop.
   await clients.during('7 to 3', () => replicas.remove([...founders, replicas.all[3] as Replica]));
   await replicas.hasVoters(3);

@@ -9,6 +9,7 @@ import { openTls, type PortTls } from '../../src/tls/port-tls.js';
 import type { PeerSecurity } from '../../src/transport/dial.js';
 import { describeCluster } from '../../src/transport/transport.js';
 import { Authority } from '../tls/certificates.js';
+import { until } from '../until.js';
 import { CLUSTER, knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
 
@@ -75,6 +76,18 @@ test('rejects a caller with another secret or none, and both ends log why', asyn
     'it uses another secret; give all members the same --peer-secret-file',
     'it does not use a secret; set --peer-secret-file there',
   ]);
+});
+
+test('warns about a peer that may be absent only when it should run', async (t) => {
+  const { url } = await listen(t, one);
+  let mayBeAbsent = true;
+  const me = new TestMember(t, ME, { secret: two, mayBeAbsent: () => mayBeAbsent });
+  const hasWarned = () => me.lines.some(({ level }) => level === 'warn');
+  me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
+  assert.equal(await me.transport.requestVote(PEER, sampleArgs(ME).requestVote), null);
+  assert.equal(hasWarned(), false);
+  mayBeAbsent = false;
+  await until('it warns', hasWarned);
 });
 
 test('does not call a peer that has no secret', async (t) => {
