@@ -4,6 +4,7 @@ import { connect, createServer } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { ClientError } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
+import { parseAddress } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
@@ -11,7 +12,14 @@ import { formatId } from '../lib/ids.js';
 import { type AlarmMember, AlarmType, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { identityAtStart, requireLogDirectory } from '../server/data-directory.js';
 import type { Globals, Invocation } from './command.js';
-import { type MemberView, shownName, verdict, versionOf, viewMembers } from './commands/status.js';
+import {
+  type ClusterView,
+  type DescribedView,
+  shownName,
+  verdict,
+  versionOf,
+  viewCluster,
+} from './commands/status.js';
 import { withClient } from './connect.js';
 import { explainEndpoint } from './failure.js';
 import { globalFlags } from './globals.js';
@@ -264,23 +272,33 @@ async function checkPorts(config: ServerConfig): Promise<readonly Finding[]> {
   return (await Promise.all(findings)).flat();
 }
 
-/** Checks the connections to the other members in --initial-cluster. */
-async function checkPeers(
-  { name, bootstrap }: ServerConfig,
-  timeoutMs: number,
-): Promise<readonly Finding[]> {
-  if (bootstrap instanceof ConfigError) return []; // a member with data does not use the flag
-  const others = bootstrap.members.filter((member) => member.name !== name);
+/** Checks the connections to the other members in --initial-cluster, or to those in --join. */
+function checkPeers(config: ServerConfig, timeoutMs: number): Promise<readonly Finding[]> {
   return Promise.all(
-    others.flatMap((member) =>
-      member.peerURLs.map(async (url) => {
-        const failure = await connectFailure(parseUrl('peer', url), timeoutMs);
-        if (failure === null) return ok('peer', `${member.name} accepts connections at ${url}`);
-        const advice = 'start it, or check DNS, routes and firewalls';
-        return warning('peer', `${member.name} cannot be reached at ${url}: ${failure}`, advice);
-      }),
-    ),
+    peersOf(config).map(async ({ name, address }) => {
+      const failure = await connectFailure(address, timeoutMs);
+      if (failure === null) return ok('peer', `${name} accepts connections at ${address.url}`);
+      const advice = 'start it, or check DNS, routes and firewalls';
+      return warning('peer', `${name} cannot be reached at ${address.url}: ${failure}`, advice);
+    }),
   );
+}
+
+function peersOf(config: ServerConfig): { readonly name: string; readonly address: HostPort }[] {
+  const { name: own, bootstrap, listenPeerUrls } = config;
+  if (config.join.length > 0) {
+    const isSecure = listenPeerUrls.some(({ url }) => url.startsWith('https:'));
+    return config.join.map((text) => ({
+      name: 'a replica',
+      address: parseAddress('--join', text, isSecure),
+    }));
+  }
+  if (bootstrap instanceof ConfigError) return []; // a member with data does not use the flag
+  return bootstrap.members
+    .filter(({ name }) => name !== own)
+    .flatMap(({ name, peerURLs }) =>
+      peerURLs.map((url) => ({ name, address: parseUrl('peer', url) })),
+    );
 }
 
 function connectFailure(
@@ -305,14 +323,15 @@ function connectFailure(
  */
 async function checkCluster(globals: Globals, isExpected: boolean): Promise<readonly Finding[]> {
   try {
-    const views = await viewMembers(globals);
-    const { alarms } = await withClient(globals, (client) =>
-      client.call(MaintenanceService.Alarm, {}),
-    );
+    const cluster = await viewCluster(globals);
+    // Only a cluster with a leader lists its alarms.
+    const { alarms } = verdict(cluster.views).serves
+      ? await withClient(globals, (client) => client.call(MaintenanceService.Alarm, {}))
+      : { alarms: [] };
     const clocks = await Promise.all(
-      views.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
+      cluster.views.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
     );
-    return [...judgeCluster(views, alarms), ...clocks.flat()];
+    return [...judgeCluster(cluster, alarms), ...clocks.flat()];
   } catch (thrown) {
     const tell = isExpected ? error : warning;
     const isRejected = thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED';
@@ -330,7 +349,7 @@ async function checkCluster(globals: Globals, isExpected: boolean): Promise<read
 const USUAL_LAG = 5_000;
 
 export function judgeCluster(
-  views: readonly MemberView[],
+  { views, remedy }: ClusterView,
   alarms: readonly AlarmMember[],
 ): Finding[] {
   const { line, serves } = verdict(views);
@@ -342,52 +361,24 @@ export function judgeCluster(
   const findings = [
     serves
       ? ok('cluster', line)
-      : error('cluster', line, 'restart members, or see docs/operating.md, "Backups"'),
+      : error('cluster', line, remedy || 'restart members, or see docs/operating.md, "Backups"'),
   ];
   if (voters % 2 === 0) {
+    const isSelfManaged = views.some(({ phase }) => phase !== '');
     findings.push(
       warning(
         'cluster',
         `${voters} voting members tolerate as many failures as ${voters - 1}`,
-        'add or remove a member',
+        isSelfManaged
+          ? 'set --voters to an odd number, and run at least that many replicas'
+          : 'add or remove a member',
       ),
     );
   }
-  for (const { member, status, error: why } of views) {
-    const name = shownName(member);
-    if (status === null) {
-      findings.push(
-        error(
-          'member',
-          `${name} does not answer: ${why}`,
-          'restart it, or replace it with `raftkv member replace`',
-        ),
-      );
-      continue;
-    }
-    const lag = furthest - status.raftAppliedIndex;
-    if (status.leader === 0n) {
-      findings.push(
-        error('member', `${name} has no leader`, 'check its log and its connections to its peers'),
-      );
-    } else if (lag > USUAL_LAG) {
-      findings.push(
-        warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network'),
-      );
-    } else if (member.isLearner) {
-      findings.push(
-        warning(
-          'member',
-          `${name} is a learner`,
-          `\`raftkv member promote ${formatId(member.ID)}\` once it has caught up`,
-        ),
-      );
-    } else {
-      findings.push(
-        ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`),
-      );
-    }
-    for (const text of status.errors.filter((one) => one.startsWith('disk '))) {
+  for (const view of views) {
+    findings.push(judgeMember(view, furthest, serves));
+    const name = shownName(view.member);
+    for (const text of view.status?.errors.filter((one) => one.startsWith('disk ')) ?? []) {
       findings.push(error('member', `${name}: ${text}`, 'free disk space before the member stops'));
     }
   }
@@ -404,6 +395,45 @@ export function judgeCluster(
     ...findings,
     ...alarms.map(({ memberID, alarm }) => judgeAlarm(formatId(memberID), alarm)),
   ];
+}
+
+/** @param furthest the highest applied index of all members */
+function judgeMember(view: DescribedView, furthest: number, serves: boolean): Finding {
+  const { member, status, phase } = view;
+  if (status === null) return judgeSilentMember(view, serves);
+  const name = shownName(member);
+  const lag = furthest - status.raftAppliedIndex;
+  if (status.leader === 0n) {
+    return error(
+      'member',
+      `${name} has no leader`,
+      'check its log and its connections to its peers',
+    );
+  }
+  if (lag > USUAL_LAG) {
+    return warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network');
+  }
+  if (!member.isLearner) {
+    return ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`);
+  }
+  if (phase !== '') return ok('member', `${name} is a learner`);
+  const advice = `\`raftkv member promote ${formatId(member.ID)}\` once it has caught up`;
+  return warning('member', `${name} is a learner`, advice);
+}
+
+/** A self-managed cluster replaces and removes its members itself, while it has a leader. */
+function judgeSilentMember({ member, phase, error: why }: DescribedView, serves: boolean): Finding {
+  const name = shownName(member);
+  const found = `${name} does not answer: ${why}`;
+  if (phase === '') {
+    return error('member', found, 'restart it, or replace it with `raftkv member replace`');
+  }
+  if (!serves) return error('member', found, 'restart it with its data');
+  if (!member.isLearner) {
+    return error('member', found, 'restart it, or start another replica, which gets its vote');
+  }
+  if (phase !== 'running') return ok('member', `${name} is a learner (${phase})`);
+  return warning('member', found, 'restart it, or wait until the cluster removes this learner');
 }
 
 function judgeAlarm(id: string, alarm: number): Finding {

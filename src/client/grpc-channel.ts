@@ -301,8 +301,8 @@ function explain(text: string): string {
   // Node's error when the first bytes are not HTTP/2.
   if (text.startsWith('Protocol error')) {
     return (
-      'no gRPC is spoken there; is it a port for metrics, ' +
-      `or of another program? ${CLIENT_PORT_HINT}`
+      'no gRPC is spoken there; is it a replica that waits to join (see its /readyz), ' +
+      `a port for metrics, or of another program? ${CLIENT_PORT_HINT}`
     );
   }
   return text === '' ? 'no connection' : text.replaceAll(/\s+/g, ' ');

@@ -37,9 +37,10 @@ export async function applyForceNewCluster(
       );
     } else {
       const fields = { ...ids, left: left.map(formatPaddedId) };
+      const next = config.selfManagement ? 'start the others without data' : 'add members';
       logger.warn(
         fields,
-        'created a new cluster with this member only; remove --force-new-cluster and add members',
+        `created a new cluster with this member only; remove --force-new-cluster and ${next}`,
       );
     }
     return;

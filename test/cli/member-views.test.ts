@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { planReplacement } from '../../src/cli/commands/member-replace.js';
-import { type MemberView, verdict } from '../../src/cli/commands/status.js';
+import { type DescribedView, type MemberView, verdict } from '../../src/cli/commands/status.js';
 import { checkDescriptors, type Finding, judgeCluster, judgeDisk } from '../../src/cli/doctor.js';
 import { StatusResponse } from '../../src/rpc/generated/etcdserverpb.js';
 
@@ -16,13 +16,14 @@ interface Sketch {
   readonly version?: string;
   readonly applied?: number;
   readonly errors?: readonly string[];
+  readonly phase?: string;
 }
 
 const dead: Sketch = { isDead: true };
 const learner: Sketch = { isLearner: true };
 
 /** The members n1, n2, ... with the ids 1, 2, ... */
-function cluster(...sketches: readonly Sketch[]): MemberView[] {
+function cluster(...sketches: readonly Sketch[]): DescribedView[] {
   return sketches.map((sketch, position) => {
     const {
       isDead,
@@ -32,6 +33,7 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
       version = '0.1.0',
       applied = 0,
       errors = [],
+      phase = '',
     } = sketch;
     const ID = BigInt(position + 1);
     const name = isNew ? '' : `n${ID}`;
@@ -45,7 +47,8 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
     };
     const answer = { leader, raftkvVersion: version, raftAppliedIndex: applied, errors, isLearner };
     const status = isDead || isNew ? null : StatusResponse.decode(StatusResponse.encode(answer));
-    return { member, endpoint: clientURLs[0] ?? '', status, error: status === null ? 'gone' : '' };
+    const error = status === null ? 'gone' : '';
+    return { member, endpoint: clientURLs[0] ?? '', status, error, phase };
   });
 }
 
@@ -90,7 +93,9 @@ test('status tells how many more failures the cluster tolerates', () => {
 const shown = (findings: readonly Finding[]): string[] =>
   findings.map(({ level, found }) => `${level}: ${found}`);
 const problems = (...sketches: readonly Sketch[]): string[] =>
-  shown(judgeCluster(cluster(...sketches), [])).filter((line) => !line.startsWith('ok'));
+  shown(judgeCluster({ views: cluster(...sketches), remedy: '' }, [])).filter(
+    (line) => !line.startsWith('ok'),
+  );
 
 test('doctor reports members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(problems({}, {}, {}), []);
@@ -111,9 +116,35 @@ test('doctor reports members that do not answer, lag behind, or differ', () => {
     { memberID: 1n, alarm: 1 },
     { memberID: 255n, alarm: 2 },
   ];
-  assert.deepEqual(shown(judgeCluster(cluster({}), alarms)).slice(-2), [
+  assert.deepEqual(shown(judgeCluster({ views: cluster({}), remedy: '' }, alarms)).slice(-2), [
     'error: NOSPACE at 1',
     'error: CORRUPT at ff',
+  ]);
+});
+
+test('doctor leaves the members of a self-managed cluster to the cluster', () => {
+  const advice = (...sketches: readonly Sketch[]): string[] => {
+    const views = cluster(...sketches.map((sketch) => ({ phase: 'running', ...sketch })));
+    return judgeCluster({ views, remedy: 'the remedy' }, [])
+      .filter(({ level }) => level !== 'ok')
+      .map(({ level, advice }) => `${level}: ${advice}`);
+  };
+  assert.deepEqual(advice({}, {}, {}, learner), []);
+  for (const phase of ['joining', 'stopped', 'leaving']) {
+    assert.deepEqual(advice({}, {}, {}, { ...learner, ...dead, phase }), []);
+  }
+  assert.deepEqual(advice({}, {}, {}, { ...learner, ...dead }), [
+    'warning: restart it, or wait until the cluster removes this learner',
+  ]);
+  assert.deepEqual(advice({}, {}, { ...dead, phase: 'stopped' }), [
+    'error: restart it, or start another replica, which gets its vote',
+  ]);
+  assert.deepEqual(advice({}, {}), [
+    'warning: set --voters to an odd number, and run at least that many replicas',
+  ]);
+  assert.deepEqual(advice(dead, dead, { leader: 0n }).slice(0, 2), [
+    'error: the remedy',
+    'error: restart it with its data',
   ]);
 });
 

@@ -9,13 +9,13 @@ import { raftkv } from './raftkv.js';
 
 const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'needs npm run build' };
 
-test('status and the metrics describe a self-managed cluster', options, async (t) => {
+test('status, doctor and the metrics describe a self-managed cluster', options, async (t) => {
   const replicas = await Replicas.prepare(t, ['--voters=2']);
   const [asked, voter] = (await replicas.add(2)) as [Replica, Replica];
-  const shows = (expected: RegExp) =>
-    asked.until(`status shows ${String(expected)}`, async () => {
+  const shows = (expected: RegExp, command = 'status') =>
+    asked.until(`${command} shows ${String(expected)}`, async () => {
       const endpoints = `--endpoints=127.0.0.1:${asked.clientPort}`;
-      return expected.test((await raftkv(['status', endpoints])).stdout);
+      return expected.test((await raftkv([command, endpoints])).stdout);
     });
 
   // It has no port for clients, so status learns of it from its peers.
@@ -28,6 +28,7 @@ test('status and the metrics describe a self-managed cluster', options, async (t
   });
   t.after(() => node.close());
   await shows(/^r3 +\w+ +learner +\d+/m);
+  await shows(/^ok +member +r3 is a learner$/m, 'doctor');
   await node.close();
   await shows(/r3 .* unreachable \(learner, stopped\) .*\n.*2 of 2 members, quorum 2, 1 learner/);
   const { text } = await asked.probe('/metrics');
@@ -38,4 +39,5 @@ test('status and the metrics describe a self-managed cluster', options, async (t
 
   await voter.kill();
   await shows(/without a leader: 1 of 2 members.*--force-new-cluster/s);
+  await shows(/^error +cluster +cluster without a leader.*docs\/self-managed\.md/m, 'doctor');
 });

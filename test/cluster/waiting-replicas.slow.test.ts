@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { raftkv } from '../cli/raftkv.js';
 import { Authority } from '../tls/certificates.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce } from './harness.js';
@@ -25,9 +26,12 @@ scenario(
     }
     await survivor.logs(/--force-new-cluster/);
     await assert.rejects(callOnce(survivor.clientPort, methods.range, { key: 'kept' }, 500));
+    const { stdout } = await raftkv(['status', `--endpoints=127.0.0.1:${survivor.clientPort}`]);
+    assert.match(stdout, /^r2 .*is it a replica that waits to join/m);
 
     assert.equal(await survivor.terminate(), 0);
     replicas.start(survivor, ['--force-new-cluster']);
+    await survivor.logs(/remove --force-new-cluster and start the others without data/);
     await Promise.all(replicas.all.map((replica) => replica.ready()));
     await replicas.hasVoters(3);
     for (const { clientPort } of lost) {

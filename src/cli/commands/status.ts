@@ -27,6 +27,18 @@ export interface MemberView {
   readonly error: string;
 }
 
+/** A member, with what its peers know about it. */
+export interface DescribedView extends MemberView {
+  /** See `DescribedMember.phase` in proto/status.proto. */
+  readonly phase: string;
+}
+
+export interface ClusterView {
+  readonly views: readonly DescribedView[];
+  /** See `MembersResponse.remedy` in proto/status.proto. */
+  readonly remedy: string;
+}
+
 /**
  * Gets the status of all members, sorted by name.
  *
@@ -72,9 +84,21 @@ async function describeMembers(
   }
 }
 
+/** @throws ClientError when no endpoint returns the member list */
+export async function viewCluster(globals: Globals): Promise<ClusterView> {
+  const [asked, { members, remedy }] = await Promise.all([
+    viewMembers(globals),
+    describeMembers(globals),
+  ]);
+  const views = asked.map((view) => {
+    const known = members.find(({ id }) => id === view.member.ID);
+    return { ...withStatusFromPeers(view, known), phase: known?.phase ?? '' };
+  });
+  return { views, remedy };
+}
+
 /** An embedded member may have no client URL. Its peers know its status nevertheless. */
-function withStatusFromPeers(view: MemberView, described: readonly DescribedMember[]): MemberView {
-  const known = described.find(({ id }) => id === view.member.ID);
+function withStatusFromPeers(view: MemberView, known: DescribedMember | undefined): MemberView {
   if (view.endpoint !== '' || !known?.name) return view;
   if (!known.status) return { ...view, error: 'does not answer its peers' };
   const { leaderId, term, appliedIndex, dbSizeBytes, version } = known.status;
@@ -147,16 +171,16 @@ interface Row {
   readonly errors: readonly string[];
 }
 
-function rowsOf(views: readonly MemberView[], described: readonly DescribedMember[]): Row[] {
+function rowsOf(views: readonly DescribedView[]): Row[] {
   const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
-  return views.map(({ member, endpoint, status, error }) => {
+  return views.map(({ member, endpoint, status, error, phase }) => {
     const shown = {
       member: shownName(member),
       id: formatId(member.ID),
       endpoint,
       error,
       isLearner: member.isLearner,
-      phase: described.find(({ id }) => id === member.ID)?.phase ?? '',
+      phase,
     };
     const none = { term: 0, index: 0, lag: 0, dbSizeBytes: 0, version: '', errors: [] };
     if (status === null) return { ...shown, role: 'unreachable', ...none };
@@ -198,13 +222,9 @@ export const status = defineCommand({
     'Exit code 5 when there is no leader.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const [asked, { members: described, remedy }] = await Promise.all([
-      viewMembers(globals),
-      describeMembers(globals),
-    ]);
-    const views = asked.map((view) => withStatusFromPeers(view, described));
+    const { views, remedy } = await viewCluster(globals);
     const { line, serves } = verdict(views);
-    const rows = rowsOf(views, described);
+    const rows = rowsOf(views);
     const cells = rows.map((row) => {
       const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
       const values =

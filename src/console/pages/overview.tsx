@@ -1,4 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
+import { absenceOf } from '../data/absence.js';
 import { call, stream } from '../data/api.js';
 import {
   type Alarm,
@@ -110,6 +111,8 @@ function MemberCard({ member, onAction }: MemberCardProps) {
   const { status, phase } = member;
   const isLeader = member === leader.value;
   const lag = Math.max(0, (leader.value?.status?.commitIndex ?? 0) - (status?.appliedIndex ?? 0));
+  const absence = absenceOf(member);
+  const isDown = !status && !absence.isExpected;
   const isServing = member.id === cluster.value?.servingId;
   const role = isLeader
     ? 'leader'
@@ -119,10 +122,10 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         ? status.role
         : 'no response';
   return (
-    <article class={`card ${status ? '' : 'down'}`} aria-label={member.name || hexId(member.id)}>
+    <article class={`card ${isDown ? 'down' : ''}`} aria-label={member.name || hexId(member.id)}>
       <header>
         <h3>{member.name || '(not started yet)'}</h3>
-        <span class={`tag ${isLeader ? 'accent' : status ? '' : 'bad'}`}>{role}</span>
+        <span class={`tag ${isLeader ? 'accent' : isDown ? 'bad' : ''}`}>{role}</span>
         {phase !== '' && phase !== 'running' && <span class="tag">{phase}</span>}
       </header>
       {status ? (
@@ -143,13 +146,11 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         </dl>
       ) : (
         <p class="muted">
-          It has stopped, or this member cannot reach it.{' '}
-          {phase === '' ? (
+          {absence.text}{' '}
+          {phase === '' && (
             <>
               If its data are lost, use <code>raftkv member replace</code>.
             </>
-          ) : (
-            'If it is gone for good, start another replica.'
           )}
         </p>
       )}
