@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -11,7 +11,7 @@ import { methods } from '../wire/etcd-messages.js';
 import { OtlpReceiver } from '../wire/otlp-receiver.js';
 import { etcdReleases } from './etcd-releases.js';
 import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
-import { freeBasePort } from './ports.js';
+import { freeBasePort, freePort } from './ports.js';
 
 /*
  * What users and their tools do with a cluster: the commands of the README, etcdctl, monitoring and
@@ -48,7 +48,7 @@ const commands = [...readFileSync(join(root, 'README.md'), 'utf8').matchAll(/^\$
 
 test('the commands of the README work', options, async (t) => {
   const endpoints = cluster.endpoints.join();
-  const tested = commands.filter((command) => !/^(npm|docker|export) /.test(command));
+  const tested = commands.filter((command) => !/^(npm|docker|export|raftkv server) /.test(command));
   assert.ok(tested.length >= 5, commands.join('\n'));
   for (const command of [...tested, 'npx tsx examples/counter.ts']) {
     if (command.startsWith('etcdctl') && etcdReleases().size === 0) continue;
@@ -60,6 +60,22 @@ test('the commands of the README work', options, async (t) => {
       assert.equal(await shell.ended, 0, command + shell.stderr);
     }
   }
+});
+
+test('the command of the README for replicas waits for the other replicas', options, async (t) => {
+  const secret = join(cluster.directory, 'secret');
+  writeFileSync(secret, 's'.repeat(32), { mode: 0o600 });
+  const [, ...args] = commands
+    .find((command) => command.startsWith('raftkv server --join'))!
+    .replace('raftkv-peers:2380', `127.0.0.1:${await freePort()}`)
+    .replace('/run/secret', secret)
+    .split(' ');
+  const replica = new Running(args, {
+    RAFTKV_DATA_DIR: join(cluster.directory, 'replica'),
+    RAFTKV_LISTEN_CLIENT_URLS: `http://127.0.0.1:${await freePort()}`,
+  });
+  t.after(() => replica.kill());
+  await replica.said(/needs 3 replicas/);
 });
 
 test('npm start runs a cluster, and stops it on SIGTERM', options, async (t) => {

@@ -52,6 +52,7 @@ async function run(): Promise<void> {
       for (const place of [...syncPlacesIn(life.recordings)].sort()) {
         const damage = await damageWithout(place, life.recordings);
         console.log(`\n${place}\n  ${damage ?? `nothing breaks: ${NEEDLESS[place] ?? 'why?'}`}`);
+        if (damage === null && !(place in NEEDLESS)) process.exitCode = 1;
       }
     }
   } finally {

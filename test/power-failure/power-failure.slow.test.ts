@@ -6,14 +6,7 @@ import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { everythingWritten } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
-import {
-  cutAllAtOnce,
-  cutAnywhere,
-  damageWithout,
-  NEEDLESS,
-  Replay,
-  syncPlacesIn,
-} from './replay.js';
+import { cutAllAtOnce, cutAnywhere, damageWithout, Replay } from './replay.js';
 
 /*
  * Power cuts, and whether members keep their promises after them.
@@ -27,8 +20,8 @@ import {
  * of the product opens the result, which is compared with the promises (replay.ts). One recording
  * serves thousands of power cuts.
  *
- * To prove that this finds errors, the recording is also replayed without the syncs of each place
- * in the program. Each time a promise must break.
+ * To prove that this finds errors, the recording is also replayed without the syncs of one place in
+ * the program. Then a promise must break. `npm run power-failure -- --syncs` tries every place.
  */
 
 /** `npm run power-failure` makes more. */
@@ -45,6 +38,11 @@ before(async () => {
 after(() => (skip === false ? life.cluster.destroy() : undefined));
 
 test('the recording contains all writes of the members', options, () => {
+  const steps = life.recordings.flatMap((recording) => recording.steps);
+  assert.ok(
+    steps.some((step) => step.type === 'remove' && step.path.endsWith('kv-0')),
+    'a snapshot was installed',
+  );
   for (const recording of life.recordings) {
     const replay = new Replay(recording);
     while (!replay.isAtEnd) replay.step();
@@ -76,24 +74,9 @@ test(
   },
 );
 
-test(
-  'without the syncs of any single place in the program, a power cut breaks a promise',
-  options,
-  async (t) => {
-    const places = syncPlacesIn(life.recordings);
-    const steps = life.recordings.flatMap((recording) => recording.steps);
-    assert.ok(
-      steps.some((step) => step.type === 'remove' && step.path.endsWith('kv-0')),
-      'a snapshot was installed',
-    );
-    for (const place of places) {
-      if (place in NEEDLESS) continue;
-      const damage = await damageWithout(place, life.recordings);
-      t.diagnostic(`${place}: ${damage}`);
-      assert.notEqual(damage, null, `nothing needs the syncs of ${place}`);
-    }
-  },
-);
+test('without the syncs of small files, a power cut breaks a promise', options, async () => {
+  assert.notEqual(await damageWithout('raftkv: content of *.meta.part', life.recordings), null);
+});
 
 test('a power cut of all members loses no acknowledged write', options, async () => {
   assert.deepEqual(await cutAllAtOnce(life, new SeededRandom(seed)), []);
