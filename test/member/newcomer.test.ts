@@ -81,7 +81,7 @@ test('the first three of five replicas found one cluster together', async () => 
     const memberId = founder.initialMembers[place]?.id;
     assert.deepEqual(replicas.identities.get(url), { ...founder, memberId });
   });
-  assert.match(replicas.reasonOf('d'), /^cluster \w+ has no leader$/);
+  assert.match(replicas.reasonOf('d'), /^cluster \w+ is being founded by a, b, c;/);
 });
 
 test('replicas wait for a discovered address, however long it is silent', async () => {

@@ -111,6 +111,12 @@ export class Newcomer {
     const listing = members.find(({ cluster }) => isListed(this.#id, cluster));
     if (listing) return this.#enter(listing.cluster, listing.firstRevision);
 
+    const [{ cluster: first }] = members as [MemberAnswer];
+    if (members.every(({ cluster }) => isBeingFounded(cluster))) {
+      const founders = first.members.map(urlOf).sort().join(', ');
+      const id = formatId(first.clusterId);
+      return `cluster ${id} is being founded by ${founders}; see the log there`;
+    }
     const led = members.filter(({ leaderId }) => leaderId !== 0n);
     if (led.length === 0) return whyLeaderless(members);
     const stranger = led.find((one) =>
@@ -208,6 +214,11 @@ type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
 
 function hasCluster(answer: Answer): answer is MemberAnswer {
   return answer.cluster !== undefined;
+}
+
+/** No member has published its name yet. Such a cluster admits nobody, and has lost nothing. */
+function isBeingFounded({ members }: ClusterDescription): boolean {
+  return members.length > 0 && members.every(({ name }) => name === '');
 }
 
 function isListed(id: bigint, { members }: ClusterDescription): boolean {
