@@ -58,7 +58,7 @@ const mutations: readonly Mutation[] = [
   {
     name: 'a leader that takes silent members for alive',
     violates: 'live majority',
-    profile: { replicas: 4, faults: { death: 2_000 }, deploys: ['rolling restart'] },
+    profile: { isTemporary: true, faults: { death: 2_000 }, deploys: ['rolling restart'] },
     mutate(member) {
       const { clock } = Member.inspect(member).environment;
       const get = () => {
