@@ -137,6 +137,11 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
   return encodeRangeBody([keyValueOf(mvcc, request, request.key, history, position)], false, 1);
 }
 
+/** Up to this limit, inserting each key at its place is faster than sorting all of them. */
+const MAX_INSERTED_KEYS = 4;
+
+type SortField = number | Buffer;
+
 /**
  * A key that waits to be sorted. It has no position, because a compaction shifts the positions of a
  * history.
@@ -144,7 +149,7 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
 interface SelectedKey {
   readonly key: KeyString;
   readonly history: KeyHistory;
-  readonly sortBy: number | Buffer;
+  readonly sortBy: SortField;
 }
 
 /** Scans the index and reads the values: in key order during the scan, otherwise after the sort. */
@@ -218,7 +223,7 @@ class RangeRead {
       if (missing > 0 && passesFilters(request, history, position)) {
         missing--;
         if (isSorted) {
-          this.#selected.push({ key, history, sortBy: this.#sortField(history, position) });
+          this.#select(key, history, this.#sortField(history, position));
         } else {
           this.#add(key, history, position);
         }
@@ -239,7 +244,29 @@ class RangeRead {
     }
   }
 
-  #sortField(history: KeyHistory, position: number): number | Buffer {
+  /** With a small limit, as in the queue of a lock, keeps only the first keys, in their order. */
+  #select(key: KeyString, history: KeyHistory, sortBy: SortField): void {
+    const selected = this.#selected;
+    const { limit } = this.request;
+    if (limit <= 0 || limit > MAX_INSERTED_KEYS) {
+      selected.push({ key, history, sortBy });
+      return;
+    }
+    let place = selected.length;
+    while (place > 0 && this.#compare(selected[place - 1]!.sortBy, sortBy) > 0) place--;
+    if (place > limit) return;
+    for (let to = Math.min(selected.length, limit); to > place; to--) {
+      selected[to] = selected[to - 1]!;
+    }
+    selected[place] = { key, history, sortBy };
+  }
+
+  #compare(a: SortField, b: SortField): number {
+    const order = typeof a === 'number' ? a - (b as number) : a.compare(b as Buffer);
+    return this.request.sortOrder === SortOrder.DESCEND ? -order : order;
+  }
+
+  #sortField(history: KeyHistory, position: number): SortField {
     switch (this.request.sortTarget) {
       case SortTarget.VERSION:
         return history.version(position);
@@ -260,10 +287,8 @@ class RangeRead {
    * descending.
    */
   *#sort(): Steps<void> {
-    const { sortOrder, limit } = this.request;
-    const sign = sortOrder === SortOrder.DESCEND ? -1 : 1;
-    const compare = ({ sortBy: a }: SelectedKey, { sortBy: b }: SelectedKey): number =>
-      sign * (typeof a === 'number' ? a - (b as number) : a.compare(b as Buffer));
+    const { limit } = this.request;
+    const compare = (a: SelectedKey, b: SelectedKey): number => this.#compare(a.sortBy, b.sortBy);
     const sorted = yield* sortInSteps(this.#selected, compare, this.budget);
     this.#selected = limit > 0 ? sorted.slice(0, limit + 1) : sorted;
   }

@@ -433,9 +433,10 @@ const KEY_READS_PER_SAMPLE = 17;
 
 /**
  * Spreads reads over turns of the event loop. Thousands can arrive together, or be confirmed by one
- * heartbeat.
+ * heartbeat. The time is summed up over turns, so that a short read costs no timer.
  *
- * Invariant: while time is counted or reads wait, the next turn is scheduled.
+ * Invariant: when half of the time is spent, the next turn is scheduled, which renews it. So reads
+ * wait only in a turn that is really long.
  */
 class ReadTurns {
   #spentMs = 0;
@@ -461,7 +462,7 @@ class ReadTurns {
     const begunAt = this.clock.now();
     read();
     this.#spentMs += this.readsPerSample * (this.clock.now() - begunAt);
-    this.#schedule();
+    if (this.#spentMs >= MAX_READ_TURN_MS / 2) this.#schedule();
   }
 
   #schedule(): void {
