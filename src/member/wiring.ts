@@ -269,6 +269,7 @@ export function wire(
   });
   const starts = new MemberStarts({
     memberId,
+    clock,
     logger,
     random,
     heartbeatIntervalMs,

@@ -1,5 +1,6 @@
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded, type MemberRecord } from '../../kv/members.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
@@ -21,6 +22,7 @@ interface StartStore {
 
 export interface MemberStartsParts {
   readonly memberId: bigint;
+  readonly clock: Pick<Clock, 'sleep'>;
   readonly logger: Logger;
   readonly random: Random;
   readonly heartbeatIntervalMs: number;
@@ -157,9 +159,12 @@ export class MemberStarts implements StartCheck {
    * log will show whether the peer is right. The peer repeats its claim with each connection.
    */
   #onLaterStartClaimed(peer: History): void {
-    const { consensus, store, leave } = this.parts;
+    const { clock, heartbeatIntervalMs, node, consensus, store, leave } = this.parts;
     if (this.isPublished && consensus.hasActiveLeader()) return;
-    if (canBelieve(this.history, peer)) leave(refusalOf(store.starts));
+    if (!canBelieve(this.history, peer)) return;
+    node.halt();
+    // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
+    void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.starts)));
   }
 
   /** Called when the cluster may know of another start of this member. */
