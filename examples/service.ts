@@ -29,7 +29,7 @@ node.on('failed', () => process.exit(1)); // the error is in the log
 await node.ready({ timeoutMs: Infinity });
 const coordinator = node.coordinator();
 
-// Requests read the flags from memory. A change reaches all replicas within milliseconds.
+// Requests read the flags from memory. A watch keeps the copy of each replica up to date.
 const storedFlags = coordinator.namespace('flags/', { codec: json<boolean>() });
 const flags = await storedFlags.mirror('');
 

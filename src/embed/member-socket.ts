@@ -1,5 +1,5 @@
 /*
- * The Unix socket of a member. Whoever connects has all permissions, so the socket is always in a
+ * The Unix socket of a member. Every connection has all permissions, so the socket is always in a
  * directory that only its owner can enter, and both sides check that.
  */
 import { once } from 'node:events';

@@ -205,7 +205,7 @@ class Call implements UnaryContext {
     this.#onCancel = listener;
   }
 
-  /** Tells the handler that the call has ended without it. */
+  /** Notifies the handler that the call was cancelled. */
   cancel(): void {
     this.#onCancel?.();
     this.listener?.onCancel();

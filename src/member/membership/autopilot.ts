@@ -90,14 +90,14 @@ export class Autopilot {
   /** @returns whether it was made. If not, the next step decides anew. */
   async #make({ kind, id, reason }: Change): Promise<boolean> {
     const { bootId, logger, node, queue } = this.parts;
-    const member = formatId(id);
+    const memberId = formatId(id);
     if (kind === 'transferLeadership') {
-      logger.info({ member, reason }, 'transferring the leadership');
+      logger.info({ memberId, reason }, 'transferring the leadership');
       try {
         await node.transferLeadership(id);
         return true;
       } catch (thrown) {
-        logger.warn({ member, err: asError(thrown) }, 'failed to transfer the leadership');
+        logger.warn({ memberId, err: asError(thrown) }, 'failed to transfer the leadership');
         return false;
       }
     }
@@ -105,7 +105,7 @@ export class Autopilot {
     const change = { kind, id, reason };
     const answer = await queue.decide({ bootId, sequence, isRepeated: false, change });
     if (answer?.case === 'refusal') {
-      logger.debug({ member, kind, code: answer.value }, 'postponed a change of the members');
+      logger.debug({ memberId, kind, code: answer.value }, 'postponed a change of the members');
     }
     return answer?.case === 'appended';
   }

@@ -4,6 +4,7 @@ import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
+import { majorityOf } from '../../raft/node.js';
 import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import { requireUpToDate } from '../command-version.js';
@@ -255,7 +256,7 @@ function whyLeaderless(members: readonly MemberAnswer[]): string {
   const voters = cluster.members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ id }) => !members.some((member) => member.id === id));
   const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;
-  if (2 * missing.length < voters.length) return leaderless;
+  if (voters.length - missing.length >= majorityOf(voters.length)) return leaderless;
   const names = missing.map((voter) => voter.name || urlOf(voter)).sort();
   return (
     `${leaderless}: ${missing.length} of its ${voters.length} voters are missing ` +

@@ -117,17 +117,17 @@ function findCopyError(
   { member, peerURLs }: RediscoveryParts,
   { withOwnId }: Survey,
 ): MemberError | null {
-  const twin = withOwnId.find(
+  const duplicate = withOwnId.find(
     (other) =>
       other.peerURLs.join() !== peerURLs.join() &&
       other.leaderId !== 0n &&
       other.cluster !== undefined &&
       isSameCluster(other.cluster, clusterOf(member)),
   );
-  if (twin === undefined) return null;
+  if (duplicate === undefined) return null;
   return new MemberError(
     'MEMBER_DATA_COPIED',
-    `member ${formatId(member.memberId)} already runs at ${twin.url}: ` +
+    `member ${formatId(member.memberId)} already runs at ${duplicate.url}: ` +
       'one of the two data directories is a copy',
   );
 }
