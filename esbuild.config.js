@@ -23,25 +23,17 @@ const IMPORT_META = {
 
 rmSync(FOLDER, { recursive: true, force: true });
 mkdirSync(FOLDER, { recursive: true });
-const { metafile } = await build({
-  ...PROGRAM,
-  // A member needs less memory if its program does not contain the other commands.
-  entryPoints: {
-    main: 'src/cli/main.ts',
-    server: 'src/cli/server.ts',
-    'member-thread': 'src/embed/thread/main.ts',
-  },
-  outdir: FOLDER,
-  outExtension: { '.js': '.cjs' },
-  format: 'cjs',
-  // The source stays in memory. Names and lines remain, so that stack traces are useful.
-  minifyWhitespace: true,
-  lineLimit: 120,
+const commands = await buildPrograms({
+  entryPoints: { main: 'src/cli/main.ts' },
   // The first contains native code. grpc-js needs the second only for a service that raftkv does
   // not offer.
   external: ['level', '@grpc/proto-loader'],
-  ...IMPORT_META,
-  metafile: true,
+});
+// The source of a program stays in memory. So that of a member lacks the other commands, and the
+// packages that few members use.
+const members = await buildPrograms({
+  entryPoints: { server: 'src/cli/server.ts', 'member-thread': 'src/embed/thread/main.ts' },
+  external: ['level', '@grpc/grpc-js', 'yaml'],
 });
 await build({
   ...PROGRAM,
@@ -55,6 +47,21 @@ await build({
   format: 'esm',
   outfile: join(FOLDER, 'bcrypt-thread.mjs'),
 });
+
+function buildPrograms(options) {
+  return build({
+    ...PROGRAM,
+    ...IMPORT_META,
+    ...options,
+    outdir: FOLDER,
+    outExtension: { '.js': '.cjs' },
+    format: 'cjs',
+    // Names and lines remain, so that stack traces are useful.
+    minifyWhitespace: true,
+    lineLimit: 120,
+    metafile: true,
+  });
+}
 
 // dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest, and for
 // TypeScript in CommonJS projects. Its entries share one bundle, and so their classes.
@@ -116,7 +123,7 @@ const page = await build({
 });
 writeFileSync(
   join(FOLDER, 'LICENSES.txt'),
-  licensesOf([...Object.keys(metafile.inputs), ...Object.keys(page.metafile.inputs)]),
+  licensesOf([commands, members, page].flatMap(({ metafile }) => Object.keys(metafile.inputs))),
 );
 
 /**
