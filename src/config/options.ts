@@ -218,7 +218,7 @@ export const groups = {
       flag: 'snapshot-catchup-entries',
       kind: wholeNumber(0, UINT32),
       defaultText: '5000',
-      help: 'Number of applied entries to keep in memory for slow followers. The disk keeps fewer.',
+      help: 'Number of applied entries to keep in memory while a follower lacks them.',
     }),
     unsafeNoFsync: option({
       flag: 'unsafe-no-fsync',

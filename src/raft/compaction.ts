@@ -2,8 +2,8 @@ import type { LogIndex, SnapshotMarker } from './messages.js';
 import type { Raft } from './raft.js';
 
 /*
- * The log in memory keeps applied entries for peers that lag behind. The log on disk is read only
- * at a start, so it keeps few of them, and is compacted more often.
+ * The log on disk is read only at a start, so it keeps few applied entries, and is compacted often.
+ * The log in memory keeps more of them while a member lacks them.
  */
 
 /** The log on disk is compacted when its applied entries have this part of maxLogBytes. */
@@ -56,6 +56,8 @@ async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   const index = diskTarget(raft, persistedIndex);
   // A snapshot was installed meanwhile, or only the log in memory was due.
   if (index <= disk.markerIndex) return;
+  const unneeded = Math.min(index, raft.replicatedIndex, ...neededByPeers(raft));
+  if (unneeded > log.marker.index) log.compact(markerAt(raft, unneeded));
   const marker = markerAt(raft, index);
   await disk.compact(marker);
   raft.ports.logger.debug({ index, term: marker.term }, 'compacted log');

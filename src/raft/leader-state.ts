@@ -93,6 +93,11 @@ export class Progress {
     return this.sentCommitIndex < Math.min(commitIndex, this.matchIndex, this.awaitedCommitIndex);
   }
 
+  /** See awaitedCommitIndex. */
+  awaitCommit(index: LogIndex): void {
+    this.awaitedCommitIndex = Math.max(this.awaitedCommitIndex, index);
+  }
+
   /** The peer has the log through `index` on its disk. Late and repeated replies change nothing. */
   raiseMatch(index: LogIndex): void {
     this.matchIndex = Math.max(this.matchIndex, index);
@@ -103,36 +108,6 @@ export class Progress {
   backToProbe(nextIndex: LogIndex): void {
     this.mode = 'probe';
     this.nextIndex = Math.max(nextIndex, this.matchIndex + 1);
-  }
-}
-
-/** If the pauses between writes are shorter, in ms, the next entries are on their way. */
-const BUSY_PAUSE_MS = 1.5;
-/** A longer pause counts as this, in ms, so that a new load is soon recognized. */
-const MAX_PAUSE_MS = 20;
-/** The weight of the latest pause in the average. */
-const PAUSE_WEIGHT = 1 / 8;
-
-/** How soon new entries follow a commit. */
-export class CommitPace {
-  /** A moving average. */
-  #pauseMs = MAX_PAUSE_MS;
-  /** When (clock, ms) all entries were committed. Null: some are not. */
-  #pausedAt: number | null = -Infinity;
-
-  get isBusy(): boolean {
-    return this.#pauseMs < BUSY_PAUSE_MS;
-  }
-
-  onAllCommitted(now: number): void {
-    this.#pausedAt = now;
-  }
-
-  /** Called for each batch of new entries. */
-  onEntries(now: number): void {
-    const latestMs = Math.min(now - (this.#pausedAt ?? now), MAX_PAUSE_MS);
-    this.#pauseMs += PAUSE_WEIGHT * (latestMs - this.#pauseMs);
-    this.#pausedAt = null;
   }
 }
 

@@ -4,7 +4,12 @@ import { dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
 import type { Raft } from './raft.js';
-import { announceCommitIndex, replicateTo, sendHeartbeatTo } from './rpc/append-entries.js';
+import {
+  announceCommitIndex,
+  isCommitAwaited,
+  replicateTo,
+  sendHeartbeatTo,
+} from './rpc/append-entries.js';
 import { forwardWaiting } from './rpc/forward-proposals.js';
 import { discardNeedlessTransfer } from './rpc/install-snapshot.js';
 import { beginReadRound, requestReadIndex } from './rpc/read-index.js';
@@ -142,7 +147,7 @@ export async function runApplier(raft: Raft): Promise<void> {
     if (entries.length === 0) {
       await raft.commitAdvanced.wait();
       // The leader first sends the commit index, so that all members apply the entries at once.
-      if (raft.role === 'leader' && !raft.commitPace.isBusy) await endOfTurn(raft);
+      if (isCommitAwaited(raft)) await endOfTurn(raft);
       continue;
     }
     await raft.ports.stateMachine.apply(entries);
@@ -204,7 +209,6 @@ export function endTurn(raft: Raft): void {
 function endLeaderTurn(raft: Raft): void {
   if (stepDownIfRemoved(raft)) return;
   appendWaiting(raft);
-  if (raft.disk.savingIndex < raft.log.lastIndex) raft.commitPace.onEntries(raft.ports.clock.now());
   // The peers come first, because a commit waits for their disks. The leader counts itself when its
   // own write is complete.
   for (const peer of raft.progress.keys()) replicateTo(raft, peer);

@@ -89,6 +89,8 @@ export interface IncomingSnapshot {
 export interface StateMachine {
   /** The last applied index when the member starts. */
   readonly lastApplied: LogIndex;
+  /** Clients wait for the changes of any entry, so this member must learn of commits at once. */
+  readonly isWatched: boolean;
   /**
    * Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member
    * stops.

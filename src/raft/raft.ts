@@ -6,13 +6,7 @@ import { makeEntry } from './entry-codec.js';
 import { EntryTimes } from './entry-times.js';
 import { InvariantError } from './errors.js';
 import type { IncomingInstall, IncomingTransfer } from './incoming-snapshot.js';
-import {
-  CommitPace,
-  LeadershipTransfer,
-  type Progress,
-  ReadRounds,
-  trackMembers,
-} from './leader-state.js';
+import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
 import { LocalDisk } from './local-disk.js';
 import { RaftLog } from './log.js';
 import type {
@@ -60,6 +54,8 @@ export class Raft {
    * Highest index known to be committed. Invariant: lastApplied <= commitIndex <= log.lastIndex.
    */
   commitIndex: LogIndex;
+  /** The `replicatedIndex` in the latest message of a leader. */
+  leaderReplicatedIndex: LogIndex = 0;
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
   /**
@@ -108,7 +104,6 @@ export class Raft {
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
   readonly readRounds = new ReadRounds();
   readonly transfer = new LeadershipTransfer();
-  readonly commitPace = new CommitPace();
   /**
    * A message with the new commit index is about to be sent to the peers: see announceCommitIndex.
    */
@@ -201,6 +196,14 @@ export class Raft {
     return (
       index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null
     );
+  }
+
+  /** All members have stored the log through this index, as far as this one knows. */
+  get replicatedIndex(): LogIndex {
+    if (this.role !== 'leader') return this.leaderReplicatedIndex;
+    let index = this.commitIndex;
+    for (const { matchIndex } of this.progress.values()) index = Math.min(index, matchIndex);
+    return index;
   }
 
   /** Bytes of log entries that are not committed. */
@@ -380,7 +383,6 @@ export class Raft {
       : quorumReached(this.configuration.voters, (voter) => this.#matchIndexOf(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
-      if (index === this.log.lastIndex) this.commitPace.onAllCommitted(this.ports.clock.now());
       // Reads may wait for the first commit of the term, and peers for this commit index.
       this.scheduleTurn();
       this.advanceCommitIndex(); // later entries may need another majority: see commitsAlone

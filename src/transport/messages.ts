@@ -161,9 +161,19 @@ export function receivedReply<N extends RpcName>(
 }
 
 function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
-  const { term, leaderId, prevLogIndex, prevLogTerm, leaderCommit, round } = message;
+  const { term, leaderId, prevLogIndex, prevLogTerm, leaderCommit, round, replicatedIndex } =
+    message;
   const entries = decodeEntries(message.records);
-  return { term, leaderId, prevLogIndex, prevLogTerm, entries, leaderCommit, round };
+  return {
+    term,
+    leaderId,
+    prevLogIndex,
+    prevLogTerm,
+    entries,
+    leaderCommit,
+    round,
+    replicatedIndex,
+  };
 }
 
 function decodeEntries(records: Buffer): raft.LogEntry[] {

@@ -42,6 +42,7 @@ test('the largest write fits into one message between members, also together wit
     entries,
     leaderCommit: 0,
     round: 0,
+    replicatedIndex: 0,
   };
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
   const forwarded = { term: 1, originId: 1n, proposals: [before, payload] };

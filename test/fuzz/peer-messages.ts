@@ -202,6 +202,7 @@ export function likelyRequest(
           entries,
           leaderCommit,
           round: near(0),
+          replicatedIndex: leaderCommit,
         },
       ];
     }

@@ -47,7 +47,13 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
   const raft = { ...defaultRaftOptions, electionTimeoutMs: 60_000 };
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start(transport, { raft });
   const entries = [makeEntry(1, term, Buffer.alloc(0))];
-  const position = { prevLogIndex: 0, prevLogTerm: 0, leaderCommit: 1, round: 0 };
+  const position = {
+    prevLogIndex: 0,
+    prevLogTerm: 0,
+    leaderCommit: 1,
+    round: 0,
+    replicatedIndex: 0,
+  };
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
   const before = bufferBytes();
   for (let i = 1; i <= 100; i++) {

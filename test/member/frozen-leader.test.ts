@@ -63,6 +63,7 @@ for (const [name, request] of Object.entries(REQUESTS)) {
             leaderId: NEXT,
             entries,
             round: 0,
+            replicatedIndex: 0,
             ...position,
           });
           return { term, firstIndex: prevLogIndex + 1, notLeader: false };

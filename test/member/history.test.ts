@@ -66,6 +66,7 @@ test('the first id that is committed counts, not one that is only in the log', a
     entries: [makeEntry(1, 1, setHistory(11n))],
     leaderCommit: 0,
     round: 0,
+    replicatedIndex: 0,
   });
   await first.member.stop();
 

@@ -48,6 +48,7 @@ test(
       entries: [],
       leaderCommit: 0,
       round: 0,
+      replicatedIndex: 0,
     };
     // Stores the term, so that only the snapshot is written from now on.
     await member.peerHandler.appendEntries(heartbeat);

@@ -51,7 +51,16 @@ function append(
   prevLogTerm = 0,
 ): AppendEntriesArgs {
   const prevLogIndex = (entries[0]?.index ?? 1) - 1;
-  return { term, leaderId, prevLogIndex, prevLogTerm, entries, leaderCommit: 99, round: 0 };
+  return {
+    term,
+    leaderId,
+    prevLogIndex,
+    prevLogTerm,
+    entries,
+    leaderCommit: 99,
+    round: 0,
+    replicatedIndex: 0,
+  };
 }
 
 function chunk(leaderId: bigint, term: number, data: Buffer = NO_OP) {
@@ -243,6 +252,7 @@ test('a malformed reply costs its sender the connection, and nothing else', asyn
     hintIndex: 0,
     hintTerm: 0,
     needsSnapshot: false,
+    isWatched: false,
   };
   const responses: PeerMessage['response'][] = [
     { case: 'appendEntriesReply', value },

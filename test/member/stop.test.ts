@@ -14,6 +14,7 @@ const heartbeat = {
   entries: [],
   leaderCommit: 0,
   round: 0,
+  replicatedIndex: 0,
 };
 
 test('a member can be stopped repeatedly', async (t) => {

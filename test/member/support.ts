@@ -103,6 +103,7 @@ export const agreeingPeers = peers({
     hintIndex: 0,
     hintTerm: 0,
     needsSnapshot: false,
+    isWatched: false,
   }),
 });
 
@@ -207,6 +208,7 @@ export async function lead(
     entries,
     leaderCommit: index,
     round: 0,
+    replicatedIndex: 0,
   });
   await until('it is applied', () => member.consensus.lastApplied >= index);
 }

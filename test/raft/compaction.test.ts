@@ -93,6 +93,32 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
   });
 });
 
+test('members keep applied entries in memory only while another member lacks them', async () => {
+  const maxLogBytes = 20_000;
+  const cluster = await clusterWith({ n1: [], n2: [], n3: [] }, { maxLogBytes });
+  const write = async (leader: string, entries: number): Promise<void> => {
+    for (let count = 0; count < entries; count++) {
+      cluster.member(leader).up.propose(Buffer.alloc(500), Infinity, () => {});
+      await cluster.run(10);
+    }
+  };
+  await cluster.elect(cluster.member('n1'));
+  await write('n1', 30);
+  for (const name of ['n1', 'n2', 'n3']) {
+    assert.ok(cluster.raft(name).log.sizeBytes < maxLogBytes / 3, name);
+  }
+
+  // A follower keeps them too, because it may become the leader.
+  cluster.isolate(cluster.member('n3'));
+  await write('n1', 25);
+  assert.ok(cluster.raft('n2').disk.markerIndex > cluster.raft('n3').log.lastIndex);
+  cluster.heal();
+  cluster.isolate(cluster.member('n1'));
+  await cluster.run(5 * T);
+  assert.equal(cluster.member('n3').applied.length, 55);
+  assert.equal(cluster.raft('n2').counts.sentSnapshots.succeeded, 0);
+});
+
 const SHORT_LOG = { snapshotCount: 10, snapshotCatchupEntries: 0, preVote: true };
 
 test('the leader opens no snapshot for a peer that is down, and closes it when the peer falls silent', async (t) => {

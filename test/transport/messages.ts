@@ -28,6 +28,7 @@ export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = re
   prevLogIndex: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 10 }),
   leaderCommit: uint53,
   round: uint53,
+  replicatedIndex: uint53,
   payloads: fc.array(content, { maxLength: 5 }),
   terms: fc.array(fc.integer({ min: 1, max: 1_000_000 }), { minLength: 7, maxLength: 7 }),
 }).map(({ payloads, terms, ...rest }) => {
@@ -63,6 +64,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       entries: [makeEntry(42, 6, Buffer.from('a')), makeEntry(43, 7, Buffer.alloc(0))],
       leaderCommit: 41,
       round: 9,
+      replicatedIndex: 40,
     },
     installSnapshot: {
       term: 7,
@@ -100,6 +102,7 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
     hintIndex: 17,
     hintTerm: 3,
     needsSnapshot: true,
+    isWatched: true,
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },
   timeoutNow: { term: 8 },

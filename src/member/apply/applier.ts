@@ -58,7 +58,7 @@ export interface ApplierParts {
   readonly pending: Pick<PendingProposals, 'onApplied' | 'onSnapshot'>;
   readonly watches: Pick<
     WatchHub,
-    'isNotifying' | 'continueNotifying' | 'onApplied' | 'onInstalling' | 'onInstalled'
+    'size' | 'isNotifying' | 'continueNotifying' | 'onApplied' | 'onInstalling' | 'onInstalled'
   >;
   readonly events: ApplierEvents;
 }
@@ -141,6 +141,10 @@ export class Applier implements StateMachine {
 
   get lastApplied(): LogIndex {
     return this.keySpace.damage?.index ?? this.kv.appliedIndex;
+  }
+
+  get isWatched(): boolean {
+    return this.watches.size > 0;
   }
 
   admitProposal(payload: Buffer, origin: MemberId): Buffer {

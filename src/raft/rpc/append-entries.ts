@@ -47,20 +47,28 @@ export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   send(raft, peer, progress, term === null ? 0 : progress.matchIndex, term ?? 0, []);
 }
 
-/** How long a new commit index waits under load for entries with which it can be sent, in ms. */
+/** How long a new commit index waits for entries with which it can be sent, in ms. */
 const COMMIT_DELAY_MS = 10;
 
 /**
- * Sends the commit index to a peer that lacks it. The watches and serializable reads of the peer
- * wait for it. Under load it travels with the next entries, unless a request waits for it too.
+ * Sends the commit index to a peer that lacks it: at once if a request or a watch of that peer
+ * waits for it. Otherwise it travels with the next entries, if they follow soon.
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (progress.knowsCommitIndex(raft.commitIndex)) return;
-  if (!raft.commitPace.isBusy || progress.needsCommitIndex(raft.commitIndex)) {
+  if (progress.needsCommitIndex(raft.commitIndex)) {
     sendHeartbeatTo(raft, peer);
   } else if (!raft.isAnnouncingCommit) {
     raft.spawn(() => announceLater(raft));
   }
+}
+
+/** Whether announceCommitIndex is about to send a message. */
+export function isCommitAwaited(raft: Raft): boolean {
+  for (const progress of raft.progress.values()) {
+    if (progress.needsCommitIndex(raft.commitIndex)) return true;
+  }
+  return false;
 }
 
 async function announceLater(raft: Raft): Promise<void> {
@@ -93,6 +101,7 @@ function send(
     entries,
     leaderCommit: raft.commitIndex,
     round: raft.readRounds.current,
+    replicatedIndex: raft.replicatedIndex,
   };
   raft.spawn(() => appendEntriesTo(raft, peer, progress, args));
 }
@@ -137,6 +146,7 @@ function onAppendEntriesReply(
   progress.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {
+    if (reply.isWatched) progress.awaitCommit(args.prevLogIndex + args.entries.length);
     onMatch(raft, progress, args);
     onSnapshotNeed(raft, peer, progress, reply);
   } else {
@@ -340,6 +350,7 @@ export function handleAppendEntries(
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it
   raft.raiseCommitIndex(Math.min(args.leaderCommit, matching));
+  raft.leaderReplicatedIndex = args.replicatedIndex;
   const { currentTerm: term, neededSnapshot } = raft;
   return {
     reply: {
@@ -348,6 +359,7 @@ export function handleAppendEntries(
       hintIndex: neededSnapshot ?? 0,
       hintTerm: 0,
       needsSnapshot: neededSnapshot !== null,
+      isWatched: raft.ports.stateMachine.isWatched,
     },
     saved: raft.disk.untilSaved(matching),
   };
@@ -373,7 +385,8 @@ function rejection(
   hintTerm: number,
   needsSnapshot = false,
 ): AppendEntriesReply {
-  return { term: raft.currentTerm, success: false, hintIndex, hintTerm, needsSnapshot };
+  const term = raft.currentTerm;
+  return { term, success: false, hintIndex, hintTerm, needsSnapshot, isWatched: false };
 }
 
 /**

@@ -93,7 +93,6 @@ function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): Forward
   const firstIndex = raft.log.lastIndex + 1;
   for (const payload of args.proposals) raft.appendToLog(payload);
   raft.scheduleTurn();
-  const progress = raft.progress.get(args.originId);
-  if (progress) progress.awaitedCommitIndex = raft.log.lastIndex;
+  raft.progress.get(args.originId)?.awaitCommit(raft.log.lastIndex);
   return { term, firstIndex, notLeader: false };
 }

@@ -114,6 +114,6 @@ function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
 function awaitCommitAt(raft: Raft, peer: MemberId, index: number): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
-  progress.awaitedCommitIndex = Math.max(progress.awaitedCommitIndex, index);
+  progress.awaitCommit(index);
   if (progress.needsCommitIndex(raft.commitIndex)) raft.scheduleTurn();
 }

@@ -18,7 +18,14 @@ test('a leader that was paused does not hand over a lock before a majority confi
   const transport = peers({
     ...agreeingPeers,
     appendEntries: (_peer, { term, entries }: AppendEntriesArgs) => {
-      const reply = { term, success: true, hintIndex: 0, hintTerm: 0, needsSnapshot: false };
+      const reply = {
+        term,
+        success: true,
+        hintIndex: 0,
+        hintTerm: 0,
+        needsSnapshot: false,
+        isWatched: false,
+      };
       if (late === null) return Promise.resolve(reply);
       hasSentEntries ||= entries.length > 0;
       return new Promise<AppendEntriesReply>((resolve) => late?.push(() => resolve(reply)));

@@ -195,6 +195,9 @@ const machines: { readonly [name: string]: Command } = {
     for (const member of membersOf(cluster, words)) member.volume.receiving.release();
     await cluster.drain();
   },
+  watch({ cluster, words }) {
+    for (const member of membersOf(cluster, words)) member.machine!.isWatched = true;
+  },
   'break-snapshots'({ cluster, words }) {
     for (const member of membersOf(cluster, words)) member.volume.isUnreadable = true;
   },

@@ -51,6 +51,7 @@ export function append(
     prevLogTerm: 0,
     leaderCommit: 0,
     round: 0,
+    replicatedIndex: 0,
     ...args,
     entries,
   };

@@ -66,6 +66,7 @@ class Gate {
 /** A state machine that keeps a list of commands in memory and makes it durable when asked. */
 export class ToyMachine implements StateMachine {
   isAlive = true;
+  isWatched = false;
   state: ToyState;
   /** Called with every applied entry, in order. */
   onApply: (entry: LogEntry) => void = () => {};
