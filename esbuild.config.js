@@ -29,8 +29,8 @@ const commands = await buildPrograms({
   // not offer.
   external: ['level', '@grpc/proto-loader'],
 });
-// The source of a program stays in memory. So that of a member lacks the other commands, and the
-// packages that few members use.
+// The source of a program stays in memory. So a member's program omits the other commands, and
+// the packages that few members use.
 const members = await buildPrograms({
   entryPoints: { server: 'src/cli/server.ts', 'member-thread': 'src/embed/thread/main.ts' },
   external: ['level', '@grpc/grpc-js', 'yaml'],

@@ -81,7 +81,7 @@
 # Number of applied entries after which the log is truncated; fewer if they are large. Lower values need less memory.
 # snapshot-count: 10000
 
-# Number of applied entries to keep in memory while a follower lacks them.
+# Number of applied entries to keep in memory for a follower that is down.
 # snapshot-catchup-entries: 5000
 
 # Disable fsync, for tests: a crash of the machine loses acknowledged writes and votes.

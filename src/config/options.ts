@@ -218,7 +218,7 @@ export const groups = {
       flag: 'snapshot-catchup-entries',
       kind: wholeNumber(0, UINT32),
       defaultText: '5000',
-      help: 'Number of applied entries to keep in memory while a follower lacks them.',
+      help: 'Number of applied entries to keep in memory for a follower that is down.',
     }),
     unsafeNoFsync: option({
       flag: 'unsafe-no-fsync',

@@ -1,4 +1,5 @@
 import type { LogIndex, SnapshotMarker } from './messages.js';
+import type { RaftOptions } from './options.js';
 import type { Raft } from './raft.js';
 
 /*
@@ -6,7 +7,10 @@ import type { Raft } from './raft.js';
  * The log in memory keeps more of them while a member lacks them.
  */
 
-/** The log on disk is compacted when its applied entries have this part of maxLogBytes. */
+/**
+ * The log on disk is compacted at the latest when its applied entries have this part of
+ * maxLogBytes.
+ */
 const DISK_PART = 1 / 4;
 /**
  * What it keeps then, in entries and as a part of maxLogBytes. After a restart of all members, that
@@ -24,7 +28,14 @@ export function compactIfDue(raft: Raft): void {
 }
 
 function isDueOnDisk({ log, disk, lastApplied, options }: Raft): boolean {
-  return log.bytesBetween(disk.markerIndex, lastApplied) > DISK_PART * options.maxLogBytes;
+  return (
+    lastApplied - disk.markerIndex - entriesKeptOnDisk(options) >= options.snapshotCount ||
+    log.bytesBetween(disk.markerIndex, lastApplied) > DISK_PART * options.maxLogBytes
+  );
+}
+
+function entriesKeptOnDisk({ snapshotCatchupEntries }: RaftOptions): number {
+  return Math.min(ENTRIES_KEPT_ON_DISK, snapshotCatchupEntries);
 }
 
 /** Not if peers need almost all of the log. */
@@ -71,7 +82,7 @@ function markerAt({ log }: Raft, index: LogIndex): SnapshotMarker {
 function diskTarget({ log, lastApplied, options }: Raft, persistedIndex: LogIndex): LogIndex {
   const known = Math.min(persistedIndex, lastApplied);
   const target = Math.max(
-    known - Math.min(ENTRIES_KEPT_ON_DISK, options.snapshotCatchupEntries),
+    known - entriesKeptOnDisk(options),
     log.indexBeforeLast(PART_KEPT_ON_DISK * options.maxLogBytes),
   );
   return Math.max(log.marker.index, Math.min(known, target));

@@ -13,7 +13,7 @@ export interface RaftOptions {
   readonly preVote: boolean;
   /** Number of applied entries after which the log is compacted. */
   readonly snapshotCount: number;
-  /** Number of applied entries that compaction keeps in memory while a follower lacks them. */
+  /** Number of applied entries that compaction keeps in memory for a follower that is down. */
   readonly snapshotCatchupEntries: number;
   /**
    * A larger log is compacted at once, to half of this size unless peers need more. Also limits the

@@ -539,6 +539,8 @@ export class Raft {
 
   #onConfiguration(): void {
     if (this.role === 'leader') trackMembers(this, this.log.lastIndex, this.ports.clock.now());
+    // A client may have asked any member for the change, and a new member may ask any about it.
+    for (const progress of this.progress.values()) progress.awaitCommit(this.log.lastIndex);
     const { voters, learners } = this.configuration;
     this.ports.logger.info(
       { voters: voters.map(hexOrNull), learners: learners.map(hexOrNull) },

@@ -119,6 +119,16 @@ test('members keep applied entries in memory only while another member lacks the
   assert.equal(cluster.raft('n2').counts.sentSnapshots.succeeded, 0);
 });
 
+test('compacts the log on disk after snapshotCount entries, also if it could keep more', async () => {
+  const cluster = await clusterWith({ n1: [] }, { snapshotCount: 50 });
+  await cluster.elect(cluster.member('n1'));
+  for (let count = 0; count < 200; count++) {
+    cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
+  }
+  await cluster.settle();
+  assert.ok(cluster.member('n1').disk.snapshot.index >= 50);
+});
+
 const SHORT_LOG = { snapshotCount: 10, snapshotCatchupEntries: 0, preVote: true };
 
 test('the leader opens no snapshot for a peer that is down, and closes it when the peer falls silent', async (t) => {

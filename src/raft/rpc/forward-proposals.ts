@@ -67,8 +67,8 @@ function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
 }
 
 /**
- * Receiver: replies with the position of the entries. The origin learns of their commit as every
- * follower does. Rejects with MalformedMessageError, and appends nothing, when a proposal cannot be
+ * Receiver: replies with the position of the entries. The origin learns of their commit from
+ * AppendEntries. Rejects with MalformedMessageError, and appends nothing, when a proposal cannot be
  * decoded.
  */
 export async function answerForwardProposals(
