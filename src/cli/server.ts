@@ -144,7 +144,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     logger.info({ signal: await stopSignal }, 'stopped before the member started');
     return OK;
   }
-  limitHeapGrowth();
+  tuneGarbageCollector();
   void server.ready.then(() => {
     const { term, leaderId } = server.member.status();
     logger.info(
@@ -205,12 +205,15 @@ function systemdNotifier(logger: Logger): () => void {
 }
 
 /**
- * Makes V8 collect garbage when the heap has 2.5 times its size after the last full collection.
- * With a heap limit of 2 GiB or more, it would wait for up to 4 times that size
- * (docs/decisions/0014). Called after the start, because V8 ignores the compile cache once a flag
+ * See docs/decisions/0014. Called after the start, because V8 ignores the compile cache once a flag
  * has changed.
  */
-function limitHeapGrowth(): void {
+function tuneGarbageCollector(): void {
+  // If a collection finds many requests in progress, V8 would take their objects for long-lived
+  // ones, and allocate those of all later requests in the old generation.
+  setFlagsFromString('--no-allocation-site-pretenuring');
+  // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
+  // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
     setFlagsFromString('--heap-growing-percent=150');
   }
