@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
+import { nearestTick } from '../lib/clock.js';
 import { Account } from '../net/account.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
@@ -85,7 +86,7 @@ export class GrpcServer {
       onClosed,
     );
     this.#connections.add(connection);
-    this.#checking ??= setInterval(() => this.#check(), CHECK_INTERVAL_MS).unref();
+    if (this.#checking === null) this.#scheduleCheck();
     if (this.#stopStatus) connection.drain(this.#stopStatus);
   }
 
@@ -119,7 +120,15 @@ export class GrpcServer {
     return longest !== null;
   }
 
+  /** At a tick, when an idle member wakes up anyway. */
+  #scheduleCheck(): void {
+    const now = performance.now();
+    const delayMs = nearestTick(now + CHECK_INTERVAL_MS) - now;
+    this.#checking = setTimeout(() => this.#check(), delayMs).unref();
+  }
+
   #check(): void {
+    this.#scheduleCheck();
     const now = performance.now();
     for (const connection of this.#connections) connection.check(now);
   }
@@ -131,7 +140,7 @@ export class GrpcServer {
 
   /** Called when no client is connected. */
   #stop(): void {
-    if (this.#checking) clearInterval(this.#checking);
+    if (this.#checking) clearTimeout(this.#checking);
     this.#checking = null;
     if (this.#stopStatus) this.#onDrained();
   }

@@ -50,6 +50,11 @@ export class SystemClock implements Clock {
 /** Interval between the ticks of TickClock. */
 export const TICK_MS = 100;
 
+/** Both times are those of `performance.now()`. */
+export function nearestTick(time: number): number {
+  return Math.round(time / TICK_MS) * TICK_MS;
+}
+
 /**
  * The monotonic clock of the machine for the polling loops of a member. Their sleeps end together,
  * at multiples of TICK_MS: an idle process wakes up ten times a second, not once per loop. A sleep
@@ -62,18 +67,18 @@ export class TickClock extends SystemClock {
   override sleep(ms: number, signal?: AbortSignal): Promise<void> {
     if (ms < TICK_MS || signal !== undefined) return super.sleep(ms, signal);
     const now = this.now();
-    const beat = Math.round((now + ms) / TICK_MS);
+    const tick = nearestTick(now + ms);
     return new Promise((resolve) => {
-      const others = this.#sleepers.get(beat);
-      if (others === undefined) this.#wakeAt(beat, now, [resolve]);
+      const others = this.#sleepers.get(tick);
+      if (others === undefined) this.#wakeAt(tick, now, [resolve]);
       else others.push(resolve);
     });
   }
 
-  #wakeAt(beat: number, now: number, sleepers: (() => void)[]): void {
-    this.#sleepers.set(beat, sleepers);
-    void super.sleep(beat * TICK_MS - now).then(() => {
-      this.#sleepers.delete(beat);
+  #wakeAt(tick: number, now: number, sleepers: (() => void)[]): void {
+    this.#sleepers.set(tick, sleepers);
+    void super.sleep(tick - now).then(() => {
+      this.#sleepers.delete(tick);
       for (const wake of sleepers) wake();
     });
   }
