@@ -120,7 +120,7 @@ export class GrpcServer {
     return longest !== null;
   }
 
-  /** At a tick, when an idle member wakes up anyway. */
+  /** Runs the next check at a tick of TickClock, so that it adds no wake-up to an idle member. */
   #scheduleCheck(): void {
     const now = performance.now();
     const delayMs = nearestTick(now + CHECK_INTERVAL_MS) - now;

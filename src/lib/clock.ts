@@ -50,7 +50,7 @@ export class SystemClock implements Clock {
 /** Interval between the ticks of TickClock. */
 export const TICK_MS = 100;
 
-/** Both times are those of `performance.now()`. */
+/** Rounds a time of `performance.now()`, in ms, to a multiple of TICK_MS. */
 export function nearestTick(time: number): number {
   return Math.round(time / TICK_MS) * TICK_MS;
 }

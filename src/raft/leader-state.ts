@@ -93,7 +93,7 @@ export class Progress {
     return this.sentCommitIndex < Math.min(commitIndex, this.matchIndex, this.awaitedCommitIndex);
   }
 
-  /** See awaitedCommitIndex. */
+  /** The peer is informed at once of commits through `index`. */
   awaitCommit(index: LogIndex): void {
     this.awaitedCommitIndex = Math.max(this.awaitedCommitIndex, index);
   }
