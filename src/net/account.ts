@@ -23,7 +23,7 @@ const MAX_SHARE_PART = 5 / 8;
 const READ_GRACE_MS = 3_000;
 /** Then it must read at a rate at which it would have read them in this time. */
 const MAX_READ_MS = 30_000;
-/** How often the clients are checked while responses wait. */
+/** How often the clients are checked while responses wait, or the account is beyond its limit. */
 const CHECK_INTERVAL_MS = 100;
 
 /** A connection, as the account sees it. */
@@ -58,7 +58,7 @@ interface Waiter {
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
  * built. A single one may exceed it. While responses wait, the largest holder that reads too
- * slowly pays.
+ * slowly pays. If none waits but the account is beyond its limit, the largest that reads nothing.
  *
  * Callers that are not authenticated get a quarter of the limit together, and pay for it
  * among themselves.
@@ -126,14 +126,15 @@ export class Account {
   whenRoom(hasRoom: () => boolean, run: () => void): () => void {
     const waiter = { hasRoom, run };
     this.#waiters.add(waiter);
-    if (this.#checking === null) {
-      this.#checkedAt = performance.now();
-      this.#checking = setInterval(() => this.#evictSlowReaders(), CHECK_INTERVAL_MS).unref();
-    }
+    this.#startChecking();
     return () => this.#waiters.delete(waiter);
   }
 
   // For the shares
+
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0;
+  }
 
   /** See `Share.mayGrow`. */
   mayGrow({ heldBytes }: Share): boolean {
@@ -149,6 +150,7 @@ export class Account {
     this.#reservedBytes += reservedBytes;
     if (!share.isAuthenticated) this.#anonymousBytes += heldBytes;
     if (heldBytes > 0 && this.#isOverLimit) this.#enforce(share);
+    if (this.bytes > this.limitBytes) this.#startChecking();
   }
 
   onClosed(share: Share): void {
@@ -210,8 +212,14 @@ export class Account {
     return largest ?? charged;
   }
 
+  #startChecking(): void {
+    if (this.#checking) return;
+    this.#checkedAt = performance.now();
+    this.#checking = setInterval(() => this.#evictSlowReaders(), CHECK_INTERVAL_MS).unref();
+  }
+
   #evictSlowReaders(): void {
-    if (this.#waiters.size === 0 && this.#checking) {
+    if (!this.hasWaiters && this.bytes <= this.limitBytes && this.#checking) {
       clearInterval(this.#checking);
       this.#checking = null;
       return;
@@ -323,7 +331,8 @@ export class Share {
   /** Records that the client has read `bytes`. */
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
-    this.allowTime((MAX_READ_MS * bytes) / this.reservedBytes);
+    const { hasWaiters } = this.account;
+    this.allowTime(hasWaiters ? (MAX_READ_MS * bytes) / this.reservedBytes : Infinity);
   }
 
   /** Gives the client more time to read, for example because the member has kept it waiting. */

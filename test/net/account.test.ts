@@ -88,6 +88,21 @@ test('a slow reader pays only if that makes room, and not for a stall of the mem
   assert.deepEqual([evicted, account.bytes], [['trickling'], 0]);
 });
 
+test('beyond the limit a client that reads nothing pays, and a slow one only if others wait', async (t) => {
+  const clock = stopTime(t);
+  const { account, evicted, open } = accountOf(4 * MIB);
+  const [slow, stalled] = [open('slow'), open('stalled')];
+  slow.addUnread(MIB, true);
+  stalled.addUnread(MIB / 2, true);
+  open('watcher', 3 * MIB);
+  await until('a client pays', () => {
+    clock.jump(200);
+    slow.onRead(1);
+    return evicted.length > 0;
+  });
+  assert.deepEqual([evicted, account.bytes], [['stalled'], 4 * MIB]);
+});
+
 test('newcomers do not starve the oldest waiting response', async () => {
   const { account, open } = accountOf(4 * MIB);
   const holder = open('holder');
