@@ -7,6 +7,7 @@ import { StorageError } from '../raft/errors.js';
 import type { BatchOperation, Database, DatabaseView, ScanRange } from './disk.js';
 import { DamageError, DirectoryLockedError } from './errors.js';
 import { errorCode } from './files.js';
+import type { Preallocation } from './preallocation.js';
 
 /** Keys and values are buffers. */
 export type BufferLevel = Level<Buffer, Buffer>;
@@ -58,6 +59,7 @@ export class LevelDatabase implements Database {
     level: BufferLevel,
     private readonly syncSeconds = new Histogram([]),
     private readonly isSynced = true,
+    private readonly preallocation: Preallocation | null = null,
   ) {
     this.#level = level;
     this.#location = level.location;
@@ -155,16 +157,20 @@ export class LevelDatabase implements Database {
   async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
     const batch = this.#level.batch();
     let turnBytes = 0;
+    let batchBytes = 0;
     for (const { key, value } of operations) {
       const isFull = batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1;
       if (isFull || turnBytes >= BYTES_PER_TURN) {
         turnBytes = 0;
         await new Promise(setImmediate);
       }
-      turnBytes += value?.length ?? 0;
+      const bytes = key.length + (value?.length ?? 0);
+      turnBytes += bytes;
+      batchBytes += bytes;
       if (value === null) batch.del(key);
       else batch.put(key, value);
     }
+    if (this.preallocation?.use(batchBytes)) await this.preallocation.extend();
     await batch.write({ sync: this.isSynced });
   }
 

@@ -16,7 +16,8 @@ import {
 import { DamageError } from './errors.js';
 import { errorCode, exists, freeBytesAt, nullIfMissing } from './files.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
-import { unreadableEndOf } from './write-ahead-log.js';
+import { Preallocation } from './preallocation.js';
+import { isWriteAheadLog, unreadableEndOf } from './write-ahead-log.js';
 
 const MIB = 1024 * 1024;
 
@@ -158,7 +159,11 @@ export class LevelDisk implements Disk {
         await syncFile(dirname(location));
       }
       const level = await (create ? open() : withNewestManifest(location, open));
-      return new LevelDatabase(level, isLog ? this.meters.raft : this.meters.kv, this.isSynced);
+      const { meters, isSynced } = this;
+      // On other systems it is not known to help, and on Windows LevelDB does not share its files.
+      const isPreallocated = isLog && isSynced && process.platform === 'linux';
+      const preallocation = isPreallocated ? new Preallocation(location) : null;
+      return new LevelDatabase(level, isLog ? meters.raft : meters.kv, isSynced, preallocation);
     } catch (thrown) {
       throw storageFailure(location, 'opened', thrown);
     }
@@ -169,7 +174,7 @@ export class LevelDisk implements Disk {
     const ends: UnreadableEnd[] = [];
     try {
       for (const file of await readdir(location)) {
-        if (!/^\d+\.log$/.test(file)) continue;
+        if (!isWriteAheadLog(file)) continue;
         const path = join(location, file);
         const end = unreadableEndOf(path, await readFile(path));
         if (end) ends.push(end);

@@ -14,14 +14,25 @@ const HEADER_BYTES = 7;
 const WHOLE_BATCH = 1;
 const END_OF_BATCH = 4;
 
-/** Null if the file consists of complete batches with right checksums. */
+/**
+ * The value of the bytes that were allocated and not written yet. LevelDB skips them, because no
+ * record is as long as they claim. Not zero, which is what a damaged disk often returns.
+ */
+export const FILLER = 0xff;
+
+export function isWriteAheadLog(fileName: string): boolean {
+  return /^\d+\.log$/.test(fileName);
+}
+
+/** Null if the file consists of complete batches with right checksums, and filler after them. */
 export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
   const offset = readBatches(content).intactBytes;
-  if (offset === content.length) return null;
+  const end = content.findLastIndex((byte) => byte !== FILLER) + 1;
+  if (end <= offset) return null;
   return {
     path,
     offset,
-    sizeBytes: content.length - offset,
+    sizeBytes: end - offset,
     before: joinBlocks(content, 0, offset),
     after: joinBlocks(content, offset, content.length),
   };

@@ -1,6 +1,7 @@
-import { cpSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
+import { cpSync, readdirSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
+import { readWritten } from '../storage/fixtures.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, isInstalled, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { assertMembersEqual } from './writers.js';
@@ -23,7 +24,7 @@ function cutNewestLog(member: MemberProcess): void {
     .sort()
     .reverse();
   const path = join(folder, newest as string);
-  truncateSync(path, statSync(path).size - LOST_BYTES);
+  truncateSync(path, readWritten(path).length - LOST_BYTES);
 }
 
 test(

@@ -3,9 +3,10 @@ import { basename, dirname, join } from 'node:path';
 import type { Random } from '../../src/raft/ports.js';
 import type { Step } from './trace.js';
 
-/** Bytes that are appended to a file, or null if it is truncated to zero. */
+/** Bytes that are written to a file, or null if it is truncated to zero. */
 interface Write {
   readonly step: number;
+  readonly offset: number;
   readonly data: Buffer | null;
 }
 
@@ -15,6 +16,8 @@ class File {
   /** Changes since the last sync. */
   pending: Write[] = [];
   sizeBytes = 0;
+  /** Where the next `write` begins. */
+  position = 0;
 }
 
 /** The changes of one system call in a directory. They reach the disk together or not at all. */
@@ -71,19 +74,23 @@ export class DiskModel {
         if (!(found instanceof File)) {
           change(directory, number, [[name, new File()]]);
         } else if (step.type === 'create' && found.sizeBytes > 0) {
-          found.pending.push({ step: number, data: null });
-          found.sizeBytes = 0;
+          found.pending.push({ step: number, offset: 0, data: null });
+          found.sizeBytes = found.position = 0;
         }
         break;
       case 'makeDirectory':
         change(directory, number, [[name, new Directory()]]);
         break;
-      case 'append': {
+      case 'append':
+      case 'write': {
         if (!(found instanceof File)) {
           throw new Error(`${step.path} is written and was never created`);
         }
-        found.pending.push({ step: number, data: step.data });
-        found.sizeBytes += step.data.length;
+        const offset = step.type === 'append' ? found.sizeBytes : found.position;
+        const end = offset + step.data.length;
+        found.pending.push({ step: number, offset, data: step.data });
+        found.sizeBytes = Math.max(found.sizeBytes, end);
+        if (step.type === 'write') found.position = end;
         break;
       }
       case 'rename': {
@@ -175,14 +182,14 @@ function rewrite(
   }
 }
 
-/** Files in a data directory are only appended to. */
 function written(durable: Buffer, writes: readonly Write[]): Buffer {
-  const parts = [durable];
-  for (const { data } of writes) {
-    if (data === null) parts.length = 0;
-    else parts.push(data);
-  }
-  return Buffer.concat(parts);
+  const truncation = writes.findLastIndex(({ data }) => data === null);
+  const kept = truncation === -1 ? durable : Buffer.alloc(0);
+  const later = writes.slice(truncation + 1);
+  const ends = later.map(({ offset, data }) => offset + data!.length);
+  const content = Buffer.concat([kept], Math.max(kept.length, ...ends));
+  for (const { offset, data } of later) data!.copy(content, offset);
+  return content;
 }
 
 /** @param names changed last in the synced directory; empty for a file */

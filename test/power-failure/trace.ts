@@ -12,7 +12,8 @@ type Change =
   /** The file is empty now, and may be new. */
   | { readonly type: 'create'; readonly path: string }
   | { readonly type: 'open'; readonly path: string }
-  | { readonly type: 'append'; readonly path: string; readonly data: Buffer }
+  /** `append` writes at the end of the file, and `write` where the previous `write` has ended. */
+  | { readonly type: 'append' | 'write'; readonly path: string; readonly data: Buffer }
   | { readonly type: 'makeDirectory'; readonly path: string }
   | { readonly type: 'rename'; readonly path: string; readonly to: string }
   | { readonly type: 'remove'; readonly path: string }
@@ -108,6 +109,7 @@ class TraceReader {
    * Node never does.
    */
   readonly #openedByLevelDb = new Set<string>();
+  readonly #openedToAppend = new Set<string>();
 
   constructor(
     private readonly steps: Step[],
@@ -150,13 +152,19 @@ class TraceReader {
       case 'open':
         if (args.includes('O_CLOEXEC')) this.#openedByLevelDb.delete(result);
         else this.#openedByLevelDb.add(result);
+        if (args.includes('O_APPEND')) this.#openedToAppend.add(result);
+        else this.#openedToAppend.delete(result);
         if (args.includes('O_CREAT')) {
           this.#add(timeMs, { type: args.includes('O_TRUNC') ? 'create' : 'open', path });
         }
         return;
       case 'write':
       case 'writev':
-        this.#add(timeMs, { type: 'append', path, data: Buffer.concat(texts) });
+        this.#add(timeMs, {
+          type: this.#openedToAppend.has(number) ? 'append' : 'write',
+          path,
+          data: Buffer.concat(texts),
+        });
         return;
       case 'mkdir':
         this.#add(timeMs, { type: 'makeDirectory', path });

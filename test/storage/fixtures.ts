@@ -9,6 +9,7 @@ import type { LogEntry, LogIndex, SnapshotMarker, Term } from '../../src/raft/me
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Database, Disk } from '../../src/storage/disk.js';
 import { LevelDisk } from '../../src/storage/level-disk.js';
+import { readBatches } from '../../src/storage/write-ahead-log.js';
 
 /** A test, or something else that runs these functions at its end, in their order. */
 export interface Cleanup {
@@ -80,6 +81,12 @@ function flipIn(content: Buffer, value: Buffer | string): boolean {
   const at = content.indexOf(value);
   if (at >= 0) content[at]! ^= 1;
   return at >= 0;
+}
+
+/** Reads a file of a database. Of a write-ahead log, it leaves out the filler at the end. */
+export function readWritten(path: string): Buffer {
+  const content = readFileSync(path);
+  return path.endsWith('.log') ? content.subarray(0, readBatches(content).intactBytes) : content;
 }
 
 export function changeInTable(database: string, value: Buffer | string): void {

@@ -1,13 +1,5 @@
 import assert from 'node:assert/strict';
-import {
-  cpSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { RaftkvError } from '../../src/lib/errors.js';
@@ -16,7 +8,15 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import { LevelDisk } from '../../src/storage/level-disk.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { flipped, log, MARKER_0, temporaryDirectory, temporaryDisk } from './fixtures.js';
+import { FILLER } from '../../src/storage/write-ahead-log.js';
+import {
+  flipped,
+  log,
+  MARKER_0,
+  readWritten,
+  temporaryDirectory,
+  temporaryDisk,
+} from './fixtures.js';
 
 /** Every so many bytes of a file are damaged, one at a time. */
 const STRIDE = 5;
@@ -55,7 +55,7 @@ for (const kind of ['.log', '.ldb', 'MANIFEST']) {
   test(`a file ${kind} that is missing, cut off or changed gives the saved log or an error, never another log`, async (t) => {
     const [path, copy] = [await writtenDirectory(t), await temporaryDirectory(t)];
     const name = readdirSync(join(path, 'raft')).findLast((file) => file.includes(kind))!;
-    const bytes = readFileSync(join(path, 'raft', name));
+    const bytes = readWritten(join(path, 'raft', name));
     const positions = [...bytes.keys()].filter((position) => position % STRIDE === 0);
     for (const damaged of [
       null,
@@ -102,7 +102,7 @@ async function crashed(t: TestContext, payloads: readonly Buffer[]) {
   /** Where the write of each payload begins in the file. */
   const offsets: number[] = [];
   for (const payload of payloads) {
-    offsets.push(statSync(join(disk.path, file)).size);
+    offsets.push(readWritten(join(disk.path, file)).length);
     await store.save({ entries: [makeEntry(offsets.length, 1, payload)] });
   }
   cpSync(disk.path, image, { recursive: true });
@@ -116,7 +116,7 @@ async function crashed(t: TestContext, payloads: readonly Buffer[]) {
     return { entries: entries.length, warnings };
   };
   return {
-    bytes: readFileSync(join(image, file)),
+    bytes: readWritten(join(image, file)),
     offsets,
     startWith,
     damagedFile: join(copy, file),
@@ -178,4 +178,21 @@ test('discards an incomplete last write with a warning, even if it contains anot
   for (const content of [...cutOff, ...torn]) {
     assert.deepEqual(await startWith(content), { entries: 1, warnings: 1 });
   }
+});
+
+test('filler after the last write is no damage, and hides none', async (t) => {
+  const { bytes, offsets, startWith } = await crashed(t, [Buffer.alloc(20), Buffer.alloc(2000)]);
+  const [first, last] = offsets as [number, number];
+  const filled = Buffer.concat([bytes, Buffer.alloc(2 * BLOCK_BYTES, FILLER)]);
+  const unwritten = (start: number, end: number) => Buffer.from(filled).fill(FILLER, start, end);
+  assert.deepEqual(await startWith(filled), { entries: 2, warnings: 0 });
+  const lostEnds = [
+    zeroed(filled, last, bytes.length),
+    unwritten(last, 512),
+    unwritten(512, bytes.length),
+  ];
+  for (const content of lostEnds) {
+    assert.deepEqual(await startWith(content), { entries: 1, warnings: 1 });
+  }
+  await assert.rejects(startWith(unwritten(first, last)), /acknowledged writes would be lost/);
 });
