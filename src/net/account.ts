@@ -19,9 +19,9 @@ const SMALL_SHARE_PART = 1 / 256;
 /** A connection that holds more than this part gets errors for its requests, and stays open. */
 const MAX_SHARE_PART = 5 / 8;
 
-/** A client may pause for this time while others wait for the memory of its responses. */
+/** A client may pause for this time while the memory of its responses is needed. */
 const READ_GRACE_MS = 3_000;
-/** Then it must read at a rate at which it would have read them in this time. */
+/** While others wait, it must read at a rate at which it would have read them in this time. */
 const MAX_READ_MS = 30_000;
 /** How often the clients are checked while responses wait, or the account is beyond its limit. */
 const CHECK_INTERVAL_MS = 100;
@@ -58,7 +58,7 @@ interface Waiter {
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
  * built. A single one may exceed it. While responses wait, the largest holder that reads too
- * slowly pays. If none waits but the account is beyond its limit, the largest that reads nothing.
+ * slowly pays. While the account is beyond its limit, the largest one that reads nothing pays.
  *
  * Callers that are not authenticated get a quarter of the limit together, and pay for it
  * among themselves.
@@ -131,10 +131,6 @@ export class Account {
   }
 
   // For the shares
-
-  get hasWaiters(): boolean {
-    return this.#waiters.size > 0;
-  }
 
   /** See `Share.mayGrow`. */
   mayGrow({ heldBytes }: Share): boolean {
@@ -215,11 +211,12 @@ export class Account {
   #startChecking(): void {
     if (this.#checking) return;
     this.#checkedAt = performance.now();
-    this.#checking = setInterval(() => this.#evictSlowReaders(), CHECK_INTERVAL_MS).unref();
+    this.#checking = setInterval(() => this.#checkReaders(), CHECK_INTERVAL_MS).unref();
   }
 
-  #evictSlowReaders(): void {
-    if (!this.hasWaiters && this.bytes <= this.limitBytes && this.#checking) {
+  #checkReaders(): void {
+    const hasWaiters = this.#waiters.size > 0;
+    if (!hasWaiters && this.bytes <= this.limitBytes && this.#checking) {
       clearInterval(this.#checking);
       this.#checking = null;
       return;
@@ -234,12 +231,18 @@ export class Account {
     for (const share of holders) share.allowTime(stalledMs);
     const slow = holders.filter((share) => share.readBy < now);
     const slowBytes = slow.reduce((sum, share) => sum + share.reservedBytes, 0);
-    // Without them there would still be no room.
-    if (this.#reservedBytes - slowBytes > this.quarterBytes) return;
-    for (const share of slow.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
+    const wouldMakeRoom = this.#reservedBytes - slowBytes <= this.quarterBytes;
+    if (hasWaiters && wouldMakeRoom) this.#evictReaders(slow, () => this.hasReserve);
+    const stopped = holders.filter((share) => share.resumeBy < now && !share.isClosed);
+    this.#evictReaders(stopped, () => this.bytes <= this.limitBytes);
+  }
+
+  /** Begins with the largest. */
+  #evictReaders(readers: Share[], isEnough: () => boolean): void {
+    for (const share of readers.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
+      if (isEnough()) return;
       this.#record(share, 'it does not read its responses');
       share.evict();
-      if (this.#reservedBytes <= this.quarterBytes) return;
     }
   }
 
@@ -264,6 +267,8 @@ export class Share {
   reservedBytes = 0;
   /** Monotonic time in ms from which the client counts as a slow reader. */
   readBy = 0;
+  /** Monotonic time in ms from which the client counts as one that reads nothing. */
+  resumeBy = 0;
   isClosed = false;
   /** All unread responses, reserved or not. */
   #unreadBytes = 0;
@@ -315,7 +320,7 @@ export class Share {
    */
   addUnread(bytes: number, hadRoom = false): void {
     const isReserved = bytes > SMALL_RESPONSE_BYTES && (hadRoom || this.account.hasReserve);
-    if (isReserved && this.reservedBytes === 0) this.readBy = performance.now() + READ_GRACE_MS;
+    if (isReserved && this.reservedBytes === 0) this.allowTime(Infinity);
     this.#unreadBytes += bytes;
     this.#change(isReserved ? 0 : bytes, isReserved ? bytes : 0);
   }
@@ -331,13 +336,15 @@ export class Share {
   /** Records that the client has read `bytes`. */
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
-    const { hasWaiters } = this.account;
-    this.allowTime(hasWaiters ? (MAX_READ_MS * bytes) / this.reservedBytes : Infinity);
+    this.allowTime((MAX_READ_MS * bytes) / this.reservedBytes);
+    this.resumeBy = performance.now() + READ_GRACE_MS;
   }
 
   /** Gives the client more time to read, for example because the member has kept it waiting. */
   allowTime(ms: number): void {
-    this.readBy = Math.min(this.readBy + ms, performance.now() + READ_GRACE_MS);
+    const latest = performance.now() + READ_GRACE_MS;
+    this.readBy = Math.min(this.readBy + ms, latest);
+    this.resumeBy = Math.min(this.resumeBy + ms, latest);
   }
 
   /** Releases everything, and closes the connection. */

@@ -88,19 +88,37 @@ test('a slow reader pays only if that makes room, and not for a stall of the mem
   assert.deepEqual([evicted, account.bytes], [['trickling'], 0]);
 });
 
-test('beyond the limit a client that reads nothing pays, and a slow one only if others wait', async (t) => {
+test('beyond the limit, clients that read nothing pay until the account is within it', async (t) => {
   const clock = stopTime(t);
   const { account, evicted, open } = accountOf(4 * MIB);
-  const [slow, stalled] = [open('slow'), open('stalled')];
-  slow.addUnread(MIB, true);
-  stalled.addUnread(MIB / 2, true);
-  open('watcher', 3 * MIB);
+  const trickling = open('trickling');
+  trickling.addUnread(3 * MIB, true);
+  open('stopped').addUnread(MIB, true);
+  open('stopped, but smaller').addUnread(MIB / 2, true);
   await until('a client pays', () => {
     clock.jump(200);
-    slow.onRead(1);
+    trickling.onRead(1);
     return evicted.length > 0;
   });
-  assert.deepEqual([evicted, account.bytes], [['stalled'], 4 * MIB]);
+  assert.deepEqual([evicted, account.bytes], [['stopped'], 3.5 * MIB]);
+});
+
+test('a client that has trickled while nobody waited pays as soon as a response waits', async (t) => {
+  const clock = stopTime(t);
+  const { account, evicted, open } = accountOf(4 * MIB);
+  const [trickling, waiting] = [open('trickling'), open('waiting')];
+  trickling.addUnread(2 * MIB, true);
+  for (let seconds = 0; seconds < 5; seconds++) {
+    clock.jump(1000);
+    trickling.onRead(1);
+  }
+  let hasRun = false;
+  account.whenRoom(
+    () => waiting.hasRoom(MIB),
+    () => (hasRun = true),
+  );
+  await until('the waiting response is built', () => hasRun);
+  assert.deepEqual(evicted, ['trickling']);
 });
 
 test('newcomers do not starve the oldest waiting response', async () => {
