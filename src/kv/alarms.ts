@@ -73,7 +73,7 @@ export function decodeAlarmRecord(key: Buffer, record: Buffer): Alarm {
 export function noSpace(): KvError {
   return new KvError(
     'KV_NO_SPACE',
-    'the alarm NOSPACE is active; compact the history or delete keys, then disarm the alarm',
+    'the alarm NOSPACE is active; delete keys that you do not need, and compact the history',
   );
 }
 

@@ -391,11 +391,8 @@ const maintenanceCommands: readonly Command[] = [
   defineCommand({
     usage: 'alarm disarm',
     description:
-      'Disarms all alarms. Fix the cause first: free space, or replace the corrupt member.',
-    examples: [
-      'raftkv alarm disarm',
-      'raftkv compaction 1200 && raftkv alarm disarm  # after NOSPACE',
-    ],
+      'Disarms all alarms. Replace a corrupt member first. NOSPACE ends by itself when there is space.',
+    examples: ['raftkv alarm disarm'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
         const alarms: AlarmMember[] = [];
