@@ -15,10 +15,10 @@ const WHOLE_BATCH = 1;
 const END_OF_BATCH = 4;
 
 /**
- * The value of the bytes that were allocated and not written yet. LevelDB skips them, because no
- * record is as long as they claim. Not zero, which is what a damaged disk often returns.
+ * The value of the bytes that are preallocated and not written yet. LevelDB reads them as a record
+ * length that exceeds a block, and skips them. Not 0 or 0xff, which damaged disks often return.
  */
-export const FILLER = 0xff;
+export const FILLER = 0xa5;
 
 export function isWriteAheadLog(fileName: string): boolean {
   return /^\d+\.log$/.test(fileName);

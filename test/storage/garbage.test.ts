@@ -1,12 +1,19 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+  truncateSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { removeGarbage } from '../../src/storage/garbage.js';
 import { LevelDisk, openDataDirectory } from '../../src/storage/level-disk.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { flipped, marker, MARKER_0, put, temporaryDirectory } from './fixtures.js';
+import { flipped, marker, MARKER_0, put, readWritten, temporaryDirectory } from './fixtures.js';
 
 /** A key space as a crash leaves it while a reader keeps replaced tables. */
 async function withObsoleteTables(t: TestContext) {
@@ -94,8 +101,12 @@ test('warns when it discards the unreadable end of the log', async (t) => {
   await RaftStoreOnDisk.create(disk, MARKER_0, []);
   for (const name of ['kv-0', 'kv-1']) await (await disk.open(name, { create: true })).close();
   const location = disk.locationOf('raft');
-  const file = readdirSync(location).find((name) => name.endsWith('.log'))!;
-  appendFileSync(join(location, file), 'half of a write');
+  const file = join(
+    location,
+    readdirSync(location).find((name) => name.endsWith('.log'))!,
+  );
+  truncateSync(file, readWritten(file).length);
+  appendFileSync(file, 'half of a write');
   const warnings: unknown[] = [];
   const warn = (_fields: unknown, message?: string) => void warnings.push(message);
   assert.ok(await removeGarbage(disk.path, null, { ...silentLogger, warn }));

@@ -180,13 +180,15 @@ test('discards an incomplete last write with a warning, even if it contains anot
   }
 });
 
-test('filler after the last write is no damage, and hides none', async (t) => {
+test('filler is the end of the log, unless a part of a write follows it', async (t) => {
   const { bytes, offsets, startWith } = await crashed(t, [Buffer.alloc(20), Buffer.alloc(2000)]);
   const [first, last] = offsets as [number, number];
   const filled = Buffer.concat([bytes, Buffer.alloc(2 * BLOCK_BYTES, FILLER)]);
   const unwritten = (start: number, end: number) => Buffer.from(filled).fill(FILLER, start, end);
   assert.deepEqual(await startWith(filled), { entries: 2, warnings: 0 });
+  assert.deepEqual(await startWith(unwritten(last, bytes.length)), { entries: 1, warnings: 0 });
   const lostEnds = [
+    Buffer.from(filled).fill(0xff, last),
     zeroed(filled, last, bytes.length),
     unwritten(last, 512),
     unwritten(512, bytes.length),
