@@ -133,8 +133,8 @@ function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): Buffer 
 }
 
 /**
- * @throws KvError KV_LEASE_NOT_FOUND, or a permission error if the caller may not write all keys of
- *   the lease
+ * @throws KvError KV_LEASE_NOT_FOUND, or a permission error unless the caller is a user that may
+ *   write all keys of the lease
  */
 function executeRevoke(
   mvcc: Mvcc,
@@ -143,6 +143,7 @@ function executeRevoke(
   budget: StepBudget,
 ): Steps<Buffer> {
   const { ID: id } = LeaseRevokeRequest.decode(request);
+  permissions?.checkUser();
   permissions?.checkWriteLease(id);
   const lease = mvcc.leases.find(id);
   if (lease === undefined) throw leaseNotFound(id);

@@ -145,6 +145,18 @@ test('attaching a key to a lease and revoking it need write permission for all k
   );
 });
 
+test('a user that does not exist cannot revoke a lease without keys', async () => {
+  const auth = (await AuthDriver.start()).enabled().as('root');
+  const { driver } = auth;
+  const revoke = () =>
+    driver.refused(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n }));
+  driver.refused(CommandKind.leaseGrant, LeaseGrantRequest.encode({ ID: 1n, TTL: 60 }));
+  auth.as('deleted');
+  assert.equal(revoke(), DENIED);
+  auth.as('alice');
+  assert.equal(revoke(), 'done');
+});
+
 test('rejects unauthenticated requests, except an empty transaction', async () => {
   const auth = (await AuthDriver.start()).enabled().as(null);
   const { driver } = auth;
