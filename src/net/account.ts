@@ -19,10 +19,15 @@ const SMALL_SHARE_PART = 1 / 256;
 /** A connection that holds more than this part gets errors for its requests, and stays open. */
 const MAX_SHARE_PART = 5 / 8;
 
-/** A client may pause for this time while the memory of its responses is needed. */
+/** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
-/** While others wait, it must read at a rate at which it would have read them in this time. */
+/** Then it must read at a rate at which it would have read them in this time. */
 const MAX_READ_MS = 30_000;
+/**
+ * A client may read nothing for this time while the account is beyond its limit. It is long because
+ * socket buffers and HTTP/2 windows show the progress of a slow client only in steps of megabytes.
+ */
+const MAX_READ_PAUSE_MS = 20_000;
 /** How often the clients are checked while responses wait, or the account is beyond its limit. */
 const CHECK_INTERVAL_MS = 100;
 
@@ -337,14 +342,14 @@ export class Share {
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
     this.allowTime((MAX_READ_MS * bytes) / this.reservedBytes);
-    this.resumeBy = performance.now() + READ_GRACE_MS;
+    this.resumeBy = performance.now() + MAX_READ_PAUSE_MS;
   }
 
   /** Gives the client more time to read, for example because the member has kept it waiting. */
   allowTime(ms: number): void {
-    const latest = performance.now() + READ_GRACE_MS;
-    this.readBy = Math.min(this.readBy + ms, latest);
-    this.resumeBy = Math.min(this.resumeBy + ms, latest);
+    const now = performance.now();
+    this.readBy = Math.min(this.readBy + ms, now + READ_GRACE_MS);
+    this.resumeBy = Math.min(this.resumeBy + ms, now + MAX_READ_PAUSE_MS);
   }
 
   /** Releases everything, and closes the connection. */

@@ -88,18 +88,22 @@ test('a slow reader pays only if that makes room, and not for a stall of the mem
   assert.deepEqual([evicted, account.bytes], [['trickling'], 0]);
 });
 
-test('beyond the limit, clients that read nothing pay until the account is within it', async (t) => {
+test('beyond the limit, clients that read nothing pay until the account is within it', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
   const clock = stopTime(t);
   const { account, evicted, open } = accountOf(4 * MIB);
   const trickling = open('trickling');
   trickling.addUnread(3 * MIB, true);
   open('stopped').addUnread(MIB, true);
   open('stopped, but smaller').addUnread(MIB / 2, true);
-  await until('a client pays', () => {
-    clock.jump(200);
-    trickling.onRead(1);
-    return evicted.length > 0;
-  });
+  // The member sees the progress of a slow client only now and then.
+  for (let seconds = 0; seconds <= 20; seconds++) {
+    if (seconds % 15 === 0) trickling.onRead(1);
+    for (let checks = 0; checks < 10; checks++) {
+      clock.jump(100);
+      t.mock.timers.tick(100);
+    }
+  }
   assert.deepEqual([evicted, account.bytes], [['stopped'], 3.5 * MIB]);
 });
 
