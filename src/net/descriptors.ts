@@ -1,5 +1,7 @@
 import { readFileSync } from 'node:fs';
 
+/** With fewer, the reserve would be too small for the databases. */
+export const MIN_DESCRIPTORS = 256;
 /** File descriptors that clients cannot use. Half of them if the process has few. */
 const MAX_RESERVED = 512;
 /** Connections to the peer port and to the metrics port, which are part of the reserve. */
@@ -30,7 +32,7 @@ export function connectionLimitsOfProcess(descriptors = descriptorLimit()): Conn
 }
 
 /** File descriptor limit of this process. Infinity if the system does not report it. */
-function descriptorLimit(): number {
+export function descriptorLimit(): number {
   try {
     const [, soft] =
       /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];

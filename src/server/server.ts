@@ -5,6 +5,7 @@ import type { TokenScheme } from '../api/auth/simple-tokens.js';
 import type { Tracing } from '../api/interceptors/tracing.js';
 import { type ClientServices, clientServices } from '../api/services.js';
 import { type JwtKeys, readJwtKeys } from '../config/auth-token.js';
+import { ConfigError } from '../config/errors.js';
 import { readPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { SystemClock, TICK_MS, TickClock } from '../lib/clock.js';
@@ -18,7 +19,12 @@ import type { MembershipChange } from '../member/membership/change-reporter.js';
 import { ReplicaLife } from '../member/membership/replica-life.js';
 import type { MemberOptions } from '../member/options.js';
 import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
-import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
+import {
+  type ConnectionLimits,
+  connectionLimitsOfProcess,
+  descriptorLimit,
+  MIN_DESCRIPTORS,
+} from '../net/descriptors.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';
@@ -145,6 +151,7 @@ export async function startServer(
   logger: Logger,
   hooks: ServerHooks,
 ): Promise<Server> {
+  requireDescriptors();
   const config = await chooseFreePorts(given);
   if (config.selfManagement === null) return startOnce(config, logger, hooks);
   const { onFailure, onRejoined = () => undefined } = hooks;
@@ -414,6 +421,15 @@ function clientAccount(config: ServerConfig, member: Member, logger: Logger): Ac
     isAuthEnabled: () => member.auth.view.isEnabled,
     logger,
   });
+}
+
+function requireDescriptors(): void {
+  const limit = descriptorLimit();
+  if (limit >= MIN_DESCRIPTORS) return;
+  throw new ConfigError(
+    `this process may open ${limit} files, and a member needs at least ${MIN_DESCRIPTORS}; ` +
+      'raise the limit with ulimit -n, or with LimitNOFILE= in systemd',
+  );
 }
 
 /** Limits connections by file descriptors, and by the heap: an idle one is not in the account. */

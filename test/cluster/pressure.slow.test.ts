@@ -271,6 +271,21 @@ test(
   },
 );
 
+test(
+  'a member does not start with so few descriptors that clients could stop it',
+  options,
+  async (t) => {
+    const single = await Cluster.prepare({ program: 'raftkv', members: 1 });
+    t.after(() => single.destroy());
+    const [limited] = single.members as [MemberProcess];
+    limited.start([], ['prlimit', '--nofile=100']);
+    await limited.logs(/may open 100 files, and a member needs at least 256/);
+    assert.notEqual(await limited.ended(), 0);
+    limited.start([], ['prlimit', '--nofile=256']);
+    await single.ready();
+  },
+);
+
 test('a member without file descriptors stops, and loses nothing', options, async (t) => {
   const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
   t.after(() => connection.close());
