@@ -5,7 +5,7 @@ import { FILLER, isWriteAheadLog } from './write-ahead-log.js';
 
 /** How much the file grows at a time. The next write waits while this is synced. */
 const PREALLOCATED_BYTES = 256 * 1024;
-/** A larger write extends the file itself: writing its bytes twice would cost more than it saves. */
+/** A larger write extends the file itself: writing it twice would cost more than it saves. */
 const MAX_SMALL_WRITE_BYTES = 16 * 1024;
 /** About what LevelDB adds to the keys and values of a small batch. */
 const BATCH_OVERHEAD_BYTES = 32;

@@ -4,8 +4,8 @@ import {
   cpSync,
   readdirSync,
   readFileSync,
-  writeFileSync,
   truncateSync,
+  writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';

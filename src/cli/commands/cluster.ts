@@ -391,7 +391,7 @@ const maintenanceCommands: readonly Command[] = [
   defineCommand({
     usage: 'alarm disarm',
     description:
-      'Disarms all alarms. Replace a corrupt member first. NOSPACE ends by itself when there is space.',
+      'Disarms all alarms. Replace a corrupt member first. NOSPACE usually ends by itself.',
     examples: ['raftkv alarm disarm'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
