@@ -27,12 +27,12 @@ export function isWriteAheadLog(fileName: string): boolean {
 /** Null if the file consists of complete batches with right checksums, and filler after them. */
 export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
   const offset = readBatches(content).intactBytes;
-  const end = content.findLastIndex((byte) => byte !== FILLER) + 1;
-  if (end <= offset) return null;
+  const rest = content.subarray(offset);
+  if (rest.equals(Buffer.alloc(rest.length, FILLER))) return null;
   return {
     path,
     offset,
-    sizeBytes: end - offset,
+    sizeBytes: rest.findLastIndex((byte) => byte !== FILLER) + 1,
     before: joinBlocks(content, 0, offset),
     after: joinBlocks(content, offset, content.length),
   };
@@ -54,7 +54,8 @@ export function readBatches(content: Buffer): IntactBatches {
   for (let at = 0, end; at + HEADER_BYTES <= content.length; at = nextRecordAt(end)) {
     end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
     if (end > content.length) break;
-    if (content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) {
+    const isTooLong = end - at > BLOCK_BYTES;
+    if (isTooLong || content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) {
       return { batches, intactBytes, isDamaged: true };
     }
     records.push(content.subarray(at + HEADER_BYTES, end));
