@@ -43,7 +43,7 @@ interface IntactBatches {
   /** The contents of the records of each batch, as views. */
   readonly batches: readonly Buffer[][];
   readonly intactBytes: number;
-  /** Whether a wrong checksum follows, and not the end of the file. */
+  /** Whether a wrong checksum or length follows, and not the end of the file. */
   readonly isDamaged: boolean;
 }
 

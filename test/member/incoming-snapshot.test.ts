@@ -4,7 +4,7 @@ import { StorageError } from '../../src/raft/errors.js';
 import type { InstallSnapshotArgs } from '../../src/raft/messages.js';
 import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import { seal } from '../../src/storage/checksums.js';
-import { memberHome } from './support.js';
+import { heartbeat, memberHome } from './support.js';
 
 const TIMEOUT = { timeout: 30_000 };
 const CLUSTER = [1n, 2n, 3n];
@@ -40,16 +40,6 @@ test(
   async (t) => {
     const { member, disk, failures } = await (await memberHome(t, CLUSTER)).start();
     const whole = chunk(RECORDS, true);
-    const heartbeat = {
-      term: 1,
-      leaderId: 2n,
-      prevLogIndex: 0,
-      prevLogTerm: 0,
-      entries: [],
-      leaderCommit: 0,
-      round: 0,
-      replicatedIndex: 0,
-    };
     // Stores the term, so that only the snapshot is written from now on.
     await member.peerHandler.appendEntries(heartbeat);
     disk.writes = 'fail';

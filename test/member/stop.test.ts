@@ -2,20 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ReadIndexReply } from '../../src/raft/messages.js';
 import { until } from '../until.js';
-import { memberHome, peers, startLeader } from './support.js';
+import { heartbeat, memberHome, peers, startLeader } from './support.js';
 
 const CLUSTER = [1n, 2n, 3n];
-
-const heartbeat = {
-  term: 1,
-  leaderId: 2n,
-  prevLogIndex: 0,
-  prevLogTerm: 0,
-  entries: [],
-  leaderCommit: 0,
-  round: 0,
-  replicatedIndex: 0,
-};
 
 test('a member can be stopped repeatedly', async (t) => {
   const { member } = await (await memberHome(t, [1n])).start();

@@ -10,6 +10,7 @@ import { restoreMember } from '../../src/member/backups/restore.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
+import type { AppendEntriesArgs } from '../../src/raft/messages.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import type { Disk } from '../../src/storage/disk.js';
@@ -110,6 +111,18 @@ export const agreeingPeers = peers({
 /** For a follower that gets no heartbeats: it starts no election during the test. */
 export const LONG_ELECTION_TIMEOUT = {
   raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 },
+};
+
+/** From member 2, the leader of term 1, to a follower with an empty log. */
+export const heartbeat: AppendEntriesArgs = {
+  term: 1,
+  leaderId: 2n,
+  prevLogIndex: 0,
+  prevLogTerm: 0,
+  entries: [],
+  leaderCommit: 0,
+  round: 0,
+  replicatedIndex: 0,
 };
 
 export interface Started {
