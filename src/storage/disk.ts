@@ -72,6 +72,8 @@ export interface Database {
    * record.
    */
   compact(range: ScanRange): Promise<void>;
+  /** The most free space that `writeTables` or `compact` needs for a moment if it begins now. */
+  bytesToCompact(): number;
   /** Waits for writes under way. Also closes open views. */
   close(): Promise<void>;
 }

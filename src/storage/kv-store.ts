@@ -170,6 +170,11 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     return this.source.writeTables();
   }
 
+  /** See Database.bytesToCompact. */
+  bytesToCompact(): number {
+    return this.source.bytesToCompact();
+  }
+
   /** Divides the revisions through `last` into parts. Measures each when the caller asks for it. */
   async *revisionParts(last: number): AsyncIterable<RevisionPart> {
     const end = BigInt(last + 1) << 32n;

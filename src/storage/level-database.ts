@@ -18,19 +18,27 @@ export type BufferLevel = Level<Buffer, Buffer>;
 interface Compactable {
   compactRange(start: Buffer, end: Buffer): Promise<void>;
   approximateSize(start: Buffer, end: Buffer): Promise<number>;
+  getProperty(name: string): string;
 }
 type LevelSnapshot = ReturnType<BufferLevel['snapshot']>;
 
+const MIB = 1024 * 1024;
+
 /** A page ends after this many pairs or bytes. */
 const PAGE_PAIRS = 1000;
-const PAGE_BYTES = 1024 * 1024;
+const PAGE_BYTES = MIB;
 
 /** No record has this key, and all others come after it. */
 const FIRST_KEY = Buffer.of(0x00);
 
 /** More operations or bytes are added to a batch in several turns of the event loop. */
 const OPERATIONS_PER_TURN = 1000;
-const BYTES_PER_TURN = 4 * 1024 * 1024;
+const BYTES_PER_TURN = 4 * MIB;
+
+/** The most that one merge of the key space writes, unless it merges level 0. */
+const MERGE_BYTES = 32 * MIB;
+/** The rows of levels 0 and 1 in `leveldb.stats`: level, number of files, MiB. */
+const TOP_LEVELS = /^ +[01] +\d+ +(\d+) /gm;
 
 /**
  * After a change this recent, another one could have the same modification time, because of the
@@ -110,6 +118,20 @@ export class LevelDatabase implements Database {
       await view.close();
     }
     await this.writeTables();
+  }
+
+  /**
+   * A merge of level 0 can rewrite the write buffers and all of levels 0 and 1, which grow while
+   * writes are faster than merges. LevelDB removes the old files of a merge when the new ones are
+   * complete, and a read that runs at that moment keeps them until the end of the next merge.
+   */
+  bytesToCompact(): number {
+    const level = this.#level as BufferLevel & Compactable;
+    let topBytes = Number(level.getProperty('leveldb.approximate-memory-usage'));
+    for (const [, mib] of level.getProperty('leveldb.stats').matchAll(TOP_LEVELS)) {
+      topBytes += Number(mib) * MIB;
+    }
+    return Math.max(topBytes, MERGE_BYTES) + MERGE_BYTES;
   }
 
   async #compactRange(first: Buffer, last: Buffer): Promise<void> {

@@ -80,7 +80,7 @@ test('syncs the name of a new file, also if the directory has the same time as a
   );
 });
 
-test('space is given back with little room to spare, also during reads, and nothing else is lost', async (t) => {
+test('space is given back within the announced room, also during reads, and nothing else is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   t.after(() => directory.close());
   const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
@@ -94,9 +94,11 @@ test('space is given back with little room to spare, also during reads, and noth
   };
   const isKept = (main: number) => main % 3 !== 0;
   const mains = Array.from({ length: 2_000 }, (_, main) => main);
-  for (let at = 0; at < mains.length; at += 20) {
-    await store.write(mains.slice(at, at + 20).map((main) => change(main, value)));
-  }
+  const put = (from: number, to: number) =>
+    store.write(mains.slice(from, to).map((main) => change(main, value)));
+  for (let at = 0; at < 800; at += 20) await put(at, at + 20);
+  // Level 0 also gets this large when writes are faster than merges.
+  await put(800, mains.length);
   await store.write(mains.filter((main) => !isKept(main)).map((main) => change(main, null)));
   // This reader stalls after its first page.
   const view = store.view();
@@ -104,27 +106,28 @@ test('space is given back with little room to spare, also during reads, and noth
   let found = ((await pages.next()).value as unknown[]).length;
 
   const before = await directory.disk.sizeOf('some');
-  let most = before;
-  let isDone = false;
-  const compactAll = async () => {
-    await store.writeTables();
-    for await (const part of store.revisionParts(mains.length)) await part.compact();
-  };
-  const compaction = compactAll().finally(() => (isDone = true));
-  for (let count = 0; !isDone; count++) {
-    for (let main = 1; main < mains.length; main += 30) {
-      assert.ok(store.get('revision', change(main, null).key));
+  const whileServing = async (step: () => Promise<void>) => {
+    const room = store.bytesToCompact();
+    const start = await directory.disk.sizeOf('some');
+    let isDone = false;
+    const running = step().finally(() => (isDone = true));
+    for (let count = 0; !isDone; count++) {
+      for (let main = 1; main < mains.length; main += 30) {
+        assert.ok(store.get('revision', change(main, null).key));
+      }
+      await store.write([
+        { table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) },
+      ]);
+      const needed = (await directory.disk.sizeOf('some')) - start;
+      assert.ok(needed <= room, `${needed} bytes more were needed, and ${room} announced`);
     }
-    await store.write([
-      { table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) },
-    ]);
-    most = Math.max(most, await directory.disk.sizeOf('some'));
-  }
-  await compaction;
+    await running;
+  };
+  await whileServing(() => store.writeTables());
+  for await (const part of store.revisionParts(mains.length)) await whileServing(part.compact);
   const after = await directory.disk.sizeOf('some');
   assert.ok(after < 0.75 * before, `${after} of ${before} bytes are left`);
-  assert.ok(most - before < 64 * MIB, `${most - before} bytes more were needed`);
-  t.diagnostic(`${most - before} bytes more were needed`);
+  assert.equal(store.bytesToCompact(), 64 * MIB);
   for (let page = await pages.next(); !page.done; page = await pages.next()) {
     found += page.value.length;
   }

@@ -14,14 +14,8 @@ const MIN_GARBAGE_BYTES = MIB;
 const MIN_GARBAGE_PART = 0.25;
 /** The whole key space may have as much, unless the disk is short of space. */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
-
-/**
- * Free space that one step needs. LevelDB removes the old files of a merge when the new ones are
- * complete, and a read that runs at that moment keeps them until the end of the next merge.
- */
-function bytesForStep(bytesInUse: number): number {
-  return Math.min(16 * MIB + bytesInUse, 64 * MIB);
-}
+/** A step writes no more than the data in use, and this much for the latest writes. */
+const SPARE_STEP_BYTES = 16 * MIB;
 
 export interface SpaceReclaimerParts {
   readonly consensus: Pick<RaftStatus, 'isStopped'>;
@@ -98,7 +92,7 @@ export class SpaceReclaimer {
     const hadSpace = await this.#inTurn(
       async (store) =>
         (await this.#rewriteParts(store, -Infinity)) &&
-        this.#runStep(() => store.compactOtherTables()),
+        this.#runStep(store, () => store.compactOtherTables()),
     );
     if (!hadSpace) throw noSpace();
   }
@@ -114,20 +108,23 @@ export class SpaceReclaimer {
 
   async #rewriteParts(store: KvStoreOnDisk, minGarbagePart: number): Promise<boolean> {
     const { kv } = this.parts.keySpace;
-    if (!(await this.#runStep(() => store.writeTables()))) return false;
+    if (!(await this.#runStep(store, () => store.writeTables()))) return false;
     for await (const { from, to, fileBytes, compact } of store.revisionParts(kv.revision)) {
       if (this.parts.consensus.isStopped) break;
       if (fileBytes - kv.storedBytes(from, to) <= minGarbagePart * fileBytes) continue;
-      if (!(await this.#runStep(compact))) return false;
+      if (!(await this.#runStep(store, compact))) return false;
     }
     return true;
   }
 
   /** Resolves to false, without running the step, if the disk has too little free space. */
-  async #runStep(run: () => Promise<void>): Promise<boolean> {
+  async #runStep(store: KvStoreOnDisk, run: () => Promise<void>): Promise<boolean> {
     const step = {
       freeBytes: await this.parts.measureFreeBytes(),
-      neededBytes: bytesForStep(this.parts.keySpace.kv.bytes),
+      neededBytes: Math.min(
+        store.bytesToCompact(),
+        this.parts.keySpace.kv.bytes + SPARE_STEP_BYTES,
+      ),
     };
     if (step.freeBytes < step.neededBytes) return false;
     this.#step = step;

@@ -242,6 +242,10 @@ class SimDatabase implements Database {
     await this.#disk.delay(1, 'disk compaction');
   }
 
+  bytesToCompact(): number {
+    return 0;
+  }
+
   async close(): Promise<void> {
     this.#checkOpen();
     this.#isClosed = true;
