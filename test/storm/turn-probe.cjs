@@ -6,6 +6,7 @@ const { appendFileSync, readFileSync } = require('node:fs');
 const { performance } = require('node:perf_hooks');
 const process = require('node:process');
 const { setInterval } = require('node:timers');
+const { isMainThread } = require('node:worker_threads');
 
 const INTERVAL_MS = 20;
 const MIN_RECORDED_CPU_MS = 50;
@@ -23,7 +24,7 @@ function cpuMs() {
 const read = () => ({ cpuMs: cpuMs(), realMs: Math.round(performance.now()) });
 
 let before = read();
-setInterval(() => {
+function measure() {
   const now = read();
   const turnCpuMs = now.cpuMs - before.cpuMs;
   const turnRealMs = now.realMs - before.realMs;
@@ -31,4 +32,7 @@ setInterval(() => {
     appendFileSync(process.env.STORM_TURNS, `${turnCpuMs} ${turnRealMs}\n`);
   }
   before = now;
-}, INTERVAL_MS).unref();
+}
+
+// Node.js loads this file into the thread for bcrypt too, whose turns delay no request.
+if (isMainThread) setInterval(measure, INTERVAL_MS).unref();
