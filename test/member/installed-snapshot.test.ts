@@ -4,10 +4,19 @@ import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { Member } from '../../src/member/member.js';
 import { KeySpace } from '../../src/member/member-disk.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { settle } from '../manual-clock.js';
 import { campaign } from '../raft/support/node-control.js';
 import { until } from '../until.js';
-import { agreeingPeers, lead, LONG_ELECTION_TIMEOUT, memberHome, peers, put } from './support.js';
+import {
+  agreeingPeers,
+  lead,
+  LONG_ELECTION_TIMEOUT,
+  memberHome,
+  peers,
+  put,
+  write,
+} from './support.js';
 import { RecordingListener, watchOf } from './watches/support.js';
 
 /* A snapshot replaces the state machine. All parts of a member must continue with the new one. */
@@ -25,8 +34,8 @@ async function leaderWithKeys(t: TestContext): Promise<Member> {
   return member;
 }
 
-/** Sends a snapshot of `leader` to `follower`. Resolves when it is installed. */
-async function install(leader: Member, follower: Member): Promise<void> {
+/** Sends a snapshot of `leader` to `follower`. Resolves to its index. */
+async function sendSnapshot(leader: Member, follower: Member): Promise<number> {
   const snapshot = await Member.inspect(leader).applier.openSnapshot((index) =>
     leader.consensus.log.configurationAt(index),
   );
@@ -44,7 +53,13 @@ async function install(leader: Member, follower: Member): Promise<void> {
     data = next;
   }
   await snapshot.close();
-  assert.equal(follower.consensus.lastApplied, snapshot.marker.index);
+  return snapshot.marker.index;
+}
+
+/** Resolves when `follower` has installed a snapshot of `leader`. */
+async function install(leader: Member, follower: Member): Promise<void> {
+  const index = await sendSnapshot(leader, follower);
+  assert.equal(follower.consensus.lastApplied, index);
 }
 
 test('a watch that needs history during the installation of a snapshot waits for the new data', async (t) => {
@@ -129,4 +144,41 @@ test('reports the size of the data that it has received, before it measures its 
   for (const { dbSizeBytes, dbSizeInUseBytes } of [leader.status(), member.status()]) {
     assert.ok(dbSizeInUseBytes >= 100_000 && dbSizeBytes < 200_000, `${dbSizeBytes} bytes`);
   }
+});
+
+test('a snapshot ends all tokens, and has the permissions of open streams checked', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const { member } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
+  Member.inspect(member).applier.kv.auth.listener?.onToken('alice', 'digest');
+  assert.equal(member.auth.userOfToken('digest'), 'alice');
+  const checkPermissions = t.mock.fn();
+  member.auth.onChanged(checkPermissions);
+  // The skipped entries may have changed a password, or revoked a role.
+  await install(leader, member);
+  assert.equal(member.auth.userOfToken('digest'), null);
+  assert.equal(checkPermissions.mock.callCount(), 1);
+});
+
+test('answers a read that waits for entries which arrive in a snapshot', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const readIndex = leader.consensus.lastApplied;
+  const transport = peers({ readIndex: async (_peer, { term }) => ({ term, readIndex }) });
+  const { member } = await (await memberHome(t, CLUSTER)).start(transport, LONG_ELECTION_TIMEOUT);
+  await lead(member, LEADER, 1, 1);
+  const revision = member.linearizableRead().then(() => member.revision);
+  await settle();
+  await install(leader, member);
+  assert.equal(await revision, 3);
+});
+
+test('a member stops when a snapshot shows that it has started with other data', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const publication = MemberMessage.encode({ id: 1n, start: { number: 3, id: 5n } });
+  await write(leader, CommandKind.publishMember, publication);
+  const home = await memberHome(t, CLUSTER);
+  const { member, failures } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
+  await sendSnapshot(leader, member);
+  assert.ok(member.consensus.isStopped);
+  await until('the failure is reported', () => failures.length > 0);
+  assert.match(String(failures), /with another data directory/);
 });

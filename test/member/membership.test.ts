@@ -116,3 +116,14 @@ test('a removed member answers its clients, and then stops with MEMBER_REMOVED',
   assert.equal((failures[0] as { code?: string } | undefined)?.code, 'MEMBER_REMOVED');
   await assert.rejects(member.membership.change(learner), { code: 'MEMBER_STOPPED' });
 });
+
+test('a leader knows the address of a new member before the change is applied', async (t) => {
+  let addresses: readonly PeerAddress[] = [];
+  const { member } = await startLeader(t, {}, { onPeers: (peers) => (addresses = peers) });
+  // The change is not committed without the new voter, which does not respond.
+  const change = memberChangeMessage(voter);
+  const { membership } = Member.inspect(member);
+  await membership.answer({ bootId: 5, sequence: 1, isRepeated: false, change });
+  assert.equal(member.members().length, 1);
+  assert.deepEqual(addresses, [{ id: 9n, peerURLs: voter.peerURLs }]);
+});

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import { OpenView } from '../../src/member/space/open-views.js';
 import { SpaceReclaimer } from '../../src/member/space/space-reclaimer.js';
@@ -46,4 +46,46 @@ test('the space that a step uses for a moment counts as free, but not what other
   await disk.close();
   // A step in an empty key space may use 16 MiB.
   assert.deepEqual(seen, [130, 116, 100]);
+});
+
+/** A key space after a compaction, with much garbage. `passes` counts the rewrites that began. */
+async function withGarbage(t: TestContext) {
+  const identity = { memberId: 1n, clusterId: 1n, initialMembers: [] };
+  const disk = await openMemberDisk(identity, await temporaryDisk(t));
+  const { keySpace } = disk;
+  const compaction = { hasWork: false, finished: 5, flushed: 5 };
+  t.mock.getter(keySpace.kv, 'compaction', () => compaction);
+  t.mock.method(keySpace, 'sizeBytes', async () => 100 * MIB);
+  const { mock } = t.mock.method(LevelDatabase.prototype, 'writeTables', async () => {});
+  const free = { bytes: 1000 * MIB };
+  const reclaimer = new SpaceReclaimer({
+    consensus: { isStopped: false },
+    keySpace,
+    measureFreeBytes: async () => free.bytes,
+  });
+  return { disk, compaction, free, reclaimer, passes: () => mock.callCount() };
+}
+
+test('rewrites no files while the disk has too little space, and catches up later', async (t) => {
+  const { disk, free, reclaimer, passes } = await withGarbage(t);
+  free.bytes = 15 * MIB;
+  await reclaimer.reclaim();
+  await assert.rejects(reclaimer.defragment(), { code: 'KV_NO_SPACE' });
+  assert.equal(passes(), 0);
+  free.bytes = 17 * MIB;
+  await reclaimer.reclaim();
+  await disk.close();
+  assert.equal(passes(), 1);
+});
+
+test('returns the space of a compaction after the backup that kept it has ended', async (t) => {
+  const { disk, compaction, reclaimer } = await withGarbage(t);
+  await reclaimer.reclaim();
+  const backup = disk.keySpace.openBackup(0);
+  compaction.flushed++;
+  const duringBackup = await reclaimer.reclaim();
+  await backup.close();
+  const afterBackup = await reclaimer.reclaim();
+  await disk.close();
+  assert.deepEqual([duringBackup, afterBackup], [false, true]);
 });
