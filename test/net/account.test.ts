@@ -51,6 +51,15 @@ test('callers without credentials get a quarter, and pay among themselves', () =
   assert.deepEqual([evicted, account.bytes], [['stranger'], 160]);
 });
 
+test('what a caller held before its login does not count for those without credentials', () => {
+  const { evicted, open } = accountOf(400, true);
+  const user = open('user', 90);
+  user.authenticate();
+  user.close();
+  open('stranger', 100);
+  assert.deepEqual(evicted, []);
+});
+
 test('while half of the account is held, the largest shares may not add something that lasts', () => {
   const { open } = accountOf(256_000);
   const [first, small] = [open('first', 100_000), open('small', 1000)];

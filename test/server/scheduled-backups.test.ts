@@ -21,6 +21,8 @@ class Members {
   readonly written: string[] = [];
   leader = 'a';
   revision = 1;
+  hasMajority = true;
+  hasCorruptAlarm = false;
   readonly auth = { isEnabled: false };
   readonly #startMs = this.clock.now();
 
@@ -28,6 +30,7 @@ class Members {
 
   start(name: string, { files = this.shared, retention = 0, isBroken = false } = {}) {
     const isLeader = () => this.leader === name;
+    const hasCorruptAlarm = () => this.hasCorruptAlarm;
     const member: BackupMember = {
       clusterId: 7n,
       historyId: 9n,
@@ -36,9 +39,13 @@ class Members {
       },
       isPublished: true,
       dataBytes: 0,
-      hasCorruptAlarm: false,
+      get hasCorruptAlarm() {
+        return hasCorruptAlarm();
+      },
       auth: { view: this.auth },
-      linearizableRead: async () => undefined,
+      linearizableRead: async () => {
+        if (!this.hasMajority) throw new Error('no leader');
+      },
       openBackup: async () => {
         return { revision: this.revision, nextChunk: async () => null, close: async () => {} };
       },
@@ -148,3 +155,19 @@ test('pruning keeps higher revisions, other histories and other files', async (t
   assert.deepEqual(await after(301, 301), [301, 301]);
   for (const name of others) assert.ok(members.shared.has(name), name);
 });
+
+for (const [when, trouble] of [
+  ['without a majority', { hasMajority: false }],
+  ['while the alarm CORRUPT is active', { hasCorruptAlarm: true }],
+] as const) {
+  test(`neither writes nor prunes backups ${when}`, async (t) => {
+    const members = new Members(t);
+    const backups = members.start('a', { retention: 1 });
+    await members.pass(5);
+    const good = [...members.shared];
+    Object.assign(members, trouble);
+    await members.pass(10);
+    assert.deepEqual([members.written, [...members.shared]], [['a@0'], good]);
+    assert.ok(backups.counts.failed > 0);
+  });
+}

@@ -7,6 +7,7 @@ import { after, test, type TestContext } from 'node:test';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
+import { RevocationList } from '../../src/tls/revocation-list.js';
 import { recordingLogger } from '../lib/recording-logger.js';
 import { Authority, type Pair } from '../tls/certificates.js';
 import { until } from '../until.js';
@@ -181,6 +182,24 @@ test('does not connect to a peer whose certificate is in one of its lists, also 
   assert.match(member.reasons.join(), /certificate serial \w+ revoked/);
   authority.revoke('outgoing.crl', []);
   assert.equal(await askWith(new TestMember(t, ALICE, { tls }), url), true);
+});
+
+test('closes an open connection when its certificate is revoked, and no other', async (t) => {
+  const path = authority.revoke('later.crl', []);
+  const list = await RevocationList.open({ option: '--peer-crl-file', path }, recordingLogger([]));
+  const socketOf = ({ serial }: Pair): TLSSocket => {
+    const certificate = { raw: Buffer.alloc(0), serialNumber: serial };
+    return Object.assign(new Duplex(), { getPeerCertificate: () => certificate }) as TLSSocket;
+  };
+  const [revoked, other] = [socketOf(server), socketOf(good)];
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  assert.deepEqual([await list.admit(revoked), await list.admit(other)], [null, null]);
+  authority.revoke('later.crl', [server.serial]);
+  t.mock.timers.tick(1000);
+  t.mock.timers.reset();
+  await until('the connection is closed', () => revoked.destroyed);
+  assert.equal(other.destroyed, false);
+  other.destroy();
 });
 
 test('rejects callers without a certificate or without TLS', async (t) => {

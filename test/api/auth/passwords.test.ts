@@ -73,3 +73,18 @@ test('guesses on many connections delay neither other users, nor new connections
   const [, beforeRoot] = await Promise.all([guess(), logIn('root', 'pässword', from(101))]);
   assert.ok(Number(beforeAlice) <= 1 && Number(beforeRoot) <= 21, `${beforeAlice} ${beforeRoot}`);
 });
+
+test('rejects and counts a wrong password each time that it is repeated', async () => {
+  const { passwords, logIn } = withUsers();
+  const outcomes = [await logIn('alice', 'wrong'), await logIn('alice', 'wrong')];
+  assert.deepEqual([outcomes, passwords.counts.failed], [['KV_AUTH_FAILED', 'KV_AUTH_FAILED'], 2]);
+});
+
+test('a login does not wait for all the guesses of another connection', async () => {
+  const { logIn } = withUsers();
+  const guesses = Array.from({ length: 8 }, () => logIn('root', 'wrong', from(1)));
+  // The first turns end anyway, because they wait for a read.
+  await guesses[2];
+  const [guessesBefore] = await Promise.all([logIn('alice', 'pässword', from(2)), ...guesses]);
+  assert.ok(Number(guessesBefore) <= 4, `${guessesBefore} guesses`);
+});
