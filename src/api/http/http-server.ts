@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { interceptHttpParser } from '../../lib/private-fields.js';
 import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
 import { addressOf } from '../../net/peer-address.js';
+import type { Task, Turns } from '../../net/turns.js';
 
 /**
  * A connection whose request makes no progress for this time is closed. Idle connections have no
@@ -93,7 +94,7 @@ export class HttpServer {
     this.#server.emit('connection', socket);
     // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
     // the chunk in slices.
-    const parse = interceptHttpParser(socket, (chunk) => {
+    const parseInSlices = (chunk: Buffer): void => {
       for (let start = 0; start < chunk.length && !socket.destroyed;) {
         const found = chunk.indexOf(END_OF_HEADERS, start + MIN_SLICE_BYTES);
         const end = found < 0 ? chunk.length : found + END_OF_HEADERS.length;
@@ -102,7 +103,8 @@ export class HttpServer {
       }
       // These are the incomplete headers of the next request.
       if (this.#idle.has(socket)) connection.share.add(chunk.length);
-    });
+    };
+    const parse = interceptHttpParser(socket, inTurns(socket, this.account.turns, parseInSlices));
   }
 
   /**
@@ -143,13 +145,9 @@ export class HttpServer {
     });
     if (this.#onIdle) response.setHeader('connection', 'close');
     share.releaseAll();
-    this.account.turns.run(() => {
-      if (socket.destroyed) return false;
-      const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
-      if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
-      else this.listener(request, response);
-      return false;
-    });
+    const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
+    if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
+    else this.listener(request, response);
     // After the handler has begun, so that /metrics does not count its own request.
     share.add(STREAM_BYTES + headerBytesOf(request));
   }
@@ -162,6 +160,31 @@ export class HttpServer {
       if (this.#busy.size === 0) resolve();
     });
   }
+}
+
+/**
+ * Returns a listener for the data of a socket, which passes it to `onChunk` in a task of `turns`.
+ * Until then the data stays in the socket, so that the end of the connection does not overtake it.
+ */
+function inTurns(
+  socket: Socket,
+  turns: Turns,
+  onChunk: (chunk: Buffer) => void,
+): (chunk: Buffer) => void {
+  let state: 'idle' | 'waiting' | 'reading' = 'idle';
+  const read: Task = () => {
+    state = 'reading';
+    socket.resume().read();
+    state = 'idle';
+    return false;
+  };
+  return (chunk) => {
+    if (state === 'reading') return onChunk(chunk);
+    socket.pause().unshift(chunk);
+    if (state === 'waiting') return;
+    state = 'waiting';
+    turns.run(read);
+  };
 }
 
 function headerBytesOf({ url = '', rawHeaders }: IncomingMessage): number {

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { listenForHttp } from '../../../src/api/http/listen.js';
+import { Account } from '../../../src/net/account.js';
 import { ConnectionBudget } from '../../../src/net/connection-budget.js';
 import { ListenError } from '../../../src/net/listen-url.js';
 import type { UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
@@ -50,6 +53,24 @@ test('answers a client that half-closes its connection after the request', async
   const socket = await open(hostAndPort);
   socket.end(GET_VERSION);
   assert.match(Buffer.concat((await socket.toArray()) as Buffer[]).toString(), /^HTTP\/1\.1 200 /);
+});
+
+test('a request waits for its turn, and the end of its connection does not overtake it', async (t) => {
+  const account = new Account();
+  const turns = t.mock.method(account.turns, 'run', () => undefined);
+  const listener = await listenForHttp({
+    listenUrls: ['http://127.0.0.1:0'],
+    http: (request, response) => response.end(request.url),
+    account,
+    logger: recordingLogger([]),
+  });
+  atEnd(() => listener.close(0));
+  const socket = await open(new URL(listener.addresses[0]!).host);
+  socket.end(GET_VERSION);
+  await until('the connection waits', () => turns.mock.callCount() === 1);
+  await settle();
+  turns.mock.calls[0]!.arguments[0]!(Infinity);
+  assert.match(await text(socket), /^HTTP\/1\.1 200 .*\/version$/s);
 });
 
 test('goes on serving after input of an unknown protocol, and after connections were reset without input', async () => {
