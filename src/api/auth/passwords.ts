@@ -35,7 +35,7 @@ const MAX_VERIFIED = 1_000;
 
 /** Counters for the metrics. */
 export interface LoginCounts {
-  /** Logins with a wrong password or an unknown user. */
+  /** Logins with a wrong password, an unknown user, or a user without a password. */
   readonly failed: number;
 }
 
@@ -91,15 +91,14 @@ export class Passwords {
       const { revision } = view;
       if (!view.isEnabled) throw authNotEnabled();
       const user = view.user(name);
-      if (user?.hasPassword === false) throw noPassword();
-      const hash = this.#usableHash(name, user?.passwordHash ?? '');
+      const hash = this.#usableHash(name, user?.hasPassword ? user.passwordHash : '');
       if (await this.#matches(password, hash, endTurn)) return { user: name, revision };
       const { peerAddress } = call;
       this.counts.failed++;
       this.#queue.onFailed(call);
       // bcrypt limits the number of these lines.
       this.logger.warn({ user: shortText(name), peerAddress }, 'authentication failed');
-      throw authFailed();
+      throw user?.hasPassword === false ? noPassword() : authFailed();
     });
   }
 

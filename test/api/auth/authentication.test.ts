@@ -83,6 +83,13 @@ test('verifies the password again when users or roles have changed meanwhile', a
   assert.equal(await login('alice', 'right'), FAILED);
 });
 
+test('a login as a user without a password is a failed login too', async () => {
+  const { login, lines } = await authenticating();
+  await login('carol', '');
+  const fields = { user: 'carol', peerAddress: '10.0.0.1:1' };
+  assert.deepEqual(lines, [{ level: 'warn', message: 'authentication failed', fields }]);
+});
+
 test('logs the user and address of a failed login, but no password', async () => {
   const { login, lines } = await authenticating();
   await login('x'.repeat(1_000), 'hunter2');
