@@ -94,19 +94,22 @@ export class RaftChunks {
 
   /**
    * Continues in an empty database, with the chunks that end after `index`. All earlier operations
-   * must be written. Returns those that copy the chunks.
+   * must be written. Yields those that copy the chunks, and reads each chunk when it is asked for.
+   * `sum` is valid again after the last one.
    *
    * @throws CorruptRecordError
    */
-  moveTo(database: Database, index: LogIndex): BatchOperation[] {
-    const entries = this.#chunks
-      .splice(0)
-      .filter(({ last }) => last > index)
-      .flatMap(({ last }) => decodeChunk(chunkKey(last), this.#database.get(chunkKey(last))));
-    this.sum = 0;
+  *moveTo(database: Database, index: LogIndex): Iterable<BatchOperation> {
+    const source = this.#database;
     this.#database = database;
-    this.#staged = entries;
-    return this.takeOperations();
+    this.sum = 0;
+    for (const { last } of this.#chunks.splice(0)) {
+      if (last <= index) continue;
+      const key = chunkKey(last);
+      const value = source.get(key);
+      this.#add(decodeChunk(key, value));
+      yield { key, value: value ?? null };
+    }
   }
 
   dropAll(): void {

@@ -410,14 +410,18 @@ export class RaftStoreOnDisk implements RaftStore {
    * @param state the last one that was written
    */
   async #moveTo(successor: Database, state: LogState): Promise<void> {
-    const members = { key: MEMBERS_KEY, value: this.database.get(MEMBERS_KEY) ?? null };
-    const chunks = this.#chunks.moveTo(successor, state.snapshotIndex);
-    const moved = stateOperation({ ...state, chunkSum: this.#chunks.sum });
-    await successor.write([...chunks, members, moved]);
+    await successor.write(this.#copyTo(successor, state));
     const name = otherRaftDatabase(this.name);
     await this.#saveCheckpoint(name);
     this.name = name;
     this.database = successor;
+  }
+
+  /** A generator, so that the database copies a long log in several turns of the event loop. */
+  *#copyTo(successor: Database, state: LogState): Iterable<BatchOperation> {
+    yield* this.#chunks.moveTo(successor, state.snapshotIndex);
+    yield { key: MEMBERS_KEY, value: this.database.get(MEMBERS_KEY) ?? null };
+    yield stateOperation({ ...state, chunkSum: this.#chunks.sum });
   }
 
   #saveCheckpoint(database = this.name): Promise<void> {
