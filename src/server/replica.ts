@@ -142,9 +142,9 @@ export class Replica {
   }
 
   /**
-   * The connection of the caller proves too little: a client may have a certificate of the same
-   * authority, and a proof of the secret can be passed on. So the replica must answer at its URLs,
-   * as a member has to. This also finds an advertised URL that is wrong.
+   * The connection of the caller proves too little: a proof of the secret can be passed on. So the
+   * replica must answer at its URLs, as a member has to. This also finds an advertised URL that is
+   * wrong.
    */
   async #verify({ id, peerURLs }: AdmitArgs): Promise<void> {
     if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {

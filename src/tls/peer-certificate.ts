@@ -129,13 +129,15 @@ const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
  * The reason why a certificate does not prove that its owner is the member with peer URLs at these
  * hosts. Null if it does. Certificates of clients and of other servers may have the same authority,
  * so the certificate must name the member, and be valid for a server.
+ *
+ * @param hosts null for a caller that does not say which member it is
  */
 export function notMemberReason(
   certificate: PeerCertificate,
-  hosts: readonly string[],
+  hosts: readonly string[] | null,
 ): string | null {
   const { subjectaltname, ext_key_usage: usages } = certificate;
-  if (!hosts.some((host) => isGoodFor(certificate, host))) {
+  if (hosts && !hosts.some((host) => isGoodFor(certificate, host))) {
     const names =
       subjectaltname ?? `no host, only the common name ${commonNameOf(certificate) ?? '""'}`;
     return (

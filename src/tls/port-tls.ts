@@ -51,9 +51,12 @@ export interface ServerTls {
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
   /**
    * The reason why a trusted certificate does not belong to the member with peer URLs at `hosts`.
-   * Null if it does.
+   * Null if it does. Without `hosts`: why it cannot belong to any member.
    */
-  readonly checkMember: (certificate: PeerCertificate, hosts: readonly string[]) => string | null;
+  readonly checkMember: (
+    certificate: PeerCertificate,
+    hosts: readonly string[] | null,
+  ) => string | null;
 }
 
 /** The client side of TLS. */

@@ -1,7 +1,7 @@
 import { asError } from '../lib/errors.js';
 import { type AdmitArgs, JoinService, type Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
-import type { UnaryHandler } from '../rpc/handlers.js';
+import type { CallContext, CallStatus, UnaryHandler } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import type { PeerSecurity } from './dial.js';
 import { callOnce } from './transport.js';
@@ -19,23 +19,28 @@ export interface JoinHandler {
   admit(args: AdmitArgs): Promise<ClusterDescription>;
 }
 
-export function joinMethods(handler: JoinHandler): [path: string, handler: UnaryHandler][] {
+/** Returns why the caller cannot be the replica with these peer URLs, or null. */
+export type ReplicaCheck = (call: CallContext, peerURLs: readonly string[]) => CallStatus | null;
+
+export function joinMethods(
+  handler: JoinHandler,
+  check: ReplicaCheck,
+): [path: string, handler: UnaryHandler][] {
   const { DescribeReplica, Admit } = JoinService;
-  const admit = async (request: Buffer) => handler.admit(Admit.request.decode(request));
+  const describe: UnaryHandler = (_request, _call, reply) =>
+    reply(null, DescribeReplica.response.encode(handler.describe()));
+  const admit: UnaryHandler = (request, call, reply) => {
+    const args = Admit.request.decode(request);
+    const refusal = check(call, args.peerURLs);
+    if (refusal) return reply(refusal);
+    handler.admit(args).then(
+      (cluster) => reply(null, Admit.response.encode(cluster)),
+      (thrown: unknown) => reply({ code: Status.UNAVAILABLE, message: asError(thrown).message }),
+    );
+  };
   return [
-    [
-      DescribeReplica.path,
-      (_request, _call, reply) => reply(null, DescribeReplica.response.encode(handler.describe())),
-    ],
-    [
-      Admit.path,
-      (request, _call, reply) =>
-        void admit(request).then(
-          (cluster) => reply(null, Admit.response.encode(cluster)),
-          (thrown: unknown) =>
-            reply({ code: Status.UNAVAILABLE, message: asError(thrown).message }),
-        ),
-    ],
+    [DescribeReplica.path, describe],
+    [Admit.path, admit],
   ];
 }
 

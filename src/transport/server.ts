@@ -13,7 +13,7 @@ import {
   type Introduction,
   RaftService,
 } from '../rpc/generated/raftkv.raft.js';
-import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
+import type { CallContext, CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
@@ -120,7 +120,7 @@ async function openPeerPort(
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
   };
-  const unary = describeService(options);
+  const unary = describeService(options, logRejection);
   const streams = new Map(streamsOf(logRejection));
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
   /**
@@ -211,18 +211,38 @@ function streamHandler(
   };
 }
 
-/** The methods for nodes that are about to join. */
-function describeService({
-  describeCluster,
-  join,
-}: PeerPortOptions): ReadonlyMap<string, UnaryHandler> {
+/** The methods for nodes that are about to join. They need a certificate that a member could use. */
+function describeService(
+  { describeCluster, join, tls }: PeerPortOptions,
+  onRejected: OnRejected,
+): ReadonlyMap<string, UnaryHandler> {
+  const check = (call: CallContext, peerURLs?: readonly string[]): CallStatus | null => {
+    const hosts = peerURLs ? hostsOf(peerURLs) : null;
+    const reason = call.peerCertificate && tls?.checkMember(call.peerCertificate, hosts);
+    if (!reason) return null;
+    const message = `the caller cannot be a member: ${reason}; ${CERTIFICATE_REMEDY}`;
+    onRejected(call.peerAddress, message);
+    return { code: Status.PERMISSION_DENIED, message };
+  };
+  const checked =
+    (handler: UnaryHandler): UnaryHandler =>
+    (request, call, reply) => {
+      const refusal = check(call);
+      if (refusal) reply(refusal);
+      else handler(request, call, reply);
+    };
   const { path, response } = RaftService.DescribeCluster;
   const describe: UnaryHandler = (_request, _call, reply) => {
     const description = describeCluster?.() ?? null;
     if (description) reply(null, response.encode(description));
     else reply({ code: Status.UNAVAILABLE, message: 'this member does not know its cluster yet' });
   };
-  return new Map([[path, describe], ...(join ? joinMethods(join) : [])]);
+  const methods = [[path, describe] as const, ...(join ? joinMethods(join, check) : [])];
+  return new Map(methods.map(([name, handler]) => [name, checked(handler)]));
+}
+
+function hostsOf(peerURLs: readonly string[]): string[] {
+  return peerURLs.filter((url) => PEER_URL.test(url)).map(hostOf);
 }
 
 /**
@@ -240,8 +260,7 @@ function callerCheck({ members, currentMembers, isRemoved, tls }: PeerServerOpti
     if (isRemoved(id)) return REMOVED;
     const urls = known.get(id);
     if (!urls) return `member ${formatId(id)} does not belong to this cluster`;
-    const hosts = urls.filter((url) => PEER_URL.test(url)).map(hostOf);
-    const reason = certificate && tls ? tls.checkMember(certificate, hosts) : null;
+    const reason = certificate && tls ? tls.checkMember(certificate, hostsOf(urls)) : null;
     return reason && `not member ${formatId(id)}: ${reason}; ${CERTIFICATE_REMEDY}`;
   };
   return async (id: MemberId, certificate: PeerCertificate | null): Promise<CallStatus | null> => {

@@ -5,9 +5,13 @@ import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { after, test, type TestContext } from 'node:test';
 import { connect as connectTls, TLSSocket } from 'node:tls';
+import { AdmitArgs, Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
 import { RevocationList } from '../../src/tls/revocation-list.js';
+import { describeReplica, requestAdmission } from '../../src/transport/join.js';
+import { describeCluster } from '../../src/transport/transport.js';
 import { recordingLogger } from '../lib/recording-logger.js';
 import { Authority, type Pair } from '../tls/certificates.js';
 import { until } from '../until.js';
@@ -279,6 +283,39 @@ for (const [what, make, from, expected] of impostors) {
     assert.equal(reasons().length, 1, 'the log says it once');
   });
 }
+
+test('only a certificate that a member could use describes the cluster or adds a replica', async (t) => {
+  const tls = await openTls(planOf(server), own, recordingLogger([]));
+  const cluster = ClusterDescription.decode(Buffer.alloc(0));
+  const admit = t.mock.fn(() => Promise.resolve(cluster));
+  const peerURLs = ['https://127.0.0.1:1'];
+  const url = await new TestMember(t, PEER).listen({
+    listenUrls: ['https://127.0.0.1:0'],
+    tls: tls.server,
+    describeCluster: () => cluster,
+    join: { describe: () => Replica.decode(Replica.encode({ id: PEER, peerURLs })), admit },
+  });
+  const { signal } = new AbortController();
+  const callsWith = async (pair: Pair) => {
+    const security = { tls: (await openTls(planOf(pair), own, recordingLogger([]))).client };
+    const argsAt = (at: string[]) => AdmitArgs.decode(AdmitArgs.encode({ id: BOB, peerURLs: at }));
+    const outcomes = await Promise.allSettled([
+      describeCluster(url, security, 60_000),
+      describeReplica(url, security, signal),
+      requestAdmission(url, security, argsAt(peerURLs), signal),
+      requestAdmission(url, security, argsAt(['https://bob.members.example:2380']), signal),
+    ]);
+    return outcomes.map((outcome) =>
+      outcome.status === 'fulfilled'
+        ? 'ok'
+        : /for clients|expected bob/.exec(String(outcome.reason))?.[0],
+    );
+  };
+  const user = issue('user', { commonName: 'user', hosts: [], usages: ['client'] });
+  assert.deepEqual(await callsWith(user), Array(4).fill('for clients'));
+  assert.deepEqual(await callsWith(good), ['ok', 'ok', 'ok', 'expected bob']);
+  assert.equal(admit.mock.callCount(), 1);
+});
 
 test('accepts renewed certificates, one certificate for all members, and wildcards', async (t) => {
   const { url } = await peerPort(t);
