@@ -29,6 +29,8 @@ interface Request<T> {
   readonly route: Pick<Method, 'path' | 'local'>;
   readonly options: CallOptions;
   readonly isIdempotent: boolean;
+  /** For an idempotent write: called for each attempt that has failed, but may have been applied. */
+  readonly onMaybeApplied?: (() => void) | undefined;
   readonly deadline: number;
   /** Another member can answer too, so one that does not respond must not use up the time. */
   readonly splitsTime: boolean;
@@ -61,10 +63,12 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
+    let maybeApplied = false;
     const request: Request<Answer<Response>> = {
       route: method,
       options,
       isIdempotent,
+      onMaybeApplied: isIdempotent && !method.readOnly ? () => (maybeApplied = true) : undefined,
       deadline: this.clock.now() + timeoutMs,
       splitsTime: isIdempotent && this.endpoints.all.length > 1,
       send: async (channel, call) => {
@@ -79,7 +83,9 @@ export class Calls {
         return await this.#sendToAny(request);
       } catch (thrown) {
         const isOver = !canRepeat(thrown) || !(waitForReady || hasNoLeader(thrown));
-        if (isOver || this.clock.now() + pauseMs >= request.deadline) throw withCaller(thrown);
+        if (isOver || this.clock.now() + pauseMs >= request.deadline) {
+          throw withCaller(maybeApplied ? asMaybeApplied(thrown) : thrown);
+        }
       }
       await this.clock.sleep(pauseMs, options.signal);
     }
@@ -138,6 +144,7 @@ export class Calls {
       });
     } catch (thrown) {
       const failure = toClientError(thrown, channel.endpoint, !isIdempotent, signal);
+      if (toClientError(thrown, channel.endpoint, true).maybeApplied) request.onMaybeApplied?.();
       this.endpoints.onFailure(endpoint, failure);
       if (!login || !this.session?.canRenew(failure, login)) throw failure;
       throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
@@ -158,6 +165,15 @@ export class Calls {
 
 function canRepeat(thrown: unknown): thrown is ClientError {
   return thrown instanceof ClientError && thrown.retryable && thrown.code !== 'CLIENT_ABORTED';
+}
+
+/** The error of a call of which this attempt or an earlier one may have been applied. */
+function asMaybeApplied(thrown: unknown): unknown {
+  if (!(thrown instanceof ClientError)) return thrown;
+  // A copy, because calls that wait for the same login or connection share its error.
+  const { code, message, endpoint, retryable, status, cause } = thrown;
+  const details = { endpoint, retryable, cause, ...(status !== null && { status }) };
+  return new ClientError(code, message, { ...details, maybeApplied: true });
 }
 
 function hasNoLeader({ reason }: ClientError): boolean {

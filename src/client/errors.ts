@@ -41,7 +41,10 @@ export class ClientError extends RaftkvError {
   readonly endpoint: string;
   /** The call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
-  /** The write may have been applied despite the error: read before you write again. */
+  /**
+   * The write may have been applied despite the error. Unless it is `retryable`, read before
+   * you write again.
+   */
   readonly maybeApplied: boolean;
   /** The gRPC status code, if there was one. */
   readonly status: number | null;

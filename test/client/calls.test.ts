@@ -190,6 +190,15 @@ test('sends a write to another member only if it was certainly not applied', asy
   });
 });
 
+test('an idempotent write may have been applied if any of its attempts may have been', async () => {
+  const put = () => within(1_000, client.put('k', 'v', {}, { isIdempotent: true, timeoutMs: 900 }));
+  for (const member of members) member.answer = failing(14, 'etcdserver: no leader');
+  await assert.rejects(put(), { reason: 'NO_LEADER', maybeApplied: false, retryable: true });
+  await clock.run(2_000);
+  members[1].answer = failing(14, 'etcdserver: request timed out');
+  await assert.rejects(put(), { maybeApplied: true, retryable: true });
+});
+
 test('sends hasleader only with calls that need a leader', async () => {
   await within(0, client.get('k', { serializable: true }));
   await within(0, client.memberList());
