@@ -147,9 +147,10 @@ export function wire(
     node,
     peerClient,
     usage,
+    updateAlarm: () => noSpaceAlarm.update(),
     leave,
   });
-  const noSpaceAlarm = new NoSpaceAlarm({
+  const noSpaceAlarm: NoSpaceAlarm = new NoSpaceAlarm({
     memberId,
     clock,
     logger,

@@ -97,9 +97,10 @@ test('rejects puts, but not deletions, while two of three disks are almost full'
   }
   // The cluster has a majority without the other member again.
   one.disk.freeBytes = 1024 * MIB;
+  await until('the member has stopped', () => two.member.isStopped);
+  assert.ok(!alarmsOf(two).includes(2n), 'it has left its alarm behind');
   await until('the alarms are cleared', () => alarmsOf(three).length === 0);
   await put(three.member, 'key');
-  await until('the member has stopped', () => two.member.isStopped);
   assert.deepEqual([one.member.isStopped, three.member.isStopped], [false, false]);
 });
 

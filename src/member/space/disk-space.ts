@@ -49,6 +49,8 @@ export interface DiskSpaceParts {
   readonly node: Pick<RaftNode, 'transferLeadership'>;
   readonly peerClient: PeerClient | null;
   readonly usage: Pick<DiskUsage, 'freeBytes' | 'measureFreeSpace'>;
+  /** See NoSpaceAlarm.update. */
+  readonly updateAlarm: () => Promise<void>;
   /** Stops the member permanently. */
   readonly leave: (reason: MemberError) => void;
 }
@@ -108,6 +110,8 @@ export class DiskSpace implements DiskSpaceStatus {
     this.#lacksMajority =
       areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
     if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
+    // Its alarm would stop all puts until the leader misses this member.
+    await this.parts.updateAlarm();
     if (consensus.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);
     const text =

@@ -99,6 +99,14 @@ export class NoSpaceAlarm {
     if (isRaised && this.#shortage(CLEAR_BELOW) === null) this.#set(AlarmAction.deactivate);
   }
 
+  /** Like `step`, but waits for an earlier change and for its own. Never rejects. */
+  async update(): Promise<void> {
+    const changed = () => new Promise<void>((resolve) => this.afterChange(resolve));
+    await changed();
+    this.step();
+    await changed();
+  }
+
   get #alarm() {
     const { kv, memberId } = this.parts;
     return kv().alarms.find(AlarmType.noSpace, memberId);
