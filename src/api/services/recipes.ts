@@ -1,14 +1,17 @@
 import { ChannelError } from '../../client/channel.js';
+import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Txn, TxnResponse } from '../../client/types.js';
 import {
   enqueue,
   exclusive,
   keyIn,
+  type QueuePosition,
+  type QueueRules,
   type QueueStore,
   waitForOwnership,
 } from '../../coordination/recipes/lock-queue.js';
-import type { KeySelector } from '../../coordination/values.js';
+import { type KeySelector, prefixRange } from '../../coordination/values.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
 import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
@@ -184,14 +187,15 @@ export interface OwnedKey {
   readonly ownerRevision: number;
 }
 
-/** Runs the calls of the services Lock and Election. */
+/**
+ * Runs the calls of the services Lock and Election.
+ *
+ * Calls with the same lease share a key. A client may repeat a call at another member while this
+ * one is paused, and the calls can reach the log in either order. So each call writes the key.
+ *
+ * Invariant: a call that fails never removes a key that another call has returned as the owner.
+ */
 export class Recipes {
-  /**
-   * The latest call for each key. Only that call removes the key, and the next one waits for the
-   * removal.
-   */
-  readonly #latest = new Map<string, { removal?: Promise<unknown> }>();
-
   constructor(readonly parts: RecipeParts) {}
 
   unary<Request>(
@@ -253,41 +257,40 @@ export class Recipes {
     const lease = await this.leaseFor(given, store);
     const rule = exclusive(bytesOf(name));
     const key = keyOf(keyIn(rule, lease));
-    await this.#latest.get(key)?.removal;
-    const own: { removal?: Promise<unknown> } = {};
-    this.#latest.set(key, own);
+    const rewrite = opPut(bytesOf(key), value ?? '', { lease, ignoreValue: value === null });
+    const entry = await enqueue(store, rule, lease, value ?? '', [rewrite]);
+    const { createRevision, revision } = entry;
     try {
-      const entry = await enqueue(store, rule, lease, value ?? '');
-      const { createRevision, revision, found } = entry;
-      try {
-        if (value && found && !found.value.equals(value)) {
-          await store.changeIfCreatedAt(key, createRevision, putOp(key, lease, value));
-        }
-        const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
-        if (ownerRevision === null) throw new RecipeError(lost);
-        // A key that existed before this call stays.
-        if (signal.aborted && found === null) throw new StatusError(CANCELLED);
-        return { key, createRevision, lease, entryRevision: revision, ownerRevision };
-      } catch (thrown) {
-        if (this.#latest.get(key) === own) {
-          await (own.removal = this.#remove(store, key, createRevision));
-        }
-        throw thrown;
-      }
-    } finally {
-      if (this.#latest.get(key) === own) this.#latest.delete(key);
+      const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
+      if (ownerRevision === null) throw new RecipeError(lost);
+      if (signal.aborted) throw new StatusError(CANCELLED);
+      return { key, createRevision, lease, entryRevision: revision, ownerRevision };
+    } catch (thrown) {
+      await this.#remove(store, rule, entry);
+      throw thrown;
     }
   }
 
-  /** Never rejects: without a majority, the key exists until its lease expires. */
-  async #remove(store: RecipeStore, key: KeyString, createRevision: number): Promise<void> {
-    await store.changeIfCreatedAt(key, createRevision, deleteOp(key)).catch((thrown: unknown) => {
-      const { logger } = this.parts;
-      logger.warn(
+  /**
+   * Removes the key unless a later call has written it. A key of an earlier call also stays if it
+   * is the oldest. Never rejects: without a majority, the key exists until its lease expires.
+   */
+  async #remove(store: RecipeStore, rule: QueueRules, entry: QueuePosition): Promise<void> {
+    const { key, createRevision, revision, found } = entry;
+    const { key: first, rangeEnd } = prefixRange(rule.blockedBy);
+    const isOldest = {
+      ...compare(first, 'createRevision', '>', createRevision - 1),
+      rangeEnd: keyOf(rangeEnd),
+    };
+    const remove = found ? opTxn({ compare: [isOldest], failure: [opDelete(key)] }) : opDelete(key);
+    try {
+      await store.txn({ compare: [compare(key, 'modRevision', '=', revision)], success: [remove] });
+    } catch (thrown) {
+      this.parts.logger.warn(
         { err: asError(thrown) },
         'cannot remove the key of a Lock or Campaign that has failed',
       );
-    });
+    }
   }
 }
 

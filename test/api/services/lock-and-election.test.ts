@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { inspect } from 'node:util';
 import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { clientServices } from '../../../src/api/services.js';
 import { RecipeStore } from '../../../src/api/services/recipes.js';
+import type { TxnResponse } from '../../../src/client/types.js';
 import { SystemClock } from '../../../src/lib/clock.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -24,12 +26,17 @@ const unknown = (message: string) => ({ status: Status.UNKNOWN, message });
 /** A real member with the leases 1, 2 and 3. The first one holds the lock, or leads. */
 async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
-  const services = new LocalServices(
-    clientServices(member, silentLogger).tables,
-    1024,
-    silentLogger,
-  );
-  const channel = new LocalChannel({ endpoint: 'here', clock, services: () => services });
+  const connect = () => {
+    const { tables } = clientServices(member, silentLogger);
+    const services = new LocalServices(tables, 1024, silentLogger);
+    return new LocalChannel({ endpoint: 'here', clock, services: () => services });
+  };
+  const channel = connect();
+  /** Calls services that share only the keys with the others, like those of another member. */
+  const lockElsewhere = (lease: bigint) => {
+    const { path, request } = LockService.Lock;
+    return connect().unary({ path, timeoutMs: Infinity }, request.encode({ name, lease }));
+  };
   const call = async <In, Out>(
     { path, request, response }: Method<In, Out>,
     fields: Input<In>,
@@ -49,7 +56,7 @@ async function start(t: TestContext) {
     until(`the queue is ${keys}`, async () => (await queue()) === keys);
   for (const id of [1n, 2n, 3n]) await member.leaseGrant(3600, id);
   assert.equal(await lock(1n), 'q/1');
-  return { member, channel, call, lock, unlock, queue, queued };
+  return { member, channel, call, lock, lockElsewhere, unlock, queue, queued };
 }
 
 test('the key of a lock names its lease. Without one it gets a lease of 60 seconds', async (t) => {
@@ -106,6 +113,49 @@ for (const when of ['before', 'after']) {
     assert.deepEqual([await again, await queue()], ['q/2', 'q/2']);
   });
 }
+
+for (const first of ['cancelled', 'repeated']) {
+  test(`a late cancellation keeps the key of a call that was repeated at another member, if the ${first} call has created it`, async (t) => {
+    const { call, lock, lockElsewhere, unlock, queue, queued } = await start(t);
+    const cancel = new AbortController();
+    const beginAbandoned = () => assert.rejects(lock(2n, cancel.signal));
+    const abandonedFirst = first === 'cancelled' ? beginAbandoned() : null;
+    if (abandonedFirst) await queued('q/1 q/2');
+    const repeated = lockElsewhere(2n);
+    await call(KVService.Put, { key: 'x' });
+    await queued('q/1 q/2');
+    const abandoned = abandonedFirst ?? beginAbandoned();
+    await call(KVService.Put, { key: 'x' });
+
+    // The member of the cancelled call pauses before it removes the key.
+    const txn = t.mock.method(RecipeStore.prototype, 'txn');
+    const removal = new Promise<() => Promise<unknown>>((onPaused) => {
+      txn.mock.mockImplementation(function (this: RecipeStore, request) {
+        if (!/requestDeleteRange/.test(inspect(request, { depth: null }))) {
+          return this.call(KVService.Txn, request) as Promise<TxnResponse>;
+        }
+        onPaused(() => this.call(KVService.Txn, request));
+        return new Promise(() => {});
+      });
+    });
+    cancel.abort();
+    const resume = await removal;
+    await Promise.all([unlock('q/1'), repeated, abandoned]);
+    await resume();
+    assert.equal(await queue(), 'q/2');
+  });
+}
+
+test('a repeated call that is cancelled while it waits removes the key', async (t) => {
+  const { call, lock, queued } = await start(t);
+  const cancel = new AbortController();
+  const first = assert.rejects(lock(2n, cancel.signal));
+  await queued('q/1 q/2');
+  const second = assert.rejects(lock(2n, cancel.signal));
+  await call(KVService.Put, { key: 'x' });
+  cancel.abort();
+  await Promise.all([first, second, queued('q/1')]);
+});
 
 test('a call whose lease was revoked does not get the lock', async (t) => {
   const { member, call, lock, unlock, queued } = await start(t);
