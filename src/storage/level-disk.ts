@@ -1,5 +1,14 @@
 import { randomInt } from 'node:crypto';
-import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import {
+  mkdir,
+  open as openFile,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Level } from 'level';
 import { asError } from '../lib/errors.js';
@@ -16,6 +25,7 @@ import {
 import { DamageError } from './errors.js';
 import { errorCode, exists, freeBytesAt, nullIfMissing } from './files.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
+import { isWellFormedTable, usedFiles } from './level-formats.js';
 import { Preallocation } from './preallocation.js';
 import { isWriteAheadLog, unreadableEndOf } from './write-ahead-log.js';
 
@@ -231,6 +241,7 @@ async function withNewestManifest(
   const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
   let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
   for (const manifest of names.filter(numberOf).sort((a, b) => numberOf(b) - numberOf(a))) {
+    await assertWellFormedTables(location, manifest, names);
     await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
     try {
       return await open();
@@ -242,4 +253,26 @@ async function withNewestManifest(
     }
   }
   throw failure;
+}
+
+/** Checks the tables that a MANIFEST lists. Others can be incomplete. @throws DamageError */
+async function assertWellFormedTables(
+  location: string,
+  manifest: string,
+  names: readonly string[],
+): Promise<void> {
+  const tables = usedFiles(await readFile(join(location, manifest)))?.tables;
+  // One buffer for all tables, so that the check adds little to the memory of the member.
+  let buffer = Buffer.alloc(0);
+  for (const name of names) {
+    if (!name.endsWith('.ldb') || !tables?.has(parseInt(name, 10))) continue;
+    const path = join(location, name);
+    const { size } = await stat(path);
+    if (size > buffer.length) buffer = Buffer.allocUnsafeSlow(size);
+    const file = await openFile(path);
+    const { bytesRead } = await file.read(buffer, 0, size, 0).finally(() => file.close());
+    if (!isWellFormedTable(buffer.subarray(0, bytesRead))) {
+      throw new DamageError(location, `the table ${name} is malformed`);
+    }
+  }
 }

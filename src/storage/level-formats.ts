@@ -1,0 +1,157 @@
+import { readBatches } from './write-ahead-log.js';
+
+/*
+ * The MANIFEST and the tables of LevelDB. For their formats, see db/version_edit.cc and
+ * doc/table_format.md of LevelDB.
+ */
+
+const LOG_NUMBER = 2;
+const DELETED_TABLE = 6;
+const NEW_TABLE = 7;
+/** The fields that follow each tag of a record: `n` is a number, `s` a string. */
+const FIELDS: Readonly<Record<number, string>> = {
+  1: 's',
+  2: 'n',
+  3: 'n',
+  4: 'n',
+  5: 'ns',
+  6: 'nn',
+  7: 'nnnss',
+  9: 'n',
+};
+
+const FOOTER_BYTES = 48;
+/** The compression and the checksum of a block. */
+const TRAILER_BYTES = 5;
+/** Each key in a table ends with a sequence number and a type. */
+const VERSION_BYTES = 8;
+
+/** Reads bytes and varints. A varint beyond the end throws RangeError. */
+class Cursor {
+  at = 0;
+
+  constructor(private readonly bytes: Buffer) {}
+
+  get hasMore(): boolean {
+    return this.at < this.bytes.length;
+  }
+
+  readBytes(length: number): Buffer {
+    return this.bytes.subarray(this.at, (this.at += length));
+  }
+
+  readNumber(): number {
+    let number = 0;
+    for (let factor = 1; ; factor *= 128) {
+      const byte = this.bytes.readUInt8(this.at++);
+      number += (byte & 0x7f) * factor;
+      if (byte < 0x80) return number;
+    }
+  }
+}
+
+/**
+ * The numbers of the tables, and that of the oldest write-ahead log. Null: the MANIFEST is damaged.
+ */
+export function usedFiles(
+  manifest: Buffer,
+): { readonly tables: ReadonlySet<number>; readonly logNumber: number } | null {
+  // As LevelDB does, this ignores a last record that is incomplete.
+  const { batches, isDamaged } = readBatches(manifest);
+  if (isDamaged) return null;
+  const tables = new Set<number>();
+  let logNumber = -1;
+  for (const parts of batches) {
+    const record = new Cursor(Buffer.concat(parts));
+    while (record.hasMore) {
+      const tag = record.readNumber();
+      const fields = FIELDS[tag];
+      if (fields === undefined) return null;
+      const numbers = Array.from(fields, (field) => {
+        const number = record.readNumber();
+        if (field === 's') record.readBytes(number);
+        return number;
+      });
+      // A record that moves a table to another level names the deletion first.
+      if (tag === DELETED_TABLE) tables.delete(numbers[1]!);
+      else if (tag === NEW_TABLE) tables.add(numbers[1]!);
+      else if (tag === LOG_NUMBER) logNumber = numbers[0]!;
+    }
+  }
+  return { tables, logNumber };
+}
+
+/**
+ * Whether the index and the blocks of a table consist of entries with complete keys in ascending
+ * order. LevelDB does not compare the checksums of blocks, and aborts the process on other keys.
+ * Further changes are left to the checksums of the records, so damaged garbage rarely does harm.
+ */
+export function isWellFormedTable(table: Buffer): boolean {
+  try {
+    const footer = new Cursor(table.subarray(-FOOTER_BYTES));
+    readHandle(footer); // that of the filters
+    let expectedOffset = 0;
+    let last: Buffer | null = null;
+    for (const { value } of entriesOf(table, readHandle(footer))) {
+      const handle = readHandle(new Cursor(value));
+      if (handle.offset !== expectedOffset) return false;
+      expectedOffset += handle.size + TRAILER_BYTES;
+      for (const { key } of entriesOf(table, handle)) {
+        if (last && !isBefore(last, key)) return false;
+        last = key;
+      }
+    }
+    return true;
+  } catch (thrown) {
+    if (thrown instanceof RangeError) return false;
+    throw thrown;
+  }
+}
+
+/** Among the versions of a key, the one with the higher sequence number comes first. */
+function isBefore(a: Buffer, b: Buffer): boolean {
+  const [aEnd, bEnd] = [a.length - VERSION_BYTES, b.length - VERSION_BYTES];
+  const order = a.compare(b, 0, bEnd, 0, aEnd);
+  return order === 0 ? a.readBigUInt64LE(aEnd) > b.readBigUInt64LE(bEnd) : order < 0;
+}
+
+interface BlockHandle {
+  readonly offset: number;
+  readonly size: number;
+}
+
+function readHandle(cursor: Cursor): BlockHandle {
+  return { offset: cursor.readNumber(), size: cursor.readNumber() };
+}
+
+/**
+ * A block has entries, the offsets of those at which a search can start, and the number of these
+ * offsets. The other entries share the beginning of their key with the one before.
+ *
+ * @throws RangeError if the block is malformed
+ */
+function* entriesOf(
+  table: Buffer,
+  { offset, size }: BlockHandle,
+): Iterable<{ readonly key: Buffer; readonly value: Buffer }> {
+  const block = table.subarray(offset, offset + size);
+  const countAt = size - 4;
+  const entriesEnd = countAt - 4 * block.readUInt32LE(countAt);
+  const entries = new Cursor(block);
+  let restartAt = entriesEnd;
+  let key: Buffer = Buffer.alloc(0);
+  while (entries.at < entriesEnd) {
+    const isRestart = restartAt < countAt && block.readUInt32LE(restartAt) === entries.at;
+    if (isRestart) restartAt += 4;
+    const sharedBytes = entries.readNumber();
+    const ownBytes = entries.readNumber();
+    const valueBytes = entries.readNumber();
+    if (sharedBytes > (isRestart ? 0 : key.length)) throw new RangeError('a key shares too much');
+    key = Buffer.concat([key.subarray(0, sharedBytes), entries.readBytes(ownBytes)]);
+    if (key.length < VERSION_BYTES) throw new RangeError('a key is too short');
+    yield { key, value: entries.readBytes(valueBytes) };
+  }
+  if (entries.at !== entriesEnd || restartAt !== countAt) {
+    throw new RangeError('the entries do not fit the block');
+  }
+}
