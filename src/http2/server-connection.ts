@@ -150,6 +150,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#closeIfDrained();
   }
 
+  /** Ends all calls with `status`, and writes that at once. */
+  failCalls(status: CallStatus): void {
+    for (const call of [...this.#calls.values()]) call.failWith(status);
+    this.#output.flush();
+  }
+
   /** Checks all deadlines and timeouts. The server calls this regularly. */
   check(now: number): void {
     for (const call of this.#calls.values()) if (call.deadline <= now) call.onDeadline();

@@ -105,6 +105,14 @@ export class GrpcServer {
   }
 
   /**
+   * Ends all calls with `status`, before their connections are destroyed. Otherwise clients make up
+   * a status, and that of grpc-js can be INTERNAL.
+   */
+  failCalls(status: CallStatus): void {
+    for (const connection of this.#connections) connection.failCalls(status);
+  }
+
+  /**
    * Closes the connection whose client has been silent for the longest time, of those that have no
    * calls or no credentials.
    *

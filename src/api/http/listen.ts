@@ -118,7 +118,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     options.onDrain?.();
     return Promise.all([server.drain(SERVER_STOPPED), http.drain()]);
   };
-  return withDrain(listeners, drain, logger);
+  return withDrain(listeners, drain, logger, () => server.failCalls(SERVER_STOPPED));
 }
 
 /** Adds `http` to the servers of the budget. Returns the function that gives it a connection. */
@@ -145,12 +145,14 @@ function withDrain(
   listeners: OpenListeners,
   drain: () => Promise<unknown>,
   logger: Logger,
+  onLate?: () => void,
 ): OpenListener {
   const close = async (graceMs: number): Promise<void> => {
     listeners.stop();
     const late = sleep(graceMs, true, { ref: false });
     if ((await Promise.race([drain(), late])) === true) {
       logger.warn({ graceMs }, 'closing connections with calls in progress');
+      onLate?.();
     }
     await listeners.destroy();
   };

@@ -190,6 +190,7 @@ test('close disconnects open calls after the grace period, and clients get UNAVA
   member.readOutcome = 'silence';
   const open = assert.rejects(call(dial(hostAndPort), PUT, { key: a }), {
     code: Status.UNAVAILABLE,
+    details: 'etcdserver: server stopped',
   });
   await until('the call has arrived', () => member.asked.length === 1);
   await server.close(10);
