@@ -23,6 +23,7 @@ const FIELDS: Readonly<Record<number, string>> = {
 const FOOTER_BYTES = 48;
 /** The compression and the checksum of a block. */
 const TRAILER_BYTES = 5;
+const UNCOMPRESSED = 0;
 /** Each key in a table ends with a sequence number and a type. */
 const VERSION_BYTES = 8;
 
@@ -134,6 +135,8 @@ function* entriesOf(
   table: Buffer,
   { offset, size }: BlockHandle,
 ): Iterable<{ readonly key: Buffer; readonly value: Buffer }> {
+  // Members compress nothing, but tools for LevelDB do.
+  if (table.readUInt8(offset + size) !== UNCOMPRESSED) return;
   const block = table.subarray(offset, offset + size);
   const countAt = size - 4;
   const entriesEnd = countAt - 4 * block.readUInt32LE(countAt);
