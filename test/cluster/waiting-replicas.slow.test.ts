@@ -84,10 +84,10 @@ scenario(
     await founder.ready();
     start(joiner, 'localhost');
     start(impostor, '127.0.0.1');
-    start(withoutTls, '127.0.0.1', 'http');
+    start(withoutTls, 'localhost', 'http');
 
     await joiner.ready();
-    await impostor.logs(/has not added this replica: .*its certificate is not for 127\.0\.0\.1/);
+    await impostor.logs(/has not added this replica: .*DNS:localhost, expected 127\.0\.0\.1/);
     await withoutTls.logs(/has not added this replica|joining a cluster/);
     assert.match(withoutTls.log, /has not added this replica: .*without TLS/);
     const { members } = await callOnce(founder.clientPort, methods.memberList, {});
