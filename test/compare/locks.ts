@@ -1,4 +1,5 @@
 import fc from 'fast-check';
+import { compare, opPut } from '../../src/client/messages.js';
 import { KVService as KV, LeaseService as Lease } from '../../src/rpc/generated/etcdserverpb.js';
 import { ElectionService as Election } from '../../src/rpc/generated/v3electionpb.js';
 import { LockService as Lock } from '../../src/rpc/generated/v3lockpb.js';
@@ -67,6 +68,9 @@ const lock = step('lock', queueOf('releases', 'revokes', 'cancels', 'expires'), 
   const enter = (lease: bigint) => side.start(Lock.Lock, { name: queue.name, lease });
   return contend(side, queue, enter, async ({ key }, lease) => {
     side.recordCall(await enter(lease).wait()); // the owner does not wait
+    // Only raftkv has written the key again (docs/reference/differences-from-etcd.md).
+    const rewrite = opPut(key, '', { lease });
+    await side.probe(KV.Txn, { compare: [compare(key, 'version', '=', 1)], success: [rewrite] });
     await side.call(Lock.Unlock, { key: key.toString('latin1') });
   });
 });

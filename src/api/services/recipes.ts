@@ -259,7 +259,9 @@ export class Recipes {
     const key = keyOf(keyIn(rule, lease));
     const rewrite = opPut(bytesOf(key), value ?? '', { lease, ignoreValue: value === null });
     const entry = await enqueue(store, rule, lease, value ?? '', [rewrite]);
-    const { createRevision, revision } = entry;
+    const { createRevision } = entry;
+    // The key was found before it was written again. etcd responds with that revision.
+    const revision = entry.found ? entry.revision - 1 : entry.revision;
     try {
       const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
       if (ownerRevision === null) throw new RecipeError(lost);
