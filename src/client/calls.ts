@@ -29,7 +29,7 @@ interface Request<T> {
   readonly route: Pick<Method, 'path' | 'local'>;
   readonly options: CallOptions;
   readonly isIdempotent: boolean;
-  /** For an idempotent write: called for each attempt that has failed, but may have been applied. */
+  /** For an idempotent write: called for each failed attempt that may have been applied. */
   readonly onMaybeApplied?: (() => void) | undefined;
   readonly deadline: number;
   /** Another member can answer too, so one that does not respond must not use up the time. */

@@ -211,7 +211,7 @@ function streamHandler(
   };
 }
 
-/** The methods for nodes that are about to join. They need a certificate that a member could use. */
+/** The methods for nodes that are about to join. No certificate of a client permits them. */
 function describeService(
   { describeCluster, join, tls }: PeerPortOptions,
   onRejected: OnRejected,
