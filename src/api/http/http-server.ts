@@ -9,7 +9,7 @@ import type { Socket } from 'node:net';
 import { interceptHttpParser } from '../../lib/private-fields.js';
 import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
 import { addressOf } from '../../net/peer-address.js';
-import type { Task, Turns } from '../../net/turns.js';
+import type { Task } from '../../net/turns.js';
 
 /**
  * A connection whose request makes no progress for this time is closed. Idle connections have no
@@ -104,7 +104,7 @@ export class HttpServer {
       // These are the incomplete headers of the next request.
       if (this.#idle.has(socket)) connection.share.add(chunk.length);
     };
-    const parse = interceptHttpParser(socket, inTurns(socket, this.account.turns, parseInSlices));
+    const parse = interceptHttpParser(socket, inTurns(socket, connection.share, parseInSlices));
   }
 
   /**
@@ -163,16 +163,20 @@ export class HttpServer {
 }
 
 /**
- * Returns a listener for the data of a socket, which passes it to `onChunk` in a task of `turns`.
+ * Returns a listener for the data of a socket, which passes it to `onChunk` in the turn of `share`.
  * Until then the data stays in the socket, so that the end of the connection does not overtake it.
  */
 function inTurns(
   socket: Socket,
-  turns: Turns,
+  share: Share,
   onChunk: (chunk: Buffer) => void,
 ): (chunk: Buffer) => void {
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
+  let chargedBytes = 0;
   const read: Task = () => {
+    // The end of a response has released everything.
+    share.add(-Math.min(chargedBytes, share.heldBytes));
+    chargedBytes = 0;
     state = 'reading';
     socket.resume().read();
     state = 'idle';
@@ -183,7 +187,8 @@ function inTurns(
     socket.pause().unshift(chunk);
     if (state === 'waiting') return;
     state = 'waiting';
-    turns.run(read);
+    share.account.turns.run(read);
+    if (state === 'waiting') share.add((chargedBytes = socket.readableLength));
   };
 }
 

@@ -69,6 +69,7 @@ test('a request waits for its turn, and the end of its connection does not overt
   socket.end(GET_VERSION);
   await until('the connection waits', () => turns.mock.callCount() === 1);
   await settle();
+  assert.equal(account.bytes, GET_VERSION.length);
   turns.mock.calls[0]!.arguments[0]!(Infinity);
   assert.match(await text(socket), /^HTTP\/1\.1 200 .*\/version$/s);
 });
