@@ -265,13 +265,14 @@ async function assertWellFormedTables(
   // One buffer for all tables, so that the check adds little to the memory of the member.
   let buffer = Buffer.alloc(0);
   for (const name of names) {
-    if (!name.endsWith('.ldb') || !tables?.has(parseInt(name, 10))) continue;
+    const bounds = name.endsWith('.ldb') && tables?.get(parseInt(name, 10));
+    if (!bounds) continue;
     const path = join(location, name);
     const { size } = await stat(path);
     if (size > buffer.length) buffer = Buffer.allocUnsafeSlow(size);
     const file = await openFile(path);
     const { bytesRead } = await file.read(buffer, 0, size, 0).finally(() => file.close());
-    if (!isWellFormedTable(buffer.subarray(0, bytesRead))) {
+    if (!isWellFormedTable(buffer.subarray(0, bytesRead), bounds)) {
       throw new DamageError(location, `the table ${name} is malformed`);
     }
   }

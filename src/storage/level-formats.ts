@@ -51,16 +51,23 @@ class Cursor {
   }
 }
 
+/** The first and the last key of a table, as the MANIFEST records them. */
+export interface TableBounds {
+  readonly first: Buffer;
+  readonly last: Buffer;
+}
+
 /**
- * The numbers of the tables, and that of the oldest write-ahead log. Null: the MANIFEST is damaged.
+ * The tables by their numbers, and the number of the oldest write-ahead log. Null: the MANIFEST is
+ * damaged.
  */
 export function usedFiles(
   manifest: Buffer,
-): { readonly tables: ReadonlySet<number>; readonly logNumber: number } | null {
+): { readonly tables: ReadonlyMap<number, TableBounds>; readonly logNumber: number } | null {
   // As LevelDB does, this ignores a last record that is incomplete.
   const { batches, isDamaged } = readBatches(manifest);
   if (isDamaged) return null;
-  const tables = new Set<number>();
+  const tables = new Map<number, TableBounds>();
   let logNumber = -1;
   for (const parts of batches) {
     const record = new Cursor(Buffer.concat(parts));
@@ -68,26 +75,31 @@ export function usedFiles(
       const tag = record.readNumber();
       const fields = FIELDS[tag];
       if (fields === undefined) return null;
-      const numbers = Array.from(fields, (field) => {
-        const number = record.readNumber();
-        if (field === 's') record.readBytes(number);
-        return number;
-      });
+      const numbers: number[] = [];
+      const strings: Buffer[] = [];
+      for (const field of fields) {
+        if (field === 'n') numbers.push(record.readNumber());
+        else strings.push(record.readBytes(record.readNumber()));
+      }
       // A record that moves a table to another level names the deletion first.
-      if (tag === DELETED_TABLE) tables.delete(numbers[1]!);
-      else if (tag === NEW_TABLE) tables.add(numbers[1]!);
-      else if (tag === LOG_NUMBER) logNumber = numbers[0]!;
+      if (tag === DELETED_TABLE) {
+        tables.delete(numbers[1]!);
+      } else if (tag === NEW_TABLE) {
+        tables.set(numbers[1]!, { first: strings[0]!, last: strings[1]! });
+      } else if (tag === LOG_NUMBER) {
+        logNumber = numbers[0]!;
+      }
     }
   }
   return { tables, logNumber };
 }
 
 /**
- * Whether the index and the blocks of a table consist of entries with complete keys in ascending
- * order. LevelDB does not compare the checksums of blocks, and aborts the process on other keys.
- * Further changes are left to the checksums of the records, so damaged garbage rarely does harm.
+ * Whether the blocks of a table can be parsed, and its keys ascend within `bounds`. Otherwise
+ * LevelDB can abort the process, because it does not compare the checksums of blocks. Neither does
+ * this function: records have their own, and a damaged value of a deleted record does no harm.
  */
-export function isWellFormedTable(table: Buffer): boolean {
+export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   try {
     const footer = new Cursor(table.subarray(-FOOTER_BYTES));
     readHandle(footer); // that of the filters
@@ -98,11 +110,11 @@ export function isWellFormedTable(table: Buffer): boolean {
       if (handle.offset !== expectedOffset) return false;
       expectedOffset += handle.size + TRAILER_BYTES;
       for (const { key } of entriesOf(table, handle)) {
-        if (last && !isBefore(last, key)) return false;
+        if (last ? !isBefore(last, key) : isBefore(key, bounds.first)) return false;
         last = key;
       }
     }
-    return true;
+    return last === null || !isBefore(bounds.last, last);
   } catch (thrown) {
     if (thrown instanceof RangeError) return false;
     throw thrown;

@@ -23,7 +23,7 @@ export async function removeObsoleteFiles(location: string): Promise<void> {
   const used = usedFiles(await readFile(manifest));
   if (used === null) return;
   const isPresent = new Set(names.map((name) => parseInt(name, 10)));
-  if (![used.logNumber, ...used.tables].every((number) => isPresent.has(number))) return;
+  if (![used.logNumber, ...used.tables.keys()].every((number) => isPresent.has(number))) return;
   // The process may have ended before it synced the record that replaces the files.
   await syncFile(manifest);
   await syncFile(location);

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { isWellFormedTable } from '../../src/storage/level-formats.js';
 import { flipped, put, temporaryDisk } from './fixtures.js';
 
 const VALUE = 'value '.repeat(20);
@@ -31,9 +30,12 @@ test('a table with a sector of zeros is reported as damage, before LevelDB abort
 });
 
 test('a table with a key out of order is malformed, because LevelDB aborts when it merges it', async (t) => {
-  const { table } = await databaseWithTable(t);
-  const laterKey = table.indexOf('key', 4_096);
-  assert.equal(isWellFormedTable(table.fill('a', laterKey, laterKey + 1)), false);
+  const { disk, location, name, table } = await databaseWithTable(t);
+  // The first key would reach into the table before it.
+  for (const at of [table.indexOf('key'), table.indexOf('key', 4_096)]) {
+    writeFileSync(join(location, name), Buffer.from(table).fill('a', at, at + 1));
+    await assert.rejects(disk.open('some', { create: false }), /is malformed/);
+  }
 });
 
 test('a table that a crash has left incomplete is no damage', async (t) => {
@@ -43,6 +45,7 @@ test('a table that a crash has left incomplete is no damage', async (t) => {
 });
 
 test('a changed value is left to the checksum of its record, which may be garbage', async (t) => {
-  const { table } = await databaseWithTable(t);
-  assert.equal(isWellFormedTable(flipped(table, table.indexOf(VALUE))), true);
+  const { disk, location, name, table } = await databaseWithTable(t);
+  writeFileSync(join(location, name), flipped(table, table.indexOf(VALUE)));
+  await (await disk.open('some', { create: false })).close();
 });
