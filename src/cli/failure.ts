@@ -91,9 +91,10 @@ export function explainEndpoint(thrown: unknown): string {
 
 /** The message of a failed request, with advice. */
 function explainCall(failure: ClientError, globals?: ClientGlobals): string {
-  const outcome = failure.maybeApplied
-    ? '; the request may have been applied: check before you repeat it'
-    : '';
+  const outcome =
+    failure.maybeApplied && !failure.retryable
+      ? '; the request may have been applied: check before you repeat it'
+      : '';
   const { message, endpoint } = failure;
   switch (failure.code) {
     case 'CLIENT_UNREACHABLE':

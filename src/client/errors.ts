@@ -16,6 +16,8 @@ import { type ClientErrorReason, reasonOf } from './reasons.js';
  * | CLIENT_ABORTED      | the signal fired, or the client was closed       | see maybeApplied  |
  * | CLIENT_BAD_ENDPOINT | an endpoint is no host:port, or there is none    | no                |
  * | CLIENT_BAD_ARGUMENT | an option is unknown, or has an invalid value    | no                |
+ *
+ * With `isIdempotent`, the code is that of one attempt, and only `maybeApplied` covers all of them.
  */
 export type ClientErrorCode =
   | 'CLIENT_UNREACHABLE'

@@ -94,8 +94,8 @@ export class RaftChunks {
 
   /**
    * Continues in an empty database, with the chunks that end after `index`. All earlier operations
-   * must be written. Yields those that copy the chunks, and reads each chunk when it is asked for.
-   * `sum` is valid again after the last one.
+   * must be written. Reads one chunk at a time, and yields the operation that copies it. `sum` is
+   * valid again after the last one.
    *
    * @throws CorruptRecordError
    */

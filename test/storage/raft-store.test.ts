@@ -6,7 +6,7 @@ import { StorageError } from '../../src/raft/errors.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Disk } from '../../src/storage/disk.js';
 import { DamageError } from '../../src/storage/errors.js';
-import { chunkKey } from '../../src/storage/raft-chunks.js';
+import { chunkKey, RaftChunks } from '../../src/storage/raft-chunks.js';
 import { RaftStoreOnDisk, STATE_KEY } from '../../src/storage/raft-store.js';
 import { log, marker, MARKER_0, rewrite, temporaryDisk, terms } from './fixtures.js';
 
@@ -231,6 +231,20 @@ test('changes during the move are kept, also those that replace moved entries', 
   await store.save({ entries: log(10, 3, 1) });
   await store.close();
   assert.deepEqual((await reloaded(disk)).entries, [...log(9, 1, 1), ...log(10, 3, 1)]);
+});
+
+test('the move reads a chunk only when the database takes it, which can be a later turn', async (t) => {
+  const disk = await temporaryDisk(t);
+  const database = await disk.open('some', { create: true });
+  t.after(() => database.close());
+  const chunks = new RaftChunks(database);
+  for (const index of [1, 2, 3]) {
+    chunks.append(log(index, 1, 1));
+    await database.write(chunks.takeOperations());
+  }
+  const reads = t.mock.method(database, 'get').mock;
+  const counts = Array.from(chunks.moveTo(database, 1), () => reads.callCount());
+  assert.deepEqual(counts, [1, 2]);
 });
 
 test('a compaction that would copy more than it frees keeps the database', async (t) => {

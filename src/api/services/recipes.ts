@@ -260,7 +260,7 @@ export class Recipes {
     const rewrite = opPut(bytesOf(key), value ?? '', { lease, ignoreValue: value === null });
     const entry = await enqueue(store, rule, lease, value ?? '', [rewrite]);
     const { createRevision } = entry;
-    // The key was found before it was written again. etcd responds with that revision.
+    // etcd does not write a key that it finds, so it responds with the revision before that write.
     const revision = entry.found ? entry.revision - 1 : entry.revision;
     try {
       const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
@@ -274,8 +274,9 @@ export class Recipes {
   }
 
   /**
-   * Removes the key unless a later call has written it. A key of an earlier call also stays if it
-   * is the oldest. Never rejects: without a majority, the key exists until its lease expires.
+   * Removes the key unless a later call has written it. If this call did not create the key and
+   * the key is the oldest, it stays too: an earlier call may have returned it. Never rejects:
+   * without a majority, the key exists until its lease expires.
    */
   async #remove(store: RecipeStore, rule: QueueRules, entry: QueuePosition): Promise<void> {
     const { key, createRevision, revision, found } = entry;

@@ -16,9 +16,9 @@ import type { DiskUsage } from './disk-usage.js';
  */
 const RECOVERED = 1.5;
 /**
- * With less than this part of the reserve the member stops, unless the cluster needs it. A
- * compaction of LevelDB temporarily needs up to 64 MiB. A member starts only with the same free
- * space (MIN_FREE_BYTES_TO_START), so that it does not stop again at once.
+ * With less than this part of the reserve the member stops, unless the cluster needs it. Most
+ * compactions of LevelDB need less than that. A member starts only with the same free space
+ * (MIN_FREE_BYTES_TO_START), so that it does not stop again at once.
  */
 const STOP_PART = 0.5;
 /**
@@ -110,7 +110,7 @@ export class DiskSpace implements DiskSpaceStatus {
     this.#lacksMajority =
       areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
     if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
-    // Its alarm would stop all puts until the leader misses this member.
+    // Otherwise its alarm would stop all puts until the leader counts this member as down.
     await this.parts.updateAlarm();
     if (consensus.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);

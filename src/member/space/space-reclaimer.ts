@@ -14,7 +14,7 @@ const MIN_GARBAGE_BYTES = MIB;
 const MIN_GARBAGE_PART = 0.25;
 /** The whole key space may have as much, unless the disk is short of space. */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
-/** A step writes no more than the data in use, and this much for the latest writes. */
+/** A step writes no more than the data in use, plus this much for the latest writes. */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 export interface SpaceReclaimerParts {
