@@ -74,7 +74,7 @@ const ASK_INTERVAL_MS = 1_000;
 const REMOVED_IN_SOME_HISTORY = 'the member was removed, but perhaps in another history';
 
 const CERTIFICATE_REMEDY =
-  'give it a certificate for the host of its peer URL, ' +
+  'give it a server certificate for the host of its peer URL, ' +
   'or allow this one with --peer-cert-allowed-hostname';
 
 /** Accepts the connections of other members for `transport`. @throws ListenError */
