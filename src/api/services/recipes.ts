@@ -11,7 +11,7 @@ import {
   type QueueStore,
   waitForOwnership,
 } from '../../coordination/recipes/lock-queue.js';
-import { type KeySelector, prefixRange } from '../../coordination/values.js';
+import { isCreatedAt, type KeySelector, prefixRange } from '../../coordination/values.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
 import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
@@ -257,19 +257,35 @@ export class Recipes {
     const lease = await this.leaseFor(given, store);
     const rule = exclusive(bytesOf(name));
     const key = keyOf(keyIn(rule, lease));
-    const rewrite = opPut(bytesOf(key), value ?? '', { lease, ignoreValue: value === null });
-    const entry = await enqueue(store, rule, lease, value ?? '', [rewrite]);
-    const { createRevision } = entry;
-    // etcd does not write a key that it finds, so it responds with the revision before that write.
-    const revision = entry.found ? entry.revision - 1 : entry.revision;
+    const { entry, modRevision } = await this.#write(store, rule, lease, value);
+    const { createRevision, revision } = entry;
     try {
       const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
       if (ownerRevision === null) throw new RecipeError(lost);
       if (signal.aborted) throw new StatusError(CANCELLED);
       return { key, createRevision, lease, entryRevision: revision, ownerRevision };
     } catch (thrown) {
-      await this.#remove(store, rule, entry);
+      await this.#remove(store, rule, entry, modRevision);
       throw thrown;
+    }
+  }
+
+  /** Creates the key, or writes it again if it exists. */
+  async #write(
+    store: RecipeStore,
+    rule: QueueRules,
+    lease: LeaseId,
+    value: Buffer | null,
+  ): Promise<{ readonly entry: QueuePosition; readonly modRevision: number }> {
+    for (;;) {
+      const entry = await enqueue(store, rule, lease, value ?? '');
+      if (entry.found === null) return { entry, modRevision: entry.revision };
+      const { succeeded, header } = await store.txn({
+        compare: [isCreatedAt(entry.key, entry.createRevision)],
+        success: [opPut(entry.key, value ?? '', { lease, ignoreValue: value === null })],
+      });
+      if (succeeded) return { entry, modRevision: header.revision };
+      // An earlier call has just removed it.
     }
   }
 
@@ -278,8 +294,13 @@ export class Recipes {
    * the key is the oldest, it stays too: an earlier call may have returned it. Never rejects:
    * without a majority, the key exists until its lease expires.
    */
-  async #remove(store: RecipeStore, rule: QueueRules, entry: QueuePosition): Promise<void> {
-    const { key, createRevision, revision, found } = entry;
+  async #remove(
+    store: RecipeStore,
+    rule: QueueRules,
+    entry: QueuePosition,
+    modRevision: number,
+  ): Promise<void> {
+    const { key, createRevision, found } = entry;
     const { key: first, rangeEnd } = prefixRange(rule.blockedBy);
     const isOldest = {
       ...compare(first, 'createRevision', '>', createRevision - 1),
@@ -287,7 +308,10 @@ export class Recipes {
     };
     const remove = found ? opTxn({ compare: [isOldest], failure: [opDelete(key)] }) : opDelete(key);
     try {
-      await store.txn({ compare: [compare(key, 'modRevision', '=', revision)], success: [remove] });
+      await store.txn({
+        compare: [compare(key, 'modRevision', '=', modRevision)],
+        success: [remove],
+      });
     } catch (thrown) {
       this.parts.logger.warn(
         { err: asError(thrown) },

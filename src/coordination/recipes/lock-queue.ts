@@ -75,22 +75,19 @@ export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
 /**
  * Creates the key at the end of the queue, or finds it there: a repeated call does not create it
  * again.
- *
- * @param ifFound further operations of the same transaction, if the key exists
  */
 export async function enqueue(
   store: Pick<QueueStore, 'txn'>,
   rule: QueueRules,
   lease: bigint,
   value: Bytes,
-  ifFound: Txn['failure'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
     success: [opPut(key, value, { lease }), oldest],
-    failure: [opGet(key), oldest, ...ifFound],
+    failure: [opGet(key), oldest],
   });
   const found = succeeded ? null : (kvsOf(responses[0])[0] ?? null);
   const { revision } = header;
