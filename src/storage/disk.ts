@@ -72,7 +72,7 @@ export interface Database {
    * record.
    */
   compact(range: ScanRange): Promise<void>;
-  /** The most free space that `writeTables` or `compact` needs for a moment if it begins now. */
+  /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
   bytesToCompact(): number;
   /** Waits for writes under way. Also closes open views. */
   close(): Promise<void>;

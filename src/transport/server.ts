@@ -211,7 +211,7 @@ function streamHandler(
   };
 }
 
-/** The methods for nodes that are about to join. No certificate of a client permits them. */
+/** The methods for nodes that are about to join. They reject client-only certificates. */
 function describeService(
   { describeCluster, join, tls }: PeerPortOptions,
   onRejected: OnRejected,

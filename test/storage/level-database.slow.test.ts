@@ -80,7 +80,7 @@ test('syncs the name of a new file, also if the directory has the same time as a
   );
 });
 
-test('space is given back within the announced room, also during reads, and nothing else is lost', async (t) => {
+test('space is given back within the estimated free space, also during reads, and nothing else is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   t.after(() => directory.close());
   const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
@@ -119,7 +119,7 @@ test('space is given back within the announced room, also during reads, and noth
         { table: 'meta', key: Buffer.from('count'), value: Buffer.from(String(count)) },
       ]);
       const needed = (await directory.disk.sizeOf('some')) - start;
-      assert.ok(needed <= room, `${needed} bytes more were needed, and ${room} announced`);
+      assert.ok(needed <= room, `${needed} bytes more were needed, and ${room} estimated`);
     }
     await running;
   };

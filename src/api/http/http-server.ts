@@ -163,8 +163,9 @@ export class HttpServer {
 }
 
 /**
- * Returns a listener for the data of a socket, which passes it to `onChunk` in the turn of `share`.
- * Until then the data stays in the socket, so that the end of the connection does not overtake it.
+ * Returns a listener for the data of a socket, which passes it to `onChunk` in a task of `Turns`.
+ * Until then the data is charged to `share` and stays in the socket, so that the end of the
+ * connection does not overtake it.
  */
 function inTurns(
   socket: Socket,
@@ -174,7 +175,7 @@ function inTurns(
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
   let chargedBytes = 0;
   const read: Task = () => {
-    // The end of a response has released everything.
+    // A response that has ended meanwhile has released the whole share.
     share.add(-Math.min(chargedBytes, share.heldBytes));
     chargedBytes = 0;
     state = 'reading';
@@ -188,7 +189,9 @@ function inTurns(
     if (state === 'waiting') return;
     state = 'waiting';
     share.account.turns.run(read);
-    if (state === 'waiting') share.add((chargedBytes = socket.readableLength));
+    if (state !== 'waiting') return;
+    chargedBytes = socket.readableLength;
+    share.add(chargedBytes);
   };
 }
 

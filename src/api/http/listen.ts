@@ -145,14 +145,14 @@ function withDrain(
   listeners: OpenListeners,
   drain: () => Promise<unknown>,
   logger: Logger,
-  onLate?: () => void,
+  onGraceExpired?: () => void,
 ): OpenListener {
   const close = async (graceMs: number): Promise<void> => {
     listeners.stop();
     const late = sleep(graceMs, true, { ref: false });
     if ((await Promise.race([drain(), late])) === true) {
       logger.warn({ graceMs }, 'closing connections with calls in progress');
-      onLate?.();
+      onGraceExpired?.();
     }
     await listeners.destroy();
   };

@@ -1,3 +1,4 @@
+import { opDelete, opPut } from '../../client/messages.js';
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
 import { prefixRange } from '../../coordination/values.js';
 import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
@@ -23,15 +24,7 @@ import {
   responseStream,
   type SendResponse,
 } from './handler.js';
-import {
-  deleteOp,
-  putOp,
-  recipeBytes,
-  RecipeError,
-  type RecipeParts,
-  Recipes,
-  RecipeStore,
-} from './recipes.js';
+import { recipeBytes, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
 
 /** v3lockpb.Lock: clients in any language take a lock with one call. */
 function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
@@ -76,9 +69,9 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
         const { key, rev, lease: given } = leaderOf(request);
         const lease = await recipes.leaseFor(given, store);
         const { succeeded, header } = await store.changeIfCreatedAt(
-          key,
+          bytesOf(key),
           rev,
-          putOp(key, lease, request.value),
+          opPut(bytesOf(key), request.value, { lease }),
         );
         if (!succeeded) throw new RecipeError(NOT_LEADER);
         return ProclaimResponse.encode({ header });
@@ -90,7 +83,7 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
       }),
       recipes.unary(ElectionService.Resign, async (request, store) => {
         const { key, rev } = leaderOf(request);
-        const { header } = await store.changeIfCreatedAt(key, rev, deleteOp(key));
+        const { header } = await store.changeIfCreatedAt(bytesOf(key), rev, opDelete(bytesOf(key)));
         return ResignResponse.encode({ header });
       }),
     ]),

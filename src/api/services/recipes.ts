@@ -18,13 +18,7 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Credentials, KeyChange, LeaseId, MemberApi } from '../../member/api.js';
-import {
-  Compare_CompareTarget,
-  KVService,
-  LeaseService,
-  type RequestOp,
-  type TxnResponse as WireTxnResponse,
-} from '../../rpc/generated/etcdserverpb.js';
+import { KVService, LeaseService, type RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import {
   type CallContext,
   type CallStatus,
@@ -96,15 +90,11 @@ export class RecipeStore implements QueueStore {
 
   /** Executes `request` unless the key was deleted since. */
   changeIfCreatedAt(
-    key: KeyString,
+    key: Buffer,
     createRevision: number,
-    request: RequestOp['request'],
-  ): Promise<WireTxnResponse> {
-    const target = Compare_CompareTarget.CREATE;
-    const compare = [
-      { key, target, targetUnion: { case: 'createRevision', value: createRevision } as const },
-    ];
-    return this.call(KVService.Txn, { compare, success: [{ request }] });
+    request: Input<RequestOp>,
+  ): Promise<TxnResponse> {
+    return this.txn({ compare: [isCreatedAt(key, createRevision)], success: [request] });
   }
 
   untilDeleted(
@@ -280,10 +270,9 @@ export class Recipes {
     for (;;) {
       const entry = await enqueue(store, rule, lease, value ?? '');
       if (entry.found === null) return { entry, modRevision: entry.revision };
-      const { succeeded, header } = await store.txn({
-        compare: [isCreatedAt(entry.key, entry.createRevision)],
-        success: [opPut(entry.key, value ?? '', { lease, ignoreValue: value === null })],
-      });
+      const { key, createRevision } = entry;
+      const put = opPut(key, value ?? '', { lease, ignoreValue: value === null });
+      const { succeeded, header } = await store.changeIfCreatedAt(key, createRevision, put);
       if (succeeded) return { entry, modRevision: header.revision };
       // An earlier call has just removed it.
     }
@@ -319,15 +308,4 @@ export class Recipes {
       );
     }
   }
-}
-
-export function putOp(key: KeyString, lease: LeaseId, value: Buffer): RequestOp['request'] {
-  return {
-    case: 'requestPut',
-    value: { key, value, lease, prevKv: false, ignoreValue: false, ignoreLease: false },
-  };
-}
-
-export function deleteOp(key: KeyString): RequestOp['request'] {
-  return { case: 'requestDeleteRange', value: { key, rangeEnd: '', prevKv: false } };
 }

@@ -112,6 +112,7 @@ export class DiskSpace implements DiskSpaceStatus {
     if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
     // Otherwise its alarm would stop all puts until the leader counts this member as down.
     await this.parts.updateAlarm();
+    if (this.parts.consensus.isStopped) return;
     if (consensus.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);
     const text =
