@@ -7,7 +7,7 @@ import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Restorer } from '../member/backups/offers.js';
 import type { Member } from '../member/member.js';
-import type { NewIdentity } from '../member/membership/newcomer.js';
+import type { NewIdentity } from '../member/membership/joining-member.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';

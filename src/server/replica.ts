@@ -10,7 +10,11 @@ import { SystemRandom } from '../lib/random.js';
 import type { Restorer } from '../member/backups/offers.js';
 import type { Member } from '../member/member.js';
 import type { Discovery } from '../member/membership/discovery.js';
-import { Newcomer, type NewIdentity, WAITING_TO_JOIN } from '../member/membership/newcomer.js';
+import {
+  JoiningMember,
+  type NewIdentity,
+  WAITING_TO_JOIN,
+} from '../member/membership/joining-member.js';
 import { clusterOf, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
@@ -21,7 +25,7 @@ import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica, type JoinHandler, requestAdmission } from '../transport/join.js';
 import { PEER_URL } from '../transport/peer-urls.js';
-import { startNewcomerServer } from '../transport/server.js';
+import { startJoiningMemberServer } from '../transport/server.js';
 import { discoverAddresses, type Discovered, ownAddress, withHost } from './addresses.js';
 import { openWaitingListeners } from './listeners.js';
 
@@ -92,7 +96,7 @@ export class Replica {
   readonly join = async (restorer: Restorer | null): Promise<NewIdentity> => {
     const { config, logger, peerTls, secret, voters, allowsFounding } = this.parts;
     const signal = this.#starting;
-    const newcomer = new Newcomer({
+    const joining = new JoiningMember({
       peerURLs: this.#peerURLs,
       voters,
       allowsFounding,
@@ -104,20 +108,20 @@ export class Replica {
       admit: (url, args) => requestAdmission(url, this.#securityFor(url), args, signal),
       restorer,
     });
-    this.#reason = () => newcomer.reason;
-    const server = await startNewcomerServer(
+    this.#reason = () => joining.reason;
+    const server = await startJoiningMemberServer(
       { logger, secret },
       {
         listenUrls: config.listenPeerUrls.map(({ url }) => url),
         tls: peerTls?.server ?? null,
         maxConnections: connectionLimitsOfProcess().peers,
         join: {
-          describe: () => newcomer.describe(),
+          describe: () => joining.describe(),
           admit: () => Promise.reject(new Error('it is no member yet')),
         },
       },
     );
-    return newcomer.run(signal).finally(() => server.close());
+    return joining.run(signal).finally(() => server.close());
   };
 
   /** How a member answers other replicas. */

@@ -6,13 +6,13 @@ import { SystemClock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { type Candidate, chooseBeginning, type Restorer } from '../member/backups/offers.js';
-import { WaitReport } from '../member/membership/newcomer.js';
+import { WaitReport } from '../member/membership/joining-member.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica } from '../transport/join.js';
-import { startNewcomerServer } from '../transport/server.js';
+import { startJoiningMemberServer } from '../transport/server.js';
 import {
   type Answer,
   askMembers,
@@ -199,7 +199,7 @@ async function answerWhileWaiting(
   const ports = { tls: clientTls?.server ?? null, logger, limits };
   const probes = await openWaitingListeners(config, ports, reason);
   try {
-    const peers = await startNewcomerServer(
+    const peers = await startJoiningMemberServer(
       { logger, secret: security.secret ?? null },
       {
         listenUrls: config.listenPeerUrls.map(({ url }) => url),

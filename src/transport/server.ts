@@ -89,7 +89,7 @@ export function startPeerServer(
 }
 
 /** Answers other replicas while this one is no member. @throws ListenError */
-export function startNewcomerServer(
+export function startJoiningMemberServer(
   own: Pick<PeerOptions, 'logger' | 'secret'>,
   options: PeerPortOptions,
 ): Promise<PeerServer> {

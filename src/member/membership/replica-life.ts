@@ -24,7 +24,7 @@ interface Stoppable {
 export interface ReplicaLifeParts<Running extends Stoppable> {
   readonly logger: Logger;
   /**
-   * Starts the member of the data directory, or a new one if that is empty (Newcomer). When it
+   * Starts the member of the data directory, or a new one if that is empty (JoiningMember). When it
    * rejects, everything is closed again.
    */
   readonly start: (onFailure: (error: Error) => void, signal?: AbortSignal) => Promise<Running>;

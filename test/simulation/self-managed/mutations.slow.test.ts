@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Member } from '../../../src/member/member.js';
-import type { NewcomerParts } from '../../../src/member/membership/newcomer.js';
+import type { JoiningMemberParts } from '../../../src/member/membership/joining-member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
@@ -10,7 +10,7 @@ import { runSelfManagedSeed } from './run-seed.js';
 import type { WorldOptions } from './world.js';
 
 /** A mistake in the rules, built in from outside. */
-interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutateNewcomer'> {
+interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutateJoiningMember'> {
   /** Continues "the simulator detects". */
   readonly name: string;
   readonly violates: InvariantName;
@@ -25,7 +25,7 @@ const mutations: readonly Mutation[] = [
     name: 'a founding although a discovered address does not answer',
     violates: 'one cluster',
     profile: { voters: 1, faults: { isolation: 300 } },
-    mutateNewcomer(parts) {
+    mutateJoiningMember(parts) {
       const { discovery } = parts;
       const ifAnswering = (url: string) =>
         discovery.describe(url).then(
@@ -41,13 +41,13 @@ const mutations: readonly Mutation[] = [
     name: 'a founding beside a cluster that has lost its majority',
     violates: 'one cluster',
     profile: { voters: 1, faults: { 'lost disk': 2_000 }, isReckless: true },
-    mutateNewcomer: ignoreLeaderless,
+    mutateJoiningMember: ignoreLeaderless,
   },
   {
     name: 'a founding at a revision that does not come from the clock',
     violates: 'rising revisions',
     profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },
-    mutateNewcomer: (parts) => ({ ...parts, wallClock: () => 1 }),
+    mutateJoiningMember: (parts) => ({ ...parts, wallClock: () => 1 }),
   },
   {
     name: 'a voter that stops without a hand-over',
@@ -88,7 +88,7 @@ const mutations: readonly Mutation[] = [
 ];
 
 /** The replica sees no member that is without a leader. */
-function ignoreLeaderless(parts: NewcomerParts): NewcomerParts {
+function ignoreLeaderless(parts: JoiningMemberParts): JoiningMemberParts {
   const { discovery } = parts;
   const unlessLeaderless = async (url: string): Promise<string[]> => {
     const { cluster, leaderId, firstRevision } = await discovery.describe(url);

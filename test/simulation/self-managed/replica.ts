@@ -1,6 +1,6 @@
 import type { Logger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
-import { Newcomer, type NewIdentity } from '../../../src/member/membership/newcomer.js';
+import { JoiningMember, type NewIdentity } from '../../../src/member/membership/joining-member.js';
 import {
   clusterOf,
   describeMember,
@@ -209,9 +209,9 @@ export class Replica extends Machine {
     }
     await assertNoData(disk);
     this.process = null;
-    const { mutateNewcomer = (parts) => parts } = options;
-    const newcomer = new Newcomer(
-      mutateNewcomer({
+    const { mutateJoiningMember = (parts) => parts } = options;
+    const joining = new JoiningMember(
+      mutateJoiningMember({
         peerURLs: [this.url],
         voters: profile.voters,
         allowsFounding: true,
@@ -224,10 +224,10 @@ export class Replica extends Machine {
       }),
     );
     this.handler = {
-      describe: () => newcomer.describe(),
+      describe: () => joining.describe(),
       admit: () => Promise.reject(new Error('it is no member yet')),
     };
-    return newcomer.run(signal).finally(() => (this.handler = null));
+    return joining.run(signal).finally(() => (this.handler = null));
   }
 
   #processOf(identity: NewIdentity): MemberProcess {

@@ -1,6 +1,6 @@
 import { asError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import type { NewcomerParts } from '../../../src/member/membership/newcomer.js';
+import type { JoiningMemberParts } from '../../../src/member/membership/joining-member.js';
 import { Links } from '../../../src/testing/simulation/links.js';
 import { Network } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';
@@ -19,7 +19,7 @@ export interface WorldOptions extends RunOptions {
   /** Builds a bug into each member before it starts. */
   readonly mutate?: (member: Member) => void;
   /** Builds a bug into each replica without data. */
-  readonly mutateNewcomer?: (parts: NewcomerParts) => NewcomerParts;
+  readonly mutateJoiningMember?: (parts: JoiningMemberParts) => JoiningMemberParts;
 }
 
 /** Simulated replicas that manage their cluster themselves, controlled by a seed. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { Restorer } from '../../src/member/backups/offers.js';
-import { Newcomer, type NewIdentity } from '../../src/member/membership/newcomer.js';
+import { JoiningMember, type NewIdentity } from '../../src/member/membership/joining-member.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
@@ -12,7 +12,7 @@ const NO_PROPOSAL = { proposal: [], founderId: 0n, restore: undefined };
 /** Replicas whose URLs are single letters. */
 class Replicas {
   readonly clock = new ManualClock();
-  readonly newcomers = new Map<string, Newcomer>();
+  readonly joiningMembers = new Map<string, JoiningMember>();
   readonly identities = new Map<string, NewIdentity>();
   /** What each replica discovers. */
   readonly views = new Map<string, string>();
@@ -27,7 +27,7 @@ class Replicas {
   start(urls: string, view: string, allowsFounding = true): void {
     for (const url of urls) {
       this.views.set(url, view);
-      const newcomer = new Newcomer({
+      const joining = new JoiningMember({
         peerURLs: [url],
         voters: 3,
         allowsFounding,
@@ -42,8 +42,8 @@ class Replicas {
         admit: () => Promise.reject(new Error('admission is refused')),
         restorer: this.restorers.get(url) ?? null,
       });
-      this.newcomers.set(url, newcomer);
-      void newcomer.run().then((identity) => {
+      this.joiningMembers.set(url, joining);
+      void joining.run().then((identity) => {
         this.identities.set(url, identity);
         if (url === this.crashesAtStart) this.silent.add(url);
       });
@@ -51,7 +51,7 @@ class Replicas {
   }
 
   reasonOf(url: string): string {
-    return this.newcomers.get(url)?.reason ?? '';
+    return this.joiningMembers.get(url)?.reason ?? '';
   }
 
   /** The replicas that have started a member. */
@@ -62,10 +62,10 @@ class Replicas {
   #describe(url: string): Replica {
     const member = this.members.get(url);
     if (member !== undefined) return member;
-    const newcomer = this.newcomers.get(url);
-    if (newcomer === undefined || this.silent.has(url)) throw new Error('silence');
+    const joining = this.joiningMembers.get(url);
+    if (joining === undefined || this.silent.has(url)) throw new Error('silence');
     const identity = this.identities.get(url);
-    if (identity === undefined) return newcomer.describe();
+    if (identity === undefined) return joining.describe();
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
     const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
     const cluster = { ...described, history: undefined };

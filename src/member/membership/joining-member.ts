@@ -48,7 +48,7 @@ export type NewIdentity = Pick<
   'memberId' | 'clusterId' | 'initialMembers' | 'firstRevision'
 > & { readonly joinedMembers: readonly MemberRecord[] };
 
-export interface NewcomerParts {
+export interface JoiningMemberParts {
   readonly peerURLs: readonly string[];
   readonly voters: number;
   readonly allowsFounding: boolean;
@@ -77,7 +77,7 @@ export interface NewcomerParts {
  * new id, so a founder that is slow, or returns after a crash, cannot count on it any more. No
  * founder has a majority alone, unless one voter is wanted.
  */
-export class Newcomer {
+export class JoiningMember {
   readonly #report: WaitReport;
   #id: bigint;
   /** The proposal and the founder to which the id belongs. */
@@ -85,7 +85,7 @@ export class Newcomer {
   #founderId = 0n;
   #isProposing = false;
 
-  constructor(private readonly parts: NewcomerParts) {
+  constructor(private readonly parts: JoiningMemberParts) {
     this.#id = randomId(parts.random);
     this.#report = new WaitReport(parts.clock, parts.logger);
   }
