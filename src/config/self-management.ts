@@ -9,7 +9,7 @@ const PEER_PORT = 2380;
 /** The settings of a replica of a self-managed cluster. */
 export interface SelfManagement {
   readonly voters: number;
-  readonly allowsFounding: boolean;
+  readonly allowsBootstrap: boolean;
   readonly leavesOnStop: boolean;
 }
 
@@ -74,8 +74,8 @@ export function selfManagementOf(values: OptionValues & PeerPort, nameOf: NameOf
         `and so read and change all data; ${open.remedy}`,
     );
   }
-  const { voters, allowFounding: allowsFounding, leaveOnStop: leavesOnStop } = values;
-  return { voters, allowsFounding, leavesOnStop };
+  const { voters, allowFounding: allowsBootstrap, leaveOnStop: leavesOnStop } = values;
+  return { voters, allowsBootstrap, leavesOnStop };
 }
 
 /** Warns about options that belong to the other kind of cluster. */

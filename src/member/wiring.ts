@@ -487,7 +487,7 @@ export function wire(
       runMaintenance({ clock, consensus, applier }, async () => {
         if (await reclaimer.reclaim()) await usage.measure();
       }),
-      peerClient ? starts.introduce(peerClient, environment.beforeFounding) : Promise.resolve(),
+      peerClient ? starts.introduce(peerClient, environment.beforeBootstrap) : Promise.resolve(),
     ];
   }
 

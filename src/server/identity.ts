@@ -14,12 +14,12 @@ import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import {
   findOtherCluster,
-  foundingMembers,
+  initialMemberRecords,
   joinCluster,
   type Joined,
   requireNewCluster,
 } from './join-cluster.js';
-import { awaitFounding, type FoundingParts } from './restore-cluster.js';
+import { awaitBootstrap, type BootstrapParts } from './restore-cluster.js';
 import { removeDownload, RestoreSource } from './restore-source.js';
 
 /** The identity with which a member starts. */
@@ -36,7 +36,7 @@ export interface OwnIdentity {
   readonly hasData: boolean;
 }
 
-export interface IdentityParts extends Omit<FoundingParts, 'restorer'> {
+export interface IdentityParts extends Omit<BootstrapParts, 'restorer'> {
   readonly disk: Disk;
   /** In a self-managed cluster: joins or founds it. */
   readonly join: ((restorer: Restorer | null) => Promise<NewIdentity>) | undefined;
@@ -64,12 +64,12 @@ export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {
   const joinExisting = async () => identityOf(await joinCluster(config, security, logger));
   // A member that was once replaced still has that state when all members have lost their data.
   if (isExisting && restorer === null) return joinExisting();
-  const founding = await awaitFounding({ ...parts, restorer });
-  if (founding.kind === 'restored') return identityOf(founding.joined);
+  const outcome = await awaitBootstrap({ ...parts, restorer });
+  if (outcome.kind === 'restored') return identityOf(outcome.joined);
   if (isExisting) return joinExisting();
-  requireNewCluster(config, founding.answers);
+  requireNewCluster(config, outcome.answers);
   const { members, memberId, clusterId } = requireBootstrap(config);
-  const initialMembers = foundingMembers(members);
+  const initialMembers = initialMemberRecords(members);
   return { memberId, clusterId, initialMembers, joinedMembers: [], hasData: false };
 }
 

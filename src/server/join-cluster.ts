@@ -24,8 +24,8 @@ const DESCRIBE_TIMEOUT_MS = 2_000;
 const JOIN_TIMEOUT_MS = 2_000;
 const RETRY_PAUSE_MS = 250;
 /** How long a founder waits for members that do not answer, in election timeouts. */
-const FOUNDING_TIMEOUTS = 2;
-const FOUNDING_PAUSE_MS = 50;
+const BOOTSTRAP_TIMEOUTS = 2;
+const BOOTSTRAP_PAUSE_MS = 50;
 
 /** The identity that a cluster has assigned to a new member. */
 export interface Joined {
@@ -81,7 +81,7 @@ export async function joinCluster(
 }
 
 /** The first records of the members in --initial-cluster. They publish the rest when they start. */
-export function foundingMembers(members: Bootstrap['members']): MemberRecord[] {
+export function initialMemberRecords(members: Bootstrap['members']): MemberRecord[] {
   return members.map(({ id, peerURLs }) => {
     return { id, name: '', peerURLs, clientURLs: [], isLearner: false };
   });
@@ -128,25 +128,25 @@ export function requireNewCluster(config: ServerConfig, answers: readonly Answer
 }
 
 /**
- * Waits until the other members in --initial-cluster have answered, or for FOUNDING_TIMEOUTS. One
+ * Waits until the other members in --initial-cluster have answered, or for BOOTSTRAP_TIMEOUTS. One
  * that has data of another cluster may be restarting just now. Founders answer each other only
  * after requireNewCluster, so that function cannot wait.
  * @throws MemberError MEMBER_CANNOT_JOIN
  */
-export async function awaitOtherFounders(
+export async function awaitInitialMembers(
   config: ServerConfig,
   clusterId: bigint,
   security: PeerSecurity,
   isStopped: () => boolean,
 ): Promise<void> {
-  const deadline = performance.now() + FOUNDING_TIMEOUTS * config.electionTimeoutMs;
+  const deadline = performance.now() + BOOTSTRAP_TIMEOUTS * config.electionTimeoutMs;
   let silent = otherPeerUrls(config);
   while (silent.length > 0 && performance.now() < deadline && !isStopped()) {
     const answers = await askMembers(silent, security, silentLogger);
     requireNoOtherCluster(answers, clusterId);
-    if (isFounded(answers, clusterId)) return;
+    if (isBootstrapped(answers, clusterId)) return;
     silent = silent.filter((url) => !answers.some((answer) => answer.url === url));
-    if (silent.length > 0) await sleep(FOUNDING_PAUSE_MS);
+    if (silent.length > 0) await sleep(BOOTSTRAP_PAUSE_MS);
   }
 }
 
@@ -172,7 +172,7 @@ export async function requireNoSecondCluster(
   const second = answers.find(({ description }) =>
     description.members.some(({ id, name }) => id === bootstrap.memberId && name === ''),
   );
-  if (second === undefined || !isFounded(answers, bootstrap.clusterId)) return;
+  if (second === undefined || !isBootstrapped(answers, bootstrap.clusterId)) return;
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
     `--initial-cluster has more members than cluster ${formatPaddedId(clusterId)} of this data ` +
@@ -184,7 +184,7 @@ export async function requireNoSecondCluster(
 /** A late member of a cluster that runs founds nothing, so it ignores other clusters. */
 function requireNoOtherCluster(answers: readonly Answer[], clusterId: bigint): void {
   const other = answers.find(({ description }) => description.clusterId !== clusterId);
-  if (other === undefined || isFounded(answers, clusterId)) return;
+  if (other === undefined || isBootstrapped(answers, clusterId)) return;
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
     'members in --initial-cluster already run in cluster ' +
@@ -195,7 +195,7 @@ function requireNoOtherCluster(answers: readonly Answer[], clusterId: bigint): v
 }
 
 /** Whether a member of this cluster has published its name. */
-export function isFounded(answers: readonly Answer[], clusterId: bigint): boolean {
+export function isBootstrapped(answers: readonly Answer[], clusterId: bigint): boolean {
   return answers.some(
     ({ description }) =>
       description.clusterId === clusterId && description.members.some(({ name }) => name !== ''),

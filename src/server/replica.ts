@@ -94,12 +94,12 @@ export class Replica {
 
   /** For a replica without data: waits until it has joined or founded a cluster. */
   readonly join = async (restorer: Restorer | null): Promise<NewIdentity> => {
-    const { config, logger, peerTls, secret, voters, allowsFounding } = this.parts;
+    const { config, logger, peerTls, secret, voters, allowsBootstrap } = this.parts;
     const signal = this.#starting;
     const joining = new JoiningMember({
       peerURLs: this.#peerURLs,
       voters,
-      allowsFounding,
+      allowsBootstrap,
       clock: new SystemClock(),
       wallClock: Date.now,
       random: new SystemRandom(),

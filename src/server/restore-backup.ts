@@ -14,7 +14,7 @@ import { LevelDisk, openDataDirectory } from '../storage/level-disk.js';
 import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../storage/member-store.js';
 import { CHECKPOINT_FILE } from '../storage/raft-store.js';
 import { prepareDataDir, restrictToOwner } from './data-directory.js';
-import { foundingMembers } from './join-cluster.js';
+import { initialMemberRecords } from './join-cluster.js';
 
 export { inspectBackup, verifyBackup } from '../member/backups/etcd-backup.js';
 
@@ -80,7 +80,7 @@ function newMemberOf(restore: Restore): RestoreOptions {
     memberId: own.id,
     clusterId: cluster.clusterId,
     bumpRevision,
-    members: foundingMembers(cluster.members),
+    members: initialMemberRecords(cluster.members),
     isManual: true,
     onProgress,
   };

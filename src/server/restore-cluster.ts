@@ -16,8 +16,8 @@ import { startJoiningMemberServer } from '../transport/server.js';
 import {
   type Answer,
   askMembers,
-  foundingMembers,
-  isFounded,
+  initialMemberRecords,
+  isBootstrapped,
   type Joined,
   otherPeerUrls,
 } from './join-cluster.js';
@@ -33,7 +33,7 @@ import { openWaitingListeners } from './listeners.js';
 
 const PAUSE_MS = 200;
 
-export interface FoundingParts {
+export interface BootstrapParts {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly security: PeerSecurity;
@@ -49,7 +49,7 @@ export interface FoundingParts {
  * `restored`: this member has restored the backup, or joins the one that has. `ordinary`: it starts
  * as without the option, and `answers` are those of the members that have a cluster.
  */
-export type Founding =
+export type BootstrapOutcome =
   | { readonly kind: 'restored'; readonly joined: Joined }
   | { readonly kind: 'ordinary'; readonly answers: readonly Answer[] };
 
@@ -67,7 +67,7 @@ interface Others {
  *
  * @throws ConfigError if a single member has nothing to restore, or the reason of the signal
  */
-export async function awaitFounding(parts: FoundingParts): Promise<Founding> {
+export async function awaitBootstrap(parts: BootstrapParts): Promise<BootstrapOutcome> {
   const { config, logger, restorer, signal } = parts;
   const bootstrap = requireBootstrap(config);
   let others = await askOthers(parts, bootstrap, logger);
@@ -92,10 +92,10 @@ export async function awaitFounding(parts: FoundingParts): Promise<Founding> {
 
 /** Resolves to the outcome, or to the reason to wait. */
 async function decide(
-  { logger, restorer }: FoundingParts,
+  { logger, restorer }: BootstrapParts,
   bootstrap: Bootstrap,
   { answers, waiting, silent }: Others,
-): Promise<Founding | string> {
+): Promise<BootstrapOutcome | string> {
   const restored = restoredIn(answers, bootstrap);
   if (restored) {
     logger.info({ clusterId: formatId(restored.joined.clusterId) }, 'joining a restored cluster');
@@ -103,7 +103,7 @@ async function decide(
   }
   const { clusterId, memberId, members } = bootstrap;
   const hasOther = answers.some(({ description }) => description.clusterId !== clusterId);
-  if (hasOther || isFounded(answers, clusterId)) {
+  if (hasOther || isBootstrapped(answers, clusterId)) {
     logger.warn({}, 'restoring no backup, because other members already have a cluster');
     return { kind: 'ordinary', answers };
   }
@@ -131,7 +131,7 @@ async function decide(
   const joined = {
     memberId,
     clusterId: randomBytes(8).readBigUInt64BE(),
-    members: foundingMembers(members),
+    members: initialMemberRecords(members),
   };
   const isRestored = await restorer?.restore(joined);
   return isRestored ? { kind: 'restored', joined } : `failed to restore ${backup.location}`;
@@ -156,7 +156,7 @@ function restoredIn(answers: readonly Answer[], { memberId, clusterId }: Bootstr
 }
 
 async function askOthers(
-  { config, security, signal }: FoundingParts,
+  { config, security, signal }: BootstrapParts,
   { memberId, members }: Bootstrap,
   logger: Logger,
 ): Promise<Others> {
@@ -181,7 +181,7 @@ async function askOthers(
 
 /** Answers the other members and probes. Resolves to the function that ends this. */
 async function answerWhileWaiting(
-  { config, logger, security, clientTls, peerTls, restorer }: FoundingParts,
+  { config, logger, security, clientTls, peerTls, restorer }: BootstrapParts,
   { memberId }: Bootstrap,
   reason: () => string,
 ): Promise<() => Promise<void>> {
@@ -193,7 +193,7 @@ async function answerWhileWaiting(
     leaderId: 0n,
     firstRevision: 0,
     proposal: [],
-    founderId: 0n,
+    bootstrapperId: 0n,
     restore: restorer?.offer,
   });
   const ports = { tls: clientTls?.server ?? null, logger, limits };

@@ -38,7 +38,7 @@ import { checkBackupLocation, openBackupStore } from './backup-location.js';
 import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { logIgnoredOptions, otherClusterError, type OwnIdentity, ownIdentity } from './identity.js';
-import { awaitOtherFounders, otherPeerUrls, requireNoSecondCluster } from './join-cluster.js';
+import { awaitInitialMembers, otherPeerUrls, requireNoSecondCluster } from './join-cluster.js';
 import { chooseFreePorts, openClientListeners, requireFreePorts } from './listeners.js';
 import { PeerNetwork } from './peers.js';
 import { Replica } from './replica.js';
@@ -331,8 +331,8 @@ async function startMember(
       failed.abort();
       startup.onFailure(error);
     },
-    beforeFounding: (isStopped) =>
-      awaitOtherFounders(config, identity.clusterId, peers.security, isStopped),
+    beforeBootstrap: (isStopped) =>
+      awaitInitialMembers(config, identity.clusterId, peers.security, isStopped),
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
       await requireNoSecondCluster(config, loaded.clusterId, loaded.members(), peers.security);

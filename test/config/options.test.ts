@@ -31,7 +31,7 @@ const resolved: readonly (readonly [
   ['--voters=5 --join=localhost:1', ({ selfManagement }) => selfManagement?.voters, 5],
   [
     '--allow-founding=false --join=localhost:1',
-    ({ selfManagement }) => selfManagement?.allowsFounding,
+    ({ selfManagement }) => selfManagement?.allowsBootstrap,
     false,
   ],
   [

@@ -57,7 +57,7 @@ test('the option `cluster` of an embedded node has its own names in errors', () 
   const config = configOf({ discover: async () => [], secret, voters: 5, allowFounding: false });
   assert.deepEqual(config.selfManagement, {
     voters: 5,
-    allowsFounding: false,
+    allowsBootstrap: false,
     leavesOnStop: false,
   });
   assert.deepEqual(readPeerSecret(config, '')?.secrets, [Buffer.from(secret)]);

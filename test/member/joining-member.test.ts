@@ -7,7 +7,7 @@ import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
 
-const NO_PROPOSAL = { proposal: [], founderId: 0n, restore: undefined };
+const NO_PROPOSAL = { proposal: [], bootstrapperId: 0n, restore: undefined };
 
 /** Replicas whose URLs are single letters. */
 class Replicas {
@@ -24,13 +24,13 @@ class Replicas {
   crashesAtStart = '';
   readonly #random = new SeededRandom(1n);
 
-  start(urls: string, view: string, allowsFounding = true): void {
+  start(urls: string, view: string, allowsBootstrap = true): void {
     for (const url of urls) {
       this.views.set(url, view);
       const joining = new JoiningMember({
         peerURLs: [url],
         voters: 3,
-        allowsFounding,
+        allowsBootstrap,
         clock: this.clock,
         wallClock: () => 1_700_000_000_000,
         random: this.#random,
@@ -162,11 +162,11 @@ test('a replica joins neither of two clusters, also if only their histories diff
 
 test('a new founder at the address of a crashed one gets other ids', async () => {
   const replicas = new Replicas();
-  const founderIds = () => replicas.identities.get('a')?.initialMembers.map(({ id }) => id) ?? [];
+  const initialIds = () => replicas.identities.get('a')?.initialMembers.map(({ id }) => id) ?? [];
   replicas.crashesAtStart = 'a';
   replicas.start('abc', 'abc');
   await replicas.clock.run(3_000);
-  const former = founderIds();
+  const former = initialIds();
 
   replicas.crashesAtStart = '';
   replicas.identities.clear();
@@ -174,7 +174,7 @@ test('a new founder at the address of a crashed one gets other ids', async () =>
   replicas.start('a', 'abc');
   await replicas.clock.run(3_000);
   assert.equal(replicas.started, 'abc');
-  assert.equal(new Set([...former, ...founderIds()]).size, 6);
+  assert.equal(new Set([...former, ...initialIds()]).size, 6);
 });
 
 test('the replica with the newest intact backup founds the cluster, and no other', async () => {

@@ -12,7 +12,7 @@ const empty = (id: bigint, url: string): Replica => ({
   leaderId: 0n,
   firstRevision: 0,
   proposal: [],
-  founderId: 0n,
+  bootstrapperId: 0n,
   restore: undefined,
 });
 

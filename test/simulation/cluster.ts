@@ -244,16 +244,16 @@ export class Cluster {
   #optionsOf(host: Host, tuning: MemberOptions['tuning']): MemberOptions {
     const { id, name, boot, selfManagement } = host;
     const { profile } = this.sim;
-    const isFounder = this.#founders.voters.includes(id);
+    const isInitialMember = this.#founders.voters.includes(id);
     return {
       ...defaultMemberOptions,
       memberId: id,
       clusterId: CLUSTER_ID,
       name,
       clientURLs: [`http://${name}:2379`],
-      initialMembers: isFounder ? recordsOf(this.#founders) : [],
+      initialMembers: isInitialMember ? recordsOf(this.#founders) : [],
       joinedMembers: recordsOf(this.configuration),
-      ...(isFounder && { firstRevision: profile.firstRevision }),
+      ...(isInitialMember && { firstRevision: profile.firstRevision }),
       leastFreeBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,
@@ -261,7 +261,7 @@ export class Cluster {
       raft: profile.raft,
       tuning: {
         ...profile.tuning,
-        ...(profile.isUpgraded && isFounder && boot === 1 && { commandVersion: 1 }),
+        ...(profile.isUpgraded && isInitialMember && boot === 1 && { commandVersion: 1 }),
         ...tuning,
       },
     };

@@ -51,7 +51,7 @@ export type NewIdentity = Pick<
 export interface JoiningMemberParts {
   readonly peerURLs: readonly string[];
   readonly voters: number;
-  readonly allowsFounding: boolean;
+  readonly allowsBootstrap: boolean;
   readonly clock: Clock;
   /** Milliseconds since 1970. */
   readonly wallClock: () => number;
@@ -82,7 +82,7 @@ export class JoiningMember {
   #id: bigint;
   /** The proposal and the founder to which the id belongs. */
   #promised: readonly string[] = [];
-  #founderId = 0n;
+  #bootstrapperId = 0n;
   #isProposing = false;
 
   constructor(private readonly parts: JoiningMemberParts) {
@@ -104,7 +104,7 @@ export class JoiningMember {
       leaderId: 0n,
       firstRevision: 0,
       proposal: this.#isProposing ? this.#promised : [],
-      founderId: this.#founderId,
+      bootstrapperId: this.#bootstrapperId,
       restore: this.parts.restorer?.offer,
     };
   }
@@ -123,7 +123,7 @@ export class JoiningMember {
       // A replica counts as long as it answers, also if discovery loses it.
       known = found.answers.map(({ url }) => url);
       const members = found.answers.filter(hasCluster);
-      const outcome = await (members.length > 0 ? this.#join(members) : this.#found(found));
+      const outcome = await (members.length > 0 ? this.#join(members) : this.#bootstrap(found));
       if (typeof outcome !== 'string') return outcome;
       this.#report.set(outcome);
       await clock.sleep(pauseMs, signal);
@@ -138,10 +138,10 @@ export class JoiningMember {
     if (listing) return this.#enter(listing.cluster, listing.firstRevision);
 
     const [{ cluster: first }] = members as [MemberAnswer];
-    if (members.every(({ cluster }) => isBeingFounded(cluster))) {
-      const founders = first.members.map(urlOf).sort().join(', ');
+    if (members.every(({ cluster }) => isBootstrapping(cluster))) {
+      const initialMembers = first.members.map(urlOf).sort().join(', ');
       const id = formatId(first.clusterId);
-      return `cluster ${id} is being founded by ${founders}; see the log there`;
+      return `cluster ${id} is being founded by ${initialMembers}; see the log there`;
     }
     const led = members.filter(({ leaderId }) => leaderId !== 0n);
     if (led.length === 0) return whyLeaderless(members);
@@ -171,11 +171,11 @@ export class JoiningMember {
     const ids = { memberId: this.#id, clusterId };
     return firstRevision === 0
       ? { ...ids, initialMembers: [], joinedMembers: members }
-      : { ...ids, initialMembers: members.map(founderOf), joinedMembers: [], firstRevision };
+      : { ...ids, initialMembers: members.map(initialMemberOf), joinedMembers: [], firstRevision };
   }
 
   /** Resolves to the identity, or to the reason to wait. */
-  async #found({ answers, gaps }: Survey): Promise<NewIdentity | string> {
+  async #bootstrap({ answers, gaps }: Survey): Promise<NewIdentity | string> {
     const { peerURLs, restorer } = this.parts;
     const urls = [{ peerURLs }, ...answers].map(urlOf).sort();
     const obstacle = gaps.length > 0 ? gaps.join('; ') : this.#obstacleTo(urls);
@@ -189,10 +189,11 @@ export class JoiningMember {
     const first = restoring?.url ?? urls[0] ?? '';
     const proposal = [first, ...urls.filter((url) => url !== first)];
     this.#isProposing = true;
-    const founder = answers.find((other) => urlOf(other) === proposal[0]);
-    this.#promise(proposal, founder);
+    const bootstrapper = answers.find((other) => urlOf(other) === proposal[0]);
+    this.#promise(proposal, bootstrapper);
     const dissenters = answers.filter(
-      (other) => other.proposal.join() !== proposal.join() || other.founderId !== this.#founderId,
+      (other) =>
+        other.proposal.join() !== proposal.join() || other.bootstrapperId !== this.#bootstrapperId,
     );
     if (dissenters.length > 0) {
       return (
@@ -201,11 +202,11 @@ export class JoiningMember {
       );
     }
     if (restoring === null) {
-      return founder ? `${first} is about to found the cluster` : this.#create(answers);
+      return bootstrapper ? `${first} is about to found the cluster` : this.#create(answers);
     }
     const { location } = restoring.backup;
     const reason = `${first} restores ${location}`;
-    if (founder) return reason;
+    if (bootstrapper) return reason;
     this.#report.reason = reason;
     return (await this.#restore(answers)) ?? this.#withdraw(`failed to restore ${location}`);
   }
@@ -223,17 +224,18 @@ export class JoiningMember {
   }
 
   /** @param founder undefined: this replica */
-  #promise(proposal: readonly string[], founder: Answer | undefined): void {
+  #promise(proposal: readonly string[], bootstrapper: Answer | undefined): void {
     const isKept =
-      proposal.join() === this.#promised.join() && (founder?.id ?? this.#id) === this.#founderId;
+      proposal.join() === this.#promised.join() &&
+      (bootstrapper?.id ?? this.#id) === this.#bootstrapperId;
     if (!isKept && this.#promised.length > 0) this.#id = randomId(this.parts.random);
     this.#promised = proposal;
-    this.#founderId = founder?.id ?? this.#id;
+    this.#bootstrapperId = bootstrapper?.id ?? this.#id;
   }
 
   #obstacleTo(proposal: readonly string[]): string | null {
-    const { voters, allowsFounding } = this.parts;
-    if (!allowsFounding) return 'no discovered replica has a cluster, and founding is not allowed';
+    const { voters, allowsBootstrap } = this.parts;
+    if (!allowsBootstrap) return 'no discovered replica has a cluster, and founding is not allowed';
     const shared = proposal.find((url, place) => url === proposal[place + 1]);
     if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
     if (proposal.length >= voters) return null;
@@ -246,16 +248,16 @@ export class JoiningMember {
   #create(others: readonly Answer[]): NewIdentity {
     const { peerURLs, voters, random, wallClock, logger } = this.parts;
     const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
-    const founders = [{ id: this.#id, peerURLs }, ...sorted].slice(0, voters);
+    const initialMembers = [{ id: this.#id, peerURLs }, ...sorted].slice(0, voters);
     const clusterId = randomId(random);
     logger.info(
-      { clusterId: formatId(clusterId), founders: founders.map(urlOf) },
+      { clusterId: formatId(clusterId), initialMembers: initialMembers.map(urlOf) },
       'founding a cluster',
     );
     return {
       memberId: this.#id,
       clusterId,
-      initialMembers: founders.map(founderOf),
+      initialMembers: initialMembers.map(initialMemberOf),
       joinedMembers: [],
       // Microseconds, so that revisions are higher than those of any earlier cluster.
       firstRevision: Math.floor(wallClock() * 1000),
@@ -270,7 +272,7 @@ function hasCluster(answer: Answer): answer is MemberAnswer {
 }
 
 /** No member has published its name yet. Such a cluster admits nobody, and has lost nothing. */
-function isBeingFounded({ members }: ClusterDescription): boolean {
+function isBootstrapping({ members }: ClusterDescription): boolean {
   return members.length > 0 && members.every(({ name }) => name === '');
 }
 
@@ -282,7 +284,7 @@ function isListed(id: bigint, { members }: ClusterDescription): boolean {
  * All founders must begin with the same records. A founder publishes the rest when it starts. If it
  * never does, the autopilot must be able to replace it.
  */
-function founderOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
+function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {
     id,
     name: '',

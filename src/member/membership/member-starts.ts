@@ -83,14 +83,17 @@ export class MemberStarts implements StartCheck {
    * Connects to the peers, which then compare the starts. The member takes part in consensus when
    * all have answered or cannot be reached. This does not delay its first election.
    */
-  introduce(peerClient: PeerClient, beforeFounding: Environment['beforeFounding']): Promise<void> {
+  introduce(
+    peerClient: PeerClient,
+    beforeBootstrap: Environment['beforeBootstrap'],
+  ): Promise<void> {
     const { memberId: originId, node, members, knownMembers, heartbeatIntervalMs } = this.parts;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = { case: 'status', value: {} } as const;
     const peers = knownMembers.list().filter(({ id }) => id !== originId);
-    const isFounder = this.history.isOpen && members().length > 0;
+    const isInitialMember = this.history.isOpen && members().length > 0;
     return node.abstainDuring(async () => {
-      if (isFounder) await beforeFounding?.(() => this.parts.consensus.isStopped);
+      if (isInitialMember) await beforeBootstrap?.(() => this.parts.consensus.isStopped);
       await Promise.all(
         peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)),
       );

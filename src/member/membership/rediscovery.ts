@@ -44,7 +44,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     leaderId: member.consensus.leaderId ?? 0n,
     firstRevision: isNew ? member.revision : 0,
     proposal: [],
-    founderId: 0n,
+    bootstrapperId: 0n,
     restore: undefined,
   };
 }
@@ -173,8 +173,8 @@ function checkCluster(
   if (!led.every(isForeign)) return;
 
   const [other] = led;
-  const canFound = gaps.length === 0 && answers.length + 1 >= wanted;
-  if (hasNothingToLose(member) && (other !== undefined || canFound)) {
+  const canBootstrap = gaps.length === 0 && answers.length + 1 >= wanted;
+  if (hasNothingToLose(member) && (other !== undefined || canBootstrap)) {
     const text =
       `the voters of cluster ${formatId(member.clusterId)} are gone, ` +
       'and this member has received nothing from them';

@@ -116,7 +116,7 @@ export class Clusters {
       this.#checkChange(process, changes[cluster.checkedChanges++]!);
     }
     if (highestCommit === 0 || this.established.includes(cluster)) return;
-    for (const earlier of this.established) this.#checkFounding(cluster, earlier);
+    for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
     this.established.push(cluster);
     this.world.count(this.established.length === 1 ? 'cluster: founded' : 'cluster: founded anew');
   }
@@ -145,7 +145,7 @@ export class Clusters {
    * A second cluster is right only if discovery has hidden the first one from its founders, or if
    * all data of the first one are gone.
    */
-  #checkFounding(cluster: Cluster, earlier: Cluster): void {
+  #checkBootstrap(cluster: Cluster, earlier: Cluster): void {
     const { remaining } = earlier;
     for (const [founder, sight] of cluster.founders) {
       for (const [other, processThen] of sight) {

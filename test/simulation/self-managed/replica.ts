@@ -214,7 +214,7 @@ export class Replica extends Machine {
       mutateJoiningMember({
         peerURLs: [this.url],
         voters: profile.voters,
-        allowsFounding: true,
+        allowsBootstrap: true,
         clock: this.#clockOf(this),
         wallClock: () => EPOCH_MS + scheduler.nowMs,
         random: this.#random,
