@@ -7,7 +7,7 @@ export interface FlagWord {
   readonly value: string | undefined;
 }
 
-export interface CommandLine {
+export interface SplitArguments {
   /**
    * The last value wins when a flag is given several times. A boolean without a value is `true`.
    */
@@ -28,7 +28,7 @@ export interface FlagReader {
 }
 
 /** Splits a command line as Go's flag libraries do. Flags and arguments may be mixed. */
-export function splitCommandLine(argv: readonly string[], reader: FlagReader): CommandLine {
+export function splitCommandLine(argv: readonly string[], reader: FlagReader): SplitArguments {
   const flags = new Map<string, string>();
   const args: string[] = [];
   for (let position = 0; position < argv.length; position++) {

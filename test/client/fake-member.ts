@@ -3,14 +3,17 @@ import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 
-type Answer = (request: Record<string, unknown>, callback: grpc.sendUnaryData<object>) => void;
+type FakeHandler = (request: Record<string, unknown>, callback: grpc.sendUnaryData<object>) => void;
 
 /** A gRPC server on a free port that returns the responses of the test. */
 export class FakeMember {
   private constructor(readonly endpoint: string) {}
 
   /** @param answers by service and method: `{ 'KV/Put': ... }` */
-  static async start(context: TestContext, answers: Record<string, Answer>): Promise<FakeMember> {
+  static async start(
+    context: TestContext,
+    answers: Record<string, FakeHandler>,
+  ): Promise<FakeMember> {
     const definitions = loadSync('rpc.proto', {
       includeDirs: [fileURLToPath(new URL('../../proto', import.meta.url))],
       keepCase: true,
@@ -41,9 +44,9 @@ export class FakeMember {
 }
 
 export const fail =
-  (code: grpc.status, details: string): Answer =>
+  (code: grpc.status, details: string): FakeHandler =>
   (_request, callback) =>
     callback({ code, details });
 
 /** Never answers. */
-export const silence: Answer = () => undefined;
+export const silence: FakeHandler = () => undefined;

@@ -7,7 +7,7 @@ import type { NodeOptions } from '../../src/index.js';
 import type { Commands } from './application-child.js';
 import { atEnd, folder } from './support.js';
 
-interface Answer {
+interface ApplicationReply {
   readonly id: number;
   readonly result?: unknown;
   readonly error?: { readonly code: string; readonly message: string };
@@ -18,7 +18,7 @@ export class Application {
   /** Resolves to the exit code. */
   readonly exited: Promise<unknown>;
   readonly #worker: Worker;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #waiting = new Map<number, (answer: ApplicationReply) => void>();
   readonly #listens: Promise<unknown>;
   #lastId = 0;
 
@@ -27,7 +27,9 @@ export class Application {
     cluster.setupPrimary({ exec: join(import.meta.dirname, 'application-child.js'), execArgv });
     this.#worker = cluster.fork({ NODE_UNDER_TEST: JSON.stringify(options) });
     this.#listens = once(this.#worker, 'message');
-    this.#worker.on('message', (answer: Answer) => this.#waiting.get(answer.id)?.(answer));
+    this.#worker.on('message', (answer: ApplicationReply) =>
+      this.#waiting.get(answer.id)?.(answer),
+    );
     this.exited = once(this.#worker, 'exit').then(([code]: unknown[]) => code);
     atEnd(() => this.kill());
   }
@@ -38,7 +40,7 @@ export class Application {
   ): Promise<Awaited<ReturnType<Commands[Name]>>> {
     await this.#listens;
     const id = ++this.#lastId;
-    const answered = new Promise<Answer>((resolve) => this.#waiting.set(id, resolve));
+    const answered = new Promise<ApplicationReply>((resolve) => this.#waiting.set(id, resolve));
     this.#worker.send([id, name, ...values]);
     const { result, error } = await Promise.race([
       answered,

@@ -9,7 +9,7 @@ import { storedBytes } from '../../src/kv/revision-store.js';
 import * as pb from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import * as any from './generators.js';
-import { type Answer, ReferenceModel } from './reference-model.js';
+import { type ModelResult, ReferenceModel } from './reference-model.js';
 import { Driver, loadProtocol, rangeOf } from './support.js';
 
 const message = await loadProtocol();
@@ -18,7 +18,7 @@ const EVERYTHING = rangeOf({ key: '\0', rangeEnd: '\0' });
 const OPTIONS = { cacheBytes: 3000 };
 
 /** The response must have the bytes that protobufjs encodes for the answer of the model. */
-function expectAnswer(method: string, outcome: KvResult | KvError, answer: Answer): void {
+function expectAnswer(method: string, outcome: KvResult | KvError, answer: ModelResult): void {
   if (outcome instanceof KvError) return assert.equal(outcome.code, answer);
   if (typeof answer === 'string') assert.fail(`${method} succeeded, expected ${answer}`);
   assert.equal(outcome.revision, answer.revision);
@@ -42,7 +42,7 @@ class Run {
     kind: CommandKind,
     request: Buffer,
     method: string,
-    answer: (model: ReferenceModel) => Answer,
+    answer: (model: ReferenceModel) => ModelResult,
   ): void {
     this.#log.push([kind, request]);
     this.driver.stepKeys = 1;
@@ -56,7 +56,7 @@ class Run {
   }
 
   /** Opens a read. Its result must not depend on what happens until its last step. */
-  read(method: string, open: () => SteppedRange, answer: Answer): void {
+  read(method: string, open: () => SteppedRange, answer: ModelResult): void {
     let read: SteppedRange | undefined;
     const step = (): boolean => {
       try {

@@ -37,7 +37,7 @@ interface Kv {
 export type Message = Record<string, unknown>;
 
 /** The expected result: a message without its top-level header, or an error code. */
-export type Answer = { readonly revision: number; readonly message: Message } | string;
+export type ModelResult = { readonly revision: number; readonly message: Message } | string;
 
 class Refusal extends Error {}
 
@@ -50,22 +50,22 @@ export class ReferenceModel {
   /** The TTL of each lease in seconds, by id. */
   readonly leases = new Map<bigint, number>();
 
-  range(request: RangeRequest): Answer {
+  range(request: RangeRequest): ModelResult {
     return this.#answer(() => this.#range(request));
   }
 
-  put(request: PutRequest): Answer {
+  put(request: PutRequest): ModelResult {
     return this.#answer(() => {
       this.#checkLease(request);
       return this.#put(request);
     });
   }
 
-  deleteRange(request: DeleteRangeRequest): Answer {
+  deleteRange(request: DeleteRangeRequest): ModelResult {
     return this.#answer(() => this.#deleteRange(request));
   }
 
-  txn(request: TxnRequest): Answer {
+  txn(request: TxnRequest): ModelResult {
     return this.#answer(() => {
       const path = this.#choose(request);
       this.#checkOperations(request, [...path]);
@@ -73,7 +73,7 @@ export class ReferenceModel {
     });
   }
 
-  leaseGrant(id: bigint, ttlSeconds: bigint): Answer {
+  leaseGrant(id: bigint, ttlSeconds: bigint): ModelResult {
     return this.#answer(() => {
       if (ttlSeconds > 9_000_000_000n) throw new Refusal('KV_LEASE_TTL_TOO_LARGE');
       if (this.leases.has(id)) throw new Refusal('KV_LEASE_EXISTS');
@@ -82,7 +82,7 @@ export class ReferenceModel {
     });
   }
 
-  leaseRevoke(id: bigint): Answer {
+  leaseRevoke(id: bigint): ModelResult {
     return this.#answer(() => {
       if (!this.leases.has(id)) throw new Refusal('KV_LEASE_NOT_FOUND');
       this.#end(id);
@@ -91,7 +91,7 @@ export class ReferenceModel {
   }
 
   /** An expiry of the current term, for an existing lease. */
-  leaseExpire(id: bigint): Answer {
+  leaseExpire(id: bigint): ModelResult {
     return this.#answer(() => {
       this.#end(id);
       return {};
@@ -104,7 +104,7 @@ export class ReferenceModel {
       .map((kv) => kv.key);
   }
 
-  compact(revision: number): Answer {
+  compact(revision: number): ModelResult {
     return this.#answer(() => {
       if (revision <= this.compactRevision) throw new Refusal('KV_COMPACTED');
       if (revision > this.revision) throw new Refusal('KV_FUTURE_REVISION');
@@ -157,7 +157,7 @@ export class ReferenceModel {
     if (lease !== 0n && !this.leases.has(lease)) throw new Refusal('KV_LEASE_NOT_FOUND');
   }
 
-  #answer(run: () => Message): Answer {
+  #answer(run: () => Message): ModelResult {
     const before = [...this.#changes];
     try {
       const message = run();

@@ -9,7 +9,7 @@ import * as api from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Input } from '../../src/rpc/message.js';
 import type { Scheduler } from '../../src/testing/simulation/scheduler.js';
-import { type Answer, type Message, ReferenceModel } from '../kv/reference-model.js';
+import { type ModelResult, type Message, ReferenceModel } from '../kv/reference-model.js';
 import { root } from '../wire/etcd-messages.js';
 import { assertInvariant } from './violation.js';
 
@@ -33,7 +33,7 @@ interface Write {
   readonly number: number;
   isRefused: boolean;
   /** Null until it is committed. */
-  answer: Answer | null;
+  answer: ModelResult | null;
 }
 
 /** Times are those of the simulation. */
@@ -88,7 +88,7 @@ export class Oracle {
     }
   }
 
-  #execute({ index, term }: LogEntry, { kind, request }: Command): Answer | null {
+  #execute({ index, term }: LogEntry, { kind, request }: Command): ModelResult | null {
     const { model } = this;
     const { nowMs } = this.scheduler;
     if (kind === CommandKind.put) return model.put(api.PutRequest.decode(request));
@@ -224,7 +224,7 @@ export class Oracle {
   #rangeAt(revision: number, request: api.RangeRequest): Message {
     const { compactRevision } = this.model;
     this.model.compactRevision = -1;
-    const { message } = this.model.range({ ...request, revision }) as Exclude<Answer, string>;
+    const { message } = this.model.range({ ...request, revision }) as Exclude<ModelResult, string>;
     this.model.compactRevision = compactRevision;
     return message;
   }
@@ -259,7 +259,7 @@ function assertAnswer(
   name: string,
   type: string,
   outcome: KvResult | KvError,
-  answer: Answer,
+  answer: ModelResult,
 ): void {
   const isRight =
     outcome instanceof KvError

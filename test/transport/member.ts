@@ -25,7 +25,7 @@ export const ANY_START: StartCheck = {
   onIntroduction: () => true,
 };
 
-type Answer<N extends RpcName> = (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
+type Responder<N extends RpcName> = (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
 
 /** Records the requests and returns the sample replies, or what a test wants instead. */
 export class FakeHandler implements PeerHandler, PeerCallHandler {
@@ -39,9 +39,9 @@ export class FakeHandler implements PeerHandler, PeerCallHandler {
   readonly forwardRequest = this.#answering('forwardRequest');
   readonly callPeer = this.#answering('callPeer');
 
-  constructor(private readonly instead: { [N in RpcName]?: Answer<N> } = {}) {}
+  constructor(private readonly instead: { [N in RpcName]?: Responder<N> } = {}) {}
 
-  #answering<N extends RpcName>(name: N): Answer<N> {
+  #answering<N extends RpcName>(name: N): Responder<N> {
     return async (args) => {
       this.asked.push({ name, args });
       const instead = this.instead[name];

@@ -11,16 +11,16 @@ export interface Discovery {
 }
 
 /** A replica, and the URL at which it has answered. */
-export interface Answer extends Replica {
+export interface ReplicaAnswer extends Replica {
   readonly url: string;
 }
 
 /** The result of asking all replicas once. */
 export interface Survey {
   /** One for each other replica, also if it has several addresses. Sorted by `url`. */
-  readonly answers: readonly Answer[];
+  readonly answers: readonly ReplicaAnswer[];
   /** The answers with the id of this replica: its own, and those from copies of its data. */
-  readonly withOwnId: readonly Answer[];
+  readonly withOwnId: readonly ReplicaAnswer[];
   /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
   readonly gaps: readonly string[];
 }
@@ -43,8 +43,8 @@ export async function survey(
   } catch (thrown) {
     gaps.push(`discovery has failed: ${asError(thrown).message}`);
   }
-  const answers = new Map<bigint, Answer>();
-  const withOwnId: Answer[] = [];
+  const answers = new Map<bigint, ReplicaAnswer>();
+  const withOwnId: ReplicaAnswer[] = [];
   const ask = async (url: string): Promise<void> => {
     try {
       const replica = await discovery.describe(url);

@@ -10,7 +10,13 @@ import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import { chooseBeginning, type Restorer } from '../backups/offers.js';
 import { requireUpToDate } from '../command-version.js';
 import type { MemberOptions } from '../options.js';
-import { type Answer, type Discovery, isSameCluster, type Survey, survey } from './discovery.js';
+import {
+  type ReplicaAnswer,
+  type Discovery,
+  isSameCluster,
+  type Survey,
+  survey,
+} from './discovery.js';
 import { LOST_MAJORITY_REMEDY } from './lost-majority.js';
 
 /** The pause between two rounds doubles, from the first value to the second. */
@@ -217,14 +223,14 @@ export class JoiningMember {
   }
 
   /** Null if the backup cannot be read. The other founders join, and receive a snapshot. */
-  async #restore(others: readonly Answer[]): Promise<NewIdentity | null> {
+  async #restore(others: readonly ReplicaAnswer[]): Promise<NewIdentity | null> {
     const { memberId, clusterId, initialMembers: members } = this.#create(others);
     const isRestored = await this.parts.restorer?.restore({ memberId, clusterId, members });
     return isRestored ? { memberId, clusterId, initialMembers: [], joinedMembers: [] } : null;
   }
 
   /** @param founder undefined: this replica */
-  #promise(proposal: readonly string[], bootstrapper: Answer | undefined): void {
+  #promise(proposal: readonly string[], bootstrapper: ReplicaAnswer | undefined): void {
     const isKept =
       proposal.join() === this.#promised.join() &&
       (bootstrapper?.id ?? this.#id) === this.#bootstrapperId;
@@ -245,7 +251,7 @@ export class JoiningMember {
     );
   }
 
-  #create(others: readonly Answer[]): NewIdentity {
+  #create(others: readonly ReplicaAnswer[]): NewIdentity {
     const { peerURLs, voters, random, wallClock, logger } = this.parts;
     const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
     const initialMembers = [{ id: this.#id, peerURLs }, ...sorted].slice(0, voters);
@@ -265,9 +271,9 @@ export class JoiningMember {
   }
 }
 
-type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
+type MemberAnswer = ReplicaAnswer & { readonly cluster: ClusterDescription };
 
-function hasCluster(answer: Answer): answer is MemberAnswer {
+function hasCluster(answer: ReplicaAnswer): answer is MemberAnswer {
   return answer.cluster !== undefined;
 }
 

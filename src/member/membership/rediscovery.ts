@@ -12,7 +12,13 @@ import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
 import { FIRST_ENTRY } from '../backups/etcd-backup.js';
 import { MemberError } from '../errors.js';
-import { type Answer, type Discovery, isSameCluster, type Survey, survey } from './discovery.js';
+import {
+  type ReplicaAnswer,
+  type Discovery,
+  isSameCluster,
+  type Survey,
+  survey,
+} from './discovery.js';
 import { AbandonedClusterError } from './replica-life.js';
 
 const PAUSE_MS = 500;
@@ -162,7 +168,8 @@ function checkCluster(
 ): void {
   const voters = member.peersAndSelf().filter(({ isLearner }) => !isLearner);
   // A member keeps its id when it becomes a new cluster by force, or is restored.
-  const isForeign = ({ cluster }: Answer) => cluster && !isSameCluster(cluster, clusterOf(member));
+  const isForeign = ({ cluster }: ReplicaAnswer) =>
+    cluster && !isSameCluster(cluster, clusterOf(member));
   const present = answers.filter((answer) => !isForeign(answer));
   const presentIds = new Set([member.memberId, ...present.map(({ id }) => id)]);
   const presentVoters = voters.filter(({ id }) => presentIds.has(id));
