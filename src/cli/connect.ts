@@ -48,7 +48,7 @@ export function withEndpoint<T>(
 /**
  * Runs a long-running command. It survives failures of members, but needs a member at the start.
  */
-export function withLasting<T>(
+export function withLongRunningClient<T>(
   globals: Globals,
   work: (client: RemoteClient) => Promise<T>,
   signal?: AbortSignal,
@@ -74,13 +74,13 @@ export async function withCoordinator<T>(
   ending: AbortSignal,
   work: (coordinator: Coordinator, client: RemoteClient) => Promise<T>,
 ): Promise<T> {
-  const lasting = async (client: RemoteClient): Promise<T> => {
+  const coordinate = async (client: RemoteClient): Promise<T> => {
     const { createCoordinator } = await import('../coordination/coordinator.js');
     const coordinator = createCoordinator({ client, defaultTimeoutMs: globals.commandTimeoutMs });
     return work(coordinator, client).finally(() => coordinator.close());
   };
   try {
-    return await withLasting(globals, lasting, ending);
+    return await withLongRunningClient(globals, coordinate, ending);
   } catch (thrown) {
     if (thrown instanceof RaftkvError && thrown.code === 'CLIENT_ABORTED' && ending.aborted) {
       throw ending.reason;

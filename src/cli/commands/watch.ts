@@ -3,7 +3,7 @@ import type { WatchResponse } from '../../client/types.js';
 import { ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { Event } from '../../rpc/generated/mvccpb.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withLasting } from '../connect.js';
+import { withLongRunningClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { integer, toggle } from '../flags.js';
 import { fieldLines, type Output, plainMessage, quote, toJson } from '../print.js';
@@ -113,7 +113,7 @@ export const watch = defineCommand({
       progressNotify: call.flags['progress-notify'],
     };
     try {
-      await withLasting(call.globals, async (client) => {
+      await withLongRunningClient(call.globals, async (client) => {
         for await (const response of client.watch(from, options)) {
           if (!(await writeOut(print(response, call.globals)))) return;
           if (command.length > 0) await runForEach(response, command);

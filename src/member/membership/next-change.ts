@@ -13,7 +13,7 @@ const REPLACE_AFTER = 5;
 /** A silent learner is then removed. */
 const REMOVE_TEMPORARY_AFTER = 30;
 /** Long enough for a machine to restart. */
-const REMOVE_LASTING_AFTER = 600;
+const REMOVE_PERSISTENT_AFTER = 600;
 
 /** A member as the leader sees it. */
 export interface MemberHealth extends MemberRecord {
@@ -105,7 +105,9 @@ function* changesOfVotes(members: readonly MemberHealth[], wanted: number): Gene
 function* removals(members: readonly MemberHealth[]): Generator<Change> {
   const learners = members.filter(({ isLearner, management }) => isLearner && management);
   for (const learner of learners.filter(isUnreachable)) {
-    const limit = learner.management?.isTemporary ? REMOVE_TEMPORARY_AFTER : REMOVE_LASTING_AFTER;
+    const limit = learner.management?.isTemporary
+      ? REMOVE_TEMPORARY_AFTER
+      : REMOVE_PERSISTENT_AFTER;
     if (isLeaving(learner)) {
       yield change('remove', learner, 'it has left');
     } else if (hasReturned(learner, members)) {

@@ -14,7 +14,7 @@ import { isAlive, Running, type RunningOptions } from './processes.js';
 import { executable, isBuilt, run } from './raftkv.js';
 
 const skip = !isBuilt && 'build it first: npm run build';
-const folder = mkdtempSync(join(tmpdir(), 'raftkv-lasting-'));
+const folder = mkdtempSync(join(tmpdir(), 'raftkv-long-running-'));
 let node: EmbeddedNode;
 before(async () => {
   node = await startNode({
