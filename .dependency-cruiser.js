@@ -64,7 +64,7 @@ const MAY_IMPORT = {
 /** Packages that only some folders may import. */
 const PACKAGE_USERS = {
   '@grpc/[^/]+': ['client', 'tls', 'rpc', 'server'],
-  '(classic-)?level': ['storage'],
+  '(classic-)?level': ['storage/leveldb'],
   pino: ['cli', 'server'],
   'prom-client': ['metrics'],
   yargs: ['cli'],

@@ -12,7 +12,7 @@ import type { MemberMeters } from '../member/status/meters.js';
 import type { Account } from '../net/account.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
-import type { DiskMeters } from '../storage/level-disk.js';
+import type { DiskMeters } from '../storage/leveldb/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
 

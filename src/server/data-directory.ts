@@ -101,7 +101,7 @@ function reasonOf(failure: NodeJS.ErrnoException, path: string): string {
 
 /** @throws DirectoryLockedError when a member is running in the directory */
 export async function requireUnused(dataDir: string): Promise<void> {
-  const { lockDirectory } = await import('../storage/directory-lock.js');
+  const { lockDirectory } = await import('../storage/leveldb/directory-lock.js');
   const unlock = await lockDirectory(dataDir);
   await unlock();
 }

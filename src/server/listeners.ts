@@ -14,7 +14,7 @@ import type { ConnectionLimits } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
-import type { DiskMeters } from '../storage/level-disk.js';
+import type { DiskMeters } from '../storage/leveldb/level-disk.js';
 import type { CertificateInUse } from '../tls/certificate-files.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { PeerMeters } from '../transport/peer-meters.js';

@@ -31,7 +31,7 @@ import type { ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
-import { openDataDirectory } from '../storage/level-disk.js';
+import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
 import type { AuditLog } from './audit-log.js';
 import { checkBackupLocation, openBackupStore } from './backup-location.js';

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import type { Logger } from '../lib/logger.js';
 import { StorageError } from '../raft/errors.js';
 import { KV_DATABASES, kvDatabase, RAFT_DATABASES } from './disk.js';
-import { LevelDisk, openDataDirectory } from './level-disk.js';
-import { removeObsoleteFiles } from './obsolete-files.js';
+import { LevelDisk, openDataDirectory } from './leveldb/level-disk.js';
+import { removeObsoleteFiles } from './leveldb/manifest.js';
 import { RaftStoreOnDisk } from './raft-store.js';
 
 /**

@@ -19,8 +19,8 @@ import {
   type UnreadableEnd,
 } from './disk.js';
 import { DamageError, LogElsewhereError } from './errors.js';
+import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
-import { findValues } from './write-ahead-log.js';
 
 /** The keys of LogState and KnownMembers. All other keys are those of chunks. */
 export const STATE_KEY = Buffer.from('s');

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
 import { KV_DATABASES, RAFT_DATABASES } from './disk.js';
 import { exists } from './files.js';
-import { openDataDirectory } from './level-disk.js';
+import { openDataDirectory } from './leveldb/level-disk.js';
 import { MEMBER_FILE } from './member-store.js';
 import { CHECKPOINT_FILE } from './raft-store.js';
 

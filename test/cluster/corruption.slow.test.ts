@@ -3,7 +3,7 @@ import { after, before, test } from 'node:test';
 import { decodeChunk, encodeChunk } from '../../src/kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue } from '../../src/kv/wire/key-value.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { openDataDirectory } from '../../src/storage/level-disk.js';
+import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import {

@@ -18,7 +18,7 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseCheckpoints, SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Server } from '../../src/server/server.js';
-import { LOCK_NAME } from '../../src/storage/directory-lock.js';
+import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
 import { write } from '../member/support.js';
 import { until } from '../until.js';
 import { describeData, fill } from './content.js';

@@ -9,7 +9,7 @@ import { build } from 'esbuild';
 import { ConfigError, MemberError, type NodeError, startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { AuthService, ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
-import { openDataDirectory } from '../../src/storage/level-disk.js';
+import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { until } from '../until.js';
 import { Application } from './applications.js';
 import { atEnd, cleanUp, folder, plan, start } from './support.js';

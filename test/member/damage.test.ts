@@ -10,7 +10,7 @@ import {
   PutRequest,
   RangeRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
-import { LevelDisk } from '../../src/storage/level-disk.js';
+import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
 import { changeInTable, zeroFirstFilter } from '../storage/fixtures.js';
 import { until } from '../until.js';
 import { agreeingPeers, FaultyDisk, peers, put, startLeader, write } from './support.js';

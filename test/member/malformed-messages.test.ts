@@ -22,7 +22,7 @@ import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import { Status } from '../../src/rpc/status.js';
 import { seal } from '../../src/storage/checksums.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { LevelDisk } from '../../src/storage/level-disk.js';
+import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
 import { snapshotChunks } from '../../src/storage/snapshot.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';

@@ -3,7 +3,7 @@ import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import { OpenView } from '../../src/member/space/open-views.js';
 import { SpaceReclaimer } from '../../src/member/space/space-reclaimer.js';
-import { LevelDatabase } from '../../src/storage/level-database.js';
+import { LevelDatabase } from '../../src/storage/leveldb/level-database.js';
 import { temporaryDisk } from '../storage/fixtures.js';
 
 const MIB = 1024 * 1024;

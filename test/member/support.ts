@@ -14,7 +14,7 @@ import type { AppendEntriesArgs } from '../../src/raft/messages.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import type { Disk } from '../../src/storage/disk.js';
-import { openDataDirectory } from '../../src/storage/level-disk.js';
+import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { ManualClock } from '../manual-clock.js';
 import { type Cleanup, temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';

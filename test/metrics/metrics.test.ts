@@ -11,7 +11,7 @@ import { Account } from '../../src/net/account.js';
 import { ConnectionBudget } from '../../src/net/connection-budget.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { Status } from '../../src/rpc/status.js';
-import { DiskMeters } from '../../src/storage/level-disk.js';
+import { DiskMeters } from '../../src/storage/leveldb/level-disk.js';
 import { PeerMeters } from '../../src/transport/peer-meters.js';
 import { FakeMember } from '../api/fake-member.js';
 import { until } from '../until.js';

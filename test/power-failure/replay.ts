@@ -7,7 +7,7 @@ import { openMemberDisk } from '../../src/member/member-disk.js';
 import type { MemberOptions } from '../../src/member/options.js';
 import type { Random } from '../../src/raft/ports.js';
 import { nullIfMissing } from '../../src/storage/files.js';
-import { openDataDirectory } from '../../src/storage/level-disk.js';
+import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { callOnce, type Cluster } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import {

@@ -8,8 +8,8 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { LogEntry, LogIndex, SnapshotMarker, Term } from '../../src/raft/messages.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Database, Disk } from '../../src/storage/disk.js';
-import { LevelDisk } from '../../src/storage/level-disk.js';
-import { readBatches } from '../../src/storage/write-ahead-log.js';
+import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
+import { readBatches } from '../../src/storage/leveldb/write-ahead-log.js';
 
 /** A test, or something else that runs these functions at its end, in their order. */
 export interface Cleanup {

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { removeGarbage } from '../../src/storage/garbage.js';
-import { LevelDisk, openDataDirectory } from '../../src/storage/level-disk.js';
+import { LevelDisk, openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
 import { flipped, marker, MARKER_0, put, readWritten, temporaryDirectory } from './fixtures.js';
 

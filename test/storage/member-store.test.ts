@@ -5,7 +5,7 @@ import { openMemberDisk } from '../../src/member/member-disk.js';
 import { writeJsonFile } from '../../src/storage/checksums.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { DamageError } from '../../src/storage/errors.js';
-import { LevelDisk } from '../../src/storage/level-disk.js';
+import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
 import { readMemberMarker, writeMemberMarker } from '../../src/storage/member-store.js';
 import { flipped, log, MARKER_0, rewrite, temporaryDirectory, temporaryDisk } from './fixtures.js';
 

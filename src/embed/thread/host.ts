@@ -7,8 +7,8 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import { identityAtStart, prepareDataDir } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
-import { lockDirectory } from '../../storage/directory-lock.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
+import { lockDirectory } from '../../storage/leveldb/directory-lock.js';
 import {
   connectPrivately,
   listenPrivately,

@@ -3,14 +3,14 @@ import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { Level } from 'level';
-import type { KvWrite } from '../../src/kv/ports.js';
-import { encodeRevision } from '../../src/kv/revision-chunks.js';
-import { StorageError } from '../../src/raft/errors.js';
-import { DamageError } from '../../src/storage/errors.js';
-import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { LevelDatabase, storageFailure } from '../../src/storage/level-database.js';
-import { openDataDirectory } from '../../src/storage/level-disk.js';
-import { put, temporaryDirectory } from './fixtures.js';
+import type { KvWrite } from '../../../src/kv/ports.js';
+import { encodeRevision } from '../../../src/kv/revision-chunks.js';
+import { StorageError } from '../../../src/raft/errors.js';
+import { DamageError } from '../../../src/storage/errors.js';
+import { KvStoreOnDisk } from '../../../src/storage/kv-store.js';
+import { LevelDatabase, storageFailure } from '../../../src/storage/leveldb/level-database.js';
+import { openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
+import { put, temporaryDirectory } from '../fixtures.js';
 
 const MIB = 1024 * 1024;
 

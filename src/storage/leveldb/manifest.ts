@@ -1,8 +1,8 @@
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncFile } from '../lib/files.js';
-import { nullIfMissing } from './files.js';
-import { usedFiles } from './level-formats.js';
+import { syncFile } from '../../lib/files.js';
+import { nullIfMissing } from '../files.js';
+import { usedFiles } from './formats.js';
 
 /*
  * LevelDB removes obsolete files when it opens a database, but writes new ones first. On a full

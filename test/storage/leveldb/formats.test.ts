@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { flipped, put, temporaryDisk } from './fixtures.js';
+import { flipped, put, temporaryDisk } from '../fixtures.js';
 
 const VALUE = 'value '.repeat(20);
 

@@ -1,12 +1,12 @@
 import { statSync } from 'node:fs';
 import type { Level } from 'level';
-import { asError, RaftkvError } from '../lib/errors.js';
-import { syncFile } from '../lib/files.js';
-import { Histogram } from '../lib/histogram.js';
-import { StorageError } from '../raft/errors.js';
-import type { BatchOperation, Database, DatabaseView, ScanRange } from './disk.js';
-import { DamageError, DirectoryLockedError } from './errors.js';
-import { errorCode } from './files.js';
+import { asError, RaftkvError } from '../../lib/errors.js';
+import { syncFile } from '../../lib/files.js';
+import { Histogram } from '../../lib/histogram.js';
+import { StorageError } from '../../raft/errors.js';
+import type { BatchOperation, Database, DatabaseView, ScanRange } from '../disk.js';
+import { DamageError, DirectoryLockedError } from '../errors.js';
+import { errorCode } from '../files.js';
 import type { Preallocation } from './preallocation.js';
 
 /** Keys and values are buffers. */

@@ -11,21 +11,21 @@ import {
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Level } from 'level';
-import { asError } from '../lib/errors.js';
-import { makeDirectory, replaceFile, syncFile } from '../lib/files.js';
-import { exponentialBounds, Histogram } from '../lib/histogram.js';
-import { lockDirectory } from './directory-lock.js';
+import { asError } from '../../lib/errors.js';
+import { makeDirectory, replaceFile, syncFile } from '../../lib/files.js';
+import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import {
   type Database,
   type Disk,
   FIRST_RAFT_DATABASE,
   isRaftDatabase,
   type UnreadableEnd,
-} from './disk.js';
-import { DamageError } from './errors.js';
-import { errorCode, exists, freeBytesAt, nullIfMissing } from './files.js';
+} from '../disk.js';
+import { DamageError } from '../errors.js';
+import { errorCode, exists, freeBytesAt, nullIfMissing } from '../files.js';
+import { lockDirectory } from './directory-lock.js';
+import { isWellFormedTable, usedFiles } from './formats.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
-import { isWellFormedTable, usedFiles } from './level-formats.js';
 import { Preallocation } from './preallocation.js';
 import { isWriteAheadLog, unreadableEndOf } from './write-ahead-log.js';
 

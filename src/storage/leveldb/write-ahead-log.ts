@@ -1,5 +1,5 @@
-import { crc32c } from './crc32c.js';
-import type { UnreadableEnd } from './disk.js';
+import { crc32c } from '../crc32c.js';
+import type { UnreadableEnd } from '../disk.js';
 
 /*
  * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or

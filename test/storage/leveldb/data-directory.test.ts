@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { type FileHandle, mkdir, open, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { LevelDisk, openDataDirectory } from '../../src/storage/level-disk.js';
-import { temporaryDirectory } from './fixtures.js';
+import { LevelDisk, openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
+import { temporaryDirectory } from '../fixtures.js';
 
 test('creates a data directory and its parents for the owner only', async (t) => {
   const path = join(await temporaryDirectory(t), 'a', 'b');

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { Level } from 'level';
-import { LevelDisk } from '../../src/storage/level-disk.js';
+import { LevelDisk } from '../../../src/storage/leveldb/level-disk.js';
 
 const TABLES = 1000;
 const options = { skip: process.platform !== 'linux' };

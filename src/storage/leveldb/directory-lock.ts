@@ -1,7 +1,7 @@
 import { readdir, realpath, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Level } from 'level';
-import { DirectoryLockedError } from './errors.js';
+import { DirectoryLockedError } from '../errors.js';
 import { storageFailure } from './level-database.js';
 
 /** The name of the lock in its directory. It stays there. */

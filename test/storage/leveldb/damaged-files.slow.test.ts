@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { RaftkvError } from '../../src/lib/errors.js';
-import { type Logger, silentLogger } from '../../src/lib/logger.js';
-import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Loaded } from '../../src/raft/ports.js';
-import { LevelDisk } from '../../src/storage/level-disk.js';
-import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { FILLER } from '../../src/storage/write-ahead-log.js';
+import { RaftkvError } from '../../../src/lib/errors.js';
+import { type Logger, silentLogger } from '../../../src/lib/logger.js';
+import { makeEntry } from '../../../src/raft/entry-codec.js';
+import type { Loaded } from '../../../src/raft/ports.js';
+import { LevelDisk } from '../../../src/storage/leveldb/level-disk.js';
+import { FILLER } from '../../../src/storage/leveldb/write-ahead-log.js';
+import { RaftStoreOnDisk } from '../../../src/storage/raft-store.js';
 import {
   flipped,
   log,
@@ -16,7 +16,7 @@ import {
   readWritten,
   temporaryDirectory,
   temporaryDisk,
-} from './fixtures.js';
+} from '../fixtures.js';
 
 /** Every so many bytes of a file are damaged, one at a time. */
 const STRIDE = 5;

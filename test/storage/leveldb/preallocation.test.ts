@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { FILLER } from '../../src/storage/write-ahead-log.js';
-import { readWritten, temporaryDisk } from './fixtures.js';
+import { FILLER } from '../../../src/storage/leveldb/write-ahead-log.js';
+import { readWritten, temporaryDisk } from '../fixtures.js';
 
 const KIB = 1024;
 const options = { skip: process.platform !== 'linux' && 'the log is preallocated only on Linux' };
