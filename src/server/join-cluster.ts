@@ -36,7 +36,7 @@ export interface Joined {
 }
 
 /** The cluster description from the member at a peer URL. */
-export interface Answer {
+export interface ClusterAnswer {
   readonly url: string;
   readonly description: ClusterDescription;
 }
@@ -92,7 +92,7 @@ export function initialMemberRecords(members: Bootstrap['members']): MemberRecor
  * --initial-cluster do not belong to a running cluster.
  * @throws MemberError MEMBER_DATA_LOST, MEMBER_REMOVED or MEMBER_CANNOT_JOIN
  */
-export function requireNewCluster(config: ServerConfig, answers: readonly Answer[]): void {
+export function requireNewCluster(config: ServerConfig, answers: readonly ClusterAnswer[]): void {
   const { memberId, clusterId, members } = requireBootstrap(config);
   const ownUrls = config.initialAdvertisePeerUrls.map(({ url }) => url);
   const running = answers.filter(({ description }) => description.clusterId !== clusterId);
@@ -182,7 +182,7 @@ export async function requireNoSecondCluster(
 }
 
 /** A late member of a cluster that runs founds nothing, so it ignores other clusters. */
-function requireNoOtherCluster(answers: readonly Answer[], clusterId: bigint): void {
+function requireNoOtherCluster(answers: readonly ClusterAnswer[], clusterId: bigint): void {
   const other = answers.find(({ description }) => description.clusterId !== clusterId);
   if (other === undefined || isBootstrapped(answers, clusterId)) return;
   throw new MemberError(
@@ -195,7 +195,7 @@ function requireNoOtherCluster(answers: readonly Answer[], clusterId: bigint): v
 }
 
 /** Whether a member of this cluster has published its name. */
-export function isBootstrapped(answers: readonly Answer[], clusterId: bigint): boolean {
+export function isBootstrapped(answers: readonly ClusterAnswer[], clusterId: bigint): boolean {
   return answers.some(
     ({ description }) =>
       description.clusterId === clusterId && description.members.some(({ name }) => name !== ''),
@@ -236,7 +236,7 @@ export async function findOtherCluster(
   { clusterId, memberId }: Pick<Joined, 'clusterId' | 'memberId'>,
   members: readonly MemberRecord[],
   security: PeerSecurity,
-): Promise<Answer | null> {
+): Promise<ClusterAnswer | null> {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const urls = voters.filter(({ id }) => id !== memberId).flatMap(({ peerURLs }) => peerURLs);
   const answers = await askMembers(urls, security, silentLogger);
@@ -246,7 +246,7 @@ export async function findOtherCluster(
 
 /** Whether `members` have no majority without those that answer for another cluster. */
 function outnumber(
-  others: readonly Answer[],
+  others: readonly ClusterAnswer[],
   members: readonly Pick<MemberRecord, 'peerURLs'>[],
 ): boolean {
   const lost = members.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
@@ -271,7 +271,7 @@ function requireUnstarted({ id, name }: ClusterDescription_Member): void {
 function findOwnCluster(
   bootstrap: Bootstrap,
   name: string,
-  answers: readonly Answer[],
+  answers: readonly ClusterAnswer[],
 ): { joined: (ClusterDescription & { own: ClusterDescription_Member }) | null; why: string } {
   let why =
     'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
@@ -307,7 +307,7 @@ export async function askMembers(
   urls: readonly string[],
   security: PeerSecurity,
   logger: Logger,
-): Promise<readonly Answer[]> {
+): Promise<readonly ClusterAnswer[]> {
   const answers = await Promise.all(
     urls.map(async (url) => {
       try {

@@ -14,7 +14,7 @@ import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica } from '../transport/join.js';
 import { startJoiningMemberServer } from '../transport/server.js';
 import {
-  type Answer,
+  type ClusterAnswer,
   askMembers,
   initialMemberRecords,
   isBootstrapped,
@@ -51,11 +51,11 @@ export interface BootstrapParts {
  */
 export type BootstrapOutcome =
   | { readonly kind: 'restored'; readonly joined: Joined }
-  | { readonly kind: 'ordinary'; readonly answers: readonly Answer[] };
+  | { readonly kind: 'ordinary'; readonly answers: readonly ClusterAnswer[] };
 
 /** What the other members in `--initial-cluster` have answered. */
 interface Others {
-  readonly answers: readonly Answer[];
+  readonly answers: readonly ClusterAnswer[];
   /** Those that wait here too. */
   readonly waiting: readonly Candidate[];
   readonly silent: readonly string[];
@@ -138,7 +138,7 @@ async function decide(
 }
 
 /** A cluster that another member has restored, and in which this member has never started. */
-function restoredIn(answers: readonly Answer[], { memberId, clusterId }: Bootstrap) {
+function restoredIn(answers: readonly ClusterAnswer[], { memberId, clusterId }: Bootstrap) {
   const descriptions = answers.map(({ description }) => description);
   const restored = descriptions.find(
     (cluster) =>

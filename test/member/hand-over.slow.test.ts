@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../simulation/cluster.js';
-import { Deployment, electionTimeoutMs, LASTING, TEMPORARY } from './self-managed-cluster.js';
+import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-managed-cluster.js';
 
 /** The replicas stop at the same moment, and then in the middle of each other's hand-over. */
 function testWithSeeds(title: string, run: (seed: number, spreadMs: number) => Promise<void>) {
@@ -11,7 +11,7 @@ function testWithSeeds(title: string, run: (seed: number, spreadMs: number) => P
   });
 }
 
-for (const [kind, options] of Object.entries({ lasting: LASTING, temporary: TEMPORARY })) {
+for (const [kind, options] of Object.entries({ persistent: PERSISTENT, temporary: TEMPORARY })) {
   for (const replicas of [5, 7]) {
     testWithSeeds(`${replicas} ${kind} replicas become 3, and voters stop`, async (seed, ms) => {
       const deployment = await Deployment.start(options, replicas, seed);
@@ -82,7 +82,7 @@ for (const hasSpare of [true, false]) {
 }
 
 testWithSeeds('a single voter hands over to a replica that has only just joined', async (seed) => {
-  const deployment = await Deployment.start({ ...LASTING, voters: 1 }, 1, seed);
+  const deployment = await Deployment.start({ ...PERSISTENT, voters: 1 }, 1, seed);
   const old = deployment.running;
   const next = await deployment.admit(1);
   await deployment.stop(old);

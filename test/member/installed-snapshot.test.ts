@@ -117,7 +117,7 @@ test('does not forward a write again that an installed snapshot contains', async
 
 test('leases expire on a leader that has installed a snapshot: its leases, and new ones', async (t) => {
   const leader = await leaderWithKeys(t);
-  const lasting = await leader.leaseGrant(1_000, 1n);
+  const persistent = await leader.leaseGrant(1_000, 1n);
   const old = await leader.leaseGrant(100, 2n);
   const { member, clock } = await (
     await memberHome(t, CLUSTER)
@@ -125,7 +125,7 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
   await install(leader, member);
   campaign(Member.inspect(member).node);
   // The leader starts the time of the leases that it has, at the latest for this request.
-  await member.leaseKeepAlive(lasting.id);
+  await member.leaseKeepAlive(persistent.id);
   const fresh = await member.leaseGrant(100, 3n);
   for (const { id } of [old, fresh]) {
     const { ttlSeconds } = await member.leaseTimeToLive(id, false);
@@ -133,7 +133,7 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
   }
   clock.jump(111_000);
   await until('the leases have expired', () => Member.inspect(member).applier.kv.leases.size === 1);
-  assert.ok(Member.inspect(member).applier.kv.leases.find(lasting.id));
+  assert.ok(Member.inspect(member).applier.kv.leases.find(persistent.id));
 });
 
 test('reports the size of the data that it has received, before it measures its files again', async (t) => {

@@ -6,7 +6,7 @@ import type { Profile } from '../simulation/profile.js';
 import { Simulation } from '../simulation/simulation.js';
 
 export const { electionTimeoutMs } = defaultRaftOptions;
-export const LASTING = { voters: 3, leavesOnStop: false };
+export const PERSISTENT = { voters: 3, leavesOnStop: false };
 export const TEMPORARY = { voters: 3, leavesOnStop: true };
 
 /** A simulated self-managed cluster with the default timeouts, and what a platform does to it. */

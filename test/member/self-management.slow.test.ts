@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../simulation/cluster.js';
-import { Deployment, electionTimeoutMs, LASTING, TEMPORARY } from './self-managed-cluster.js';
+import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-managed-cluster.js';
 
 const changesOf = ({ changes }: Host) =>
   changes.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`);
@@ -33,7 +33,7 @@ test('a new replica replaces a killed leader, and is ready only with its vote', 
 });
 
 test('admits a replica once, also at the address of a member', async () => {
-  const deployment = await Deployment.start(LASTING);
+  const deployment = await Deployment.start(PERSISTENT);
   const { sim } = deployment;
   const [first, second] = deployment.voters.map((host) => sim.member(host).membership);
   const replica = { id: 7n, peerURLs: ['http://m1:2380'] };
@@ -52,7 +52,7 @@ test('admits a replica once, also at the address of a member', async () => {
 });
 
 test('a rolling restart with lasting directories changes no member', async () => {
-  const deployment = await Deployment.start(LASTING);
+  const deployment = await Deployment.start(PERSISTENT);
   const { voters } = deployment;
   for (const host of voters) {
     await deployment.withoutPause(voters.find((other) => other !== host) as Host, async () => {
@@ -64,7 +64,7 @@ test('a rolling restart with lasting directories changes no member', async () =>
 });
 
 test('a voter that has given its vote away returns as a learner that serves', async () => {
-  const deployment = await Deployment.start(LASTING, 4);
+  const deployment = await Deployment.start(PERSISTENT, 4);
   const { sim, leader } = deployment;
   await deployment.stop([leader]);
   await deployment.untilVoters(deployment.running, 1);
@@ -75,7 +75,7 @@ test('a voter that has given its vote away returns as a learner that serves', as
 });
 
 test('a learner that has announced its stop is not promoted', async () => {
-  const deployment = await Deployment.start(LASTING);
+  const deployment = await Deployment.start(PERSISTENT);
   const { sim } = deployment;
   const [learner] = (await deployment.add(1)) as [Host];
   await sim.finish('the hand-over', sim.member(learner).handOver());
@@ -85,7 +85,7 @@ test('a learner that has announced its stop is not promoted', async () => {
 });
 
 test('a hand-over ends in time when the learner is dead', async () => {
-  const deployment = await Deployment.start(LASTING);
+  const deployment = await Deployment.start(PERSISTENT);
   deployment.kill((await deployment.add(1))[0] as Host);
   await deployment.sim.pass(electionTimeoutMs);
   assert.ok((await deployment.stop([deployment.leader])) < 5.1 * electionTimeoutMs);
@@ -102,10 +102,10 @@ test('a cluster changes over by a rolling restart, and a member can change back'
       .map(({ management }) => management !== undefined);
   for (const host of voters.toReversed()) {
     await deployment.stop([host]);
-    host.selfManagement = LASTING;
+    host.selfManagement = PERSISTENT;
     await deployment.restart([host]);
     // The leader has no autopilot before its own restart.
-    if (host === voters[2]) await deployment.add(1, LASTING);
+    if (host === voters[2]) await deployment.add(1, PERSISTENT);
   }
   assert.deepEqual(isManaged(), [true, true, true, true]);
   await deployment.untilVoters(voters, 1, 0);
@@ -125,7 +125,7 @@ test('nothing is managed until all members understand the changes', async () => 
     const admission = sim.member(host).membership.admit({ id: 7n, peerURLs: [] });
     await assert.rejects(admission, { code: 'KV_NOT_CAPABLE' });
     await deployment.stop([host]);
-    host.selfManagement = LASTING;
+    host.selfManagement = PERSISTENT;
     await deployment.restart([host]);
   }
   const members = () => sim.member(deployment.leader).members();
