@@ -89,7 +89,7 @@ const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
   CommandKind.alarm,
   CommandKind.auth,
   CommandKind.publishMember,
-  CommandKind.setHistory,
+  CommandKind.setTimeline,
   // The change is already in force in consensus, so it must not fail here.
   CommandKind.changeMember,
   CommandKind.leaseExpire,

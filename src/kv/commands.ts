@@ -27,8 +27,8 @@ export const CommandKind = {
   alarm: 33,
   /** Adds, promotes, updates or removes a member. Request: MemberChange. */
   changeMember: 34,
-  /** Sets the id of the history, unless it has one. Request: SetHistory. */
-  setHistory: 35,
+  /** Sets the id of the history, unless it has one. Request: SetTimeline. */
+  setTimeline: 35,
 } as const;
 
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
@@ -48,10 +48,10 @@ export const COMMAND_VERSION = 4;
 export const LEASE_CHECKPOINT_VERSION = 4;
 
 /**
- * The version that has introduced `setHistory`. The kind is not in INTRODUCED_IN, because a member
+ * The version that has introduced `setTimeline`. The kind is not in INTRODUCED_IN, because a member
  * that never starts must not keep the cluster from having a history id.
  */
-export const HISTORY_VERSION = 4;
+export const TIMELINE_VERSION = 4;
 
 /**
  * The cluster version in etcd's sense: the release whose behaviour all members have.

@@ -7,7 +7,7 @@ import {
   PutRequest,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import { LeaseCheckpoints, LeaseExpire, SetHistory } from '../rpc/generated/raftkv.commands.js';
+import { LeaseCheckpoints, LeaseExpire, SetTimeline } from '../rpc/generated/raftkv.commands.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { AlarmTable } from './alarms.js';
 import type { AuthStore } from './auth/auth-store.js';
@@ -73,8 +73,8 @@ export function execute(
     case CommandKind.publishMember:
       members.publish(Member.decode(request));
       return EMPTY_BODY;
-    case CommandKind.setHistory:
-      members.setHistoryId(SetHistory.decode(request).id);
+    case CommandKind.setTimeline:
+      members.setTimelineId(SetTimeline.decode(request).id);
       return EMPTY_BODY;
     case CommandKind.changeMember:
       // The permission was checked before the proposal. The change is already in force in

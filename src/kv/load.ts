@@ -18,8 +18,8 @@ export const FRESH_STATE: StateRecord = {
   finishedCompactRevision: NEVER_COMPACTED,
   revisionRecords: 0,
   commandVersion: 1,
-  historyId: 0n,
-  historyOrigin: 0n,
+  timelineId: 0n,
+  timelineOrigin: 0n,
 };
 
 /**

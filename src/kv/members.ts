@@ -99,8 +99,8 @@ export const SELF_MANAGEMENT_VERSION = 4;
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
-/** The replicated part of History in src/raft/history.ts. */
-export interface HistoryRecord {
+/** The replicated part of History in src/raft/timeline.ts. */
+export interface TimelineRecord {
   readonly id: bigint;
   readonly origin: bigint;
 }
@@ -245,19 +245,19 @@ export class MemberTable {
   #commandVersion: number;
   /** Members that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
-  #history: HistoryRecord;
+  #timeline: TimelineRecord;
 
   constructor(
     records: readonly Member[],
     commandVersion: number,
-    history: HistoryRecord = { id: 0n, origin: 0n },
+    timeline: TimelineRecord = { id: 0n, origin: 0n },
   ) {
     for (const { isRemoved, ...member } of records) {
       if (isRemoved) this.#removed.add(member.id);
       else this.#members.set(member.id, member);
     }
     this.#commandVersion = commandVersion;
-    this.#history = history;
+    this.#timeline = timeline;
   }
 
   /** The number of records in the store. */
@@ -277,13 +277,13 @@ export class MemberTable {
     return this.#commandVersion;
   }
 
-  get history(): HistoryRecord {
-    return this.#history;
+  get timeline(): TimelineRecord {
+    return this.#timeline;
   }
 
   /** The first id stays. */
-  setHistoryId(id: bigint): void {
-    if (this.#history.id === 0n) this.#history = { ...this.#history, id };
+  setTimelineId(id: bigint): void {
+    if (this.#timeline.id === 0n) this.#timeline = { ...this.#timeline, id };
   }
 
   get(id: bigint): MemberRecord | undefined {

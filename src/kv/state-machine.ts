@@ -19,7 +19,7 @@ import { execute } from './execute.js';
 import { hashIndex, hashLeases, HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
-import { type HistoryRecord, type MemberRecord, MemberTable } from './members.js';
+import { type TimelineRecord, type MemberRecord, MemberTable } from './members.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
@@ -84,8 +84,8 @@ export class KvStateMachine {
     const { index, chunks, bytes, largestBytes, attachments } = await loadIndex(store);
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
-    const history = { id: state.historyId, origin: state.historyOrigin };
-    const members = new MemberTable(storedMembers, state.commandVersion, history);
+    const timeline = { id: state.timelineId, origin: state.timelineOrigin };
+    const members = new MemberTable(storedMembers, state.commandVersion, timeline);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
     const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
     const held = { count: state.revisionRecords, bytes, largestBytes };
@@ -233,8 +233,8 @@ export class KvStateMachine {
     return this.#members.commandVersion;
   }
 
-  get history(): HistoryRecord {
-    return this.#members.history;
+  get timeline(): TimelineRecord {
+    return this.#members.timeline;
   }
 
   /** Ids of removed members. They cannot be added again. */
@@ -361,7 +361,7 @@ export class KvStateMachine {
       this.revision,
       this.compactRevision,
       this.commandVersion,
-      this.history.id,
+      this.timeline.id,
     ];
     let hash = crc32(Buffer.from(numbers.join(' ')), this.hashKV(0).hash);
     hash = crc32(Buffer.from(String(hashIndex(this.#mvcc))), hash);
@@ -453,8 +453,8 @@ export class KvStateMachine {
       finishedCompactRevision: this.#compaction.finished,
       revisionRecords: this.#mvcc.records.count,
       commandVersion: this.#members.commandVersion,
-      historyId: this.history.id,
-      historyOrigin: this.history.origin,
+      timelineId: this.timeline.id,
+      timelineOrigin: this.timeline.origin,
     };
   }
 

@@ -190,8 +190,8 @@ export class Member implements MemberApi {
   }
 
   /** Differs between clusters that were founded or restored with the same flags. 0: none yet. */
-  get historyId(): bigint {
-    return this.starts.history.id;
+  get timelineId(): bigint {
+    return this.starts.timeline.id;
   }
 
   /** Whether some member has the alarm CORRUPT. */

@@ -23,7 +23,7 @@ import { Autopilot } from './membership/autopilot.js';
 import { ChangeReporter } from './membership/change-reporter.js';
 import { KnownMembers } from './membership/known-members.js';
 import { runMajorityCheck } from './membership/lost-majority.js';
-import { MemberHistory } from './membership/member-history.js';
+import { MemberTimeline } from './membership/member-timeline.js';
 import { MemberStarts } from './membership/member-starts.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
@@ -108,7 +108,7 @@ export function wire(
     keySpace,
     pending,
     watches,
-    events: { onMembers, onHistory: () => history.save(), onCommandVersion },
+    events: { onMembers, onTimeline: () => timeline.save(), onCommandVersion },
   });
   const node: RaftNode = new RaftNode(memberId, loaded, options.raft, {
     clock,
@@ -261,7 +261,7 @@ export function wire(
     kv,
     leave,
   });
-  const history = new MemberHistory({
+  const timeline = new MemberTimeline({
     commandVersion,
     logger,
     random,
@@ -280,7 +280,7 @@ export function wire(
     node,
     log,
     knownMembers,
-    history,
+    timeline,
     members,
     lastApplied,
     leave,
@@ -402,7 +402,7 @@ export function wire(
   function onMembers(command: Command | null): void {
     // They are closed while the key space is damaged.
     if (command === null && !consensus.isStopped) watches.reopen();
-    history.save();
+    timeline.save();
     knownMembers.save();
     peerAddresses.refresh();
     membership.onApplied(command);
@@ -446,7 +446,7 @@ export function wire(
 
   /** Starts consensus and the long-running tasks. They end when consensus has stopped. */
   function start(): Promise<void>[] {
-    history.save();
+    timeline.save();
     knownMembers.save();
     peerAddresses.refresh();
     node.start();
@@ -472,7 +472,7 @@ export function wire(
         consensus,
         expiring: [pending, applier.waiters, peerAddresses, watches],
       }),
-      runPublisher({ ...publisher, history, linearizableRead }).then(() => selfManagement.run()),
+      runPublisher({ ...publisher, timeline, linearizableRead }).then(() => selfManagement.run()),
       ...(autopilot ? [autopilot.run(), runMajorityCheck(majorityCheck)] : []),
       leases.run(),
       runWatchCatchUp({ clock, consensus, watches }),

@@ -2,7 +2,7 @@ import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import type { Random } from '../lib/random.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import type { History } from './history.js';
+import type { Timeline } from './timeline.js';
 import type {
   AppendEntriesArgs,
   AppendEntriesReply,
@@ -205,7 +205,7 @@ export interface Start {
 export interface StartCheck {
   /** The start of this process. */
   readonly own: Start;
-  readonly history: History;
+  readonly timeline: Timeline;
   /** The latest start of `peer` that this member knows of. */
   latestOf(peer: MemberId): Start | undefined;
   /**
@@ -218,7 +218,7 @@ export interface StartCheck {
     peer: MemberId,
     start: Start,
     knownStart: Start | undefined,
-    history: History,
+    timeline: Timeline,
   ): boolean;
 }
 

@@ -7,7 +7,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { areDifferent, type History, UNNAMED_HISTORY } from '../raft/history.js';
+import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import { majorityOf } from '../raft/node.js';
 import type {
   ClusterDescription,
@@ -212,14 +212,14 @@ const HOW_TO_JOIN =
  */
 export async function latestDescription(
   urls: readonly string[],
-  { clusterId, history }: { readonly clusterId: bigint; readonly history: History },
+  { clusterId, timeline }: { readonly clusterId: bigint; readonly timeline: Timeline },
   security: PeerSecurity,
   logger: Logger,
 ): Promise<ClusterDescription | null> {
   const answers = (await askMembers(urls, security, logger)).filter(
     ({ description }) =>
       description.clusterId === clusterId &&
-      !areDifferent(history, description.history ?? UNNAMED_HISTORY),
+      !areDifferent(timeline, description.timeline ?? UNNAMED_TIMELINE),
   );
   // Each membership change adds a member or a removed id.
   const changes = ({ members, removedIds }: ClusterDescription) =>

@@ -4,7 +4,7 @@ import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import { clusterOf } from '../member/membership/rediscovery.js';
 import type { Account } from '../net/account.js';
-import { canBelieve, UNNAMED_HISTORY } from '../raft/history.js';
+import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { PeerAddress, StartCheck } from '../raft/ports.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
@@ -112,16 +112,16 @@ export class PeerNetwork {
   /** Asks the peers for the current members. Null when no peer answers. */
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
-    const { history } = this.#starts;
+    const { timeline } = this.#starts;
     const found = await latestDescription(
       this.#urls,
-      { clusterId, history },
+      { clusterId, timeline },
       this.security,
       silentLogger,
     );
     if (found === null) return null;
     const isRemoved = found.removedIds.includes(memberId);
-    if (isRemoved && canBelieve(history, found.history ?? UNNAMED_HISTORY)) this.onRemoved();
+    if (isRemoved && canBelieve(timeline, found.timeline ?? UNNAMED_TIMELINE)) this.onRemoved();
     return found.members;
   }
 

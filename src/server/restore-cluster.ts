@@ -143,7 +143,7 @@ function restoredIn(answers: readonly ClusterAnswer[], { memberId, clusterId }: 
   const restored = descriptions.find(
     (cluster) =>
       cluster.clusterId !== clusterId &&
-      (cluster.history?.origin ?? 0n) !== 0n &&
+      (cluster.timeline?.origin ?? 0n) !== 0n &&
       cluster.members.some(({ id }) => id === memberId),
   );
   if (restored === undefined) return null;

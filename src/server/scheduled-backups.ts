@@ -42,7 +42,7 @@ export interface BackupPorts {
 export type BackupMember = Pick<
   Member,
   | 'clusterId'
-  | 'historyId'
+  | 'timelineId'
   | 'isLeader'
   | 'isPublished'
   | 'linearizableRead'
@@ -89,7 +89,7 @@ export class ScheduledBackups {
   }
 
   get #series(): string {
-    return seriesOf(this.member.clusterId, this.member.historyId);
+    return seriesOf(this.member.clusterId, this.member.timelineId);
   }
 
   /** Runs until `stop`. Never rejects. */

@@ -46,10 +46,10 @@ export interface ScheduledBackup extends BackupName, StoredFile {}
 /**
  * Names the backups of one history of one cluster. Only their revisions can be compared.
  *
- * @param historyId 0 while the cluster has none
+ * @param timelineId 0 while the cluster has none
  */
-export function seriesOf(clusterId: bigint, historyId: bigint): string {
-  return `c${formatPaddedId(clusterId)}${historyId === 0n ? '' : `-h${formatId(historyId)}`}`;
+export function seriesOf(clusterId: bigint, timelineId: bigint): string {
+  return `c${formatPaddedId(clusterId)}${timelineId === 0n ? '' : `-h${formatId(timelineId)}`}`;
 }
 
 /** Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-r1234.db`. */

@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
-import type { History } from '../raft/history.js';
+import type { Timeline } from '../raft/timeline.js';
 import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
@@ -245,13 +245,13 @@ export class RaftStoreOnDisk implements RaftStore {
     return this.#enqueue({ needsCheckpoint: true });
   }
 
-  /** The id is 0 until `saveHistory` is called. */
-  get history(): Pick<History, 'id' | 'origin'> {
-    return { id: this.#state.historyId, origin: this.#state.historyOrigin };
+  /** The id is 0 until `saveTimeline` is called. */
+  get timeline(): Pick<Timeline, 'id' | 'origin'> {
+    return { id: this.#state.timelineId, origin: this.#state.timelineOrigin };
   }
 
-  saveHistory({ id, origin }: Pick<History, 'id' | 'origin'>): Promise<void> {
-    this.#state = { ...this.#state, historyId: id, historyOrigin: origin };
+  saveTimeline({ id, origin }: Pick<Timeline, 'id' | 'origin'>): Promise<void> {
+    this.#state = { ...this.#state, timelineId: id, timelineOrigin: origin };
     return this.#enqueue({});
   }
 

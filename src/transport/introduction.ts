@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
-import { areDifferent, UNNAMED_HISTORY } from '../raft/history.js';
+import { areDifferent, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { MemberId } from '../raft/messages.js';
 import type { StartCheck } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
@@ -29,25 +29,25 @@ export function introductionTo(
     start: starts.own,
     knownStart,
     isForEntries,
-    history: starts.history,
+    timeline: starts.timeline,
   };
 }
 
-const OTHER_HISTORY =
+const OTHER_TIMELINE =
   'history mismatch: the cluster was founded or restored again, and only one of the two members ' +
   'has its new data; see docs/how-to/runbooks.md, "Members of another history"';
 
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(
-  { clusterId, fromId, toId, history = UNNAMED_HISTORY }: Introduction,
+  { clusterId, fromId, toId, timeline = UNNAMED_TIMELINE }: Introduction,
   { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) {
     return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
   }
-  if (areDifferent(own.starts.history, history)) {
-    return { code: Status.FAILED_PRECONDITION, message: OTHER_HISTORY };
+  if (areDifferent(own.starts.timeline, timeline)) {
+    return { code: Status.FAILED_PRECONDITION, message: OTHER_TIMELINE };
   }
   if (fromId === memberId && toId === memberId) {
     return {
@@ -67,10 +67,10 @@ export function mismatchOf(
  * may stop if a later start of it exists.
  */
 export function staleStartOf(
-  { fromId, start, knownStart, history = UNNAMED_HISTORY }: Introduction,
+  { fromId, start, knownStart, timeline = UNNAMED_TIMELINE }: Introduction,
   { starts }: IntroducedMember,
 ): CallStatus | null {
-  if (start && starts.onIntroduction(fromId, start, knownStart, history)) return null;
+  if (start && starts.onIntroduction(fromId, start, knownStart, timeline)) return null;
   return {
     code: Status.PERMISSION_DENIED,
     message: 'a later start of one of the members is known',

@@ -6,7 +6,7 @@ import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
 import { Account } from '../net/account.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
-import { canBelieve, UNNAMED_HISTORY } from '../raft/history.js';
+import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { MemberId } from '../raft/messages.js';
 import {
   type ClusterDescription,
@@ -71,7 +71,7 @@ const QUIET_MS = 600_000;
 /** Callers that are not members must not cause more requests to the peers than one in this time. */
 const ASK_INTERVAL_MS = 1_000;
 
-const REMOVED_IN_SOME_HISTORY = 'the member was removed, but perhaps in another history';
+const REMOVED_IN_SOME_TIMELINE = 'the member was removed, but perhaps in another history';
 
 const CERTIFICATE_REMEDY =
   'give it a server certificate for the host of its peer URL, ' +
@@ -184,7 +184,7 @@ function streamHandler(
   return (call, context) => {
     const { peerAddress, peerCertificate = null } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
-      const { fromId, isForEntries, history = UNNAMED_HISTORY } = introduction;
+      const { fromId, isForEntries, timeline = UNNAMED_TIMELINE } = introduction;
       const refusal =
         mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
       if (stream.isOver) return;
@@ -199,8 +199,8 @@ function streamHandler(
       onRejected(peerAddress, rejection.message);
       // The caller would stop, and does not learn the history of this member.
       const isDoubtful =
-        rejection.message === REMOVED && !canBelieve(history, transport.options.starts.history);
-      stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_HISTORY } : rejection);
+        rejection.message === REMOVED && !canBelieve(timeline, transport.options.starts.timeline);
+      stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));
     return {

@@ -33,7 +33,7 @@ export interface Expected {
 export function describeCluster(member: Member) {
   return {
     clusterId: String(member.clusterId),
-    historyId: String(member.historyId),
+    timelineId: String(member.timelineId),
     members: member.members().map(({ id, name, peerURLs, isLearner, management }) => {
       return { id: String(id), name, peerURLs, isLearner, isManaged: management !== undefined };
     }),

@@ -16,7 +16,7 @@ import {
   ClusterService,
   MaintenanceService,
 } from '../../src/rpc/generated/etcdserverpb.js';
-import { LeaseCheckpoints, SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
+import { LeaseCheckpoints, SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Server } from '../../src/server/server.js';
 import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
 import { write } from '../member/support.js';
@@ -115,7 +115,7 @@ async function proposeOwnCommands(): Promise<void> {
   const request = LeaseCheckpoints.encode({ term: member.term, checkpoints });
   await write(member, CommandKind.leaseCheckpoint, request);
   // The first one is part of the snapshot. This one must have no effect.
-  await write(member, CommandKind.setHistory, SetHistory.encode({ id: 1n }));
+  await write(member, CommandKind.setTimeline, SetTimeline.encode({ id: 1n }));
 }
 
 async function moveLeader(from: Server, to: Server): Promise<void> {

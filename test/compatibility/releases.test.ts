@@ -30,7 +30,16 @@ import {
 import { isReplayed, kindsOf, parseRecorded, type Recorded, schemaLines } from './wire.js';
 
 /** Names in the fixtures that have changed since. They are neither sent nor stored. */
-const RENAMED = new Map([['founder_id', 'bootstrapper_id']]);
+const RENAMED = new Map([
+  ['founder_id', 'bootstrapper_id'],
+  ['History', 'Timeline'],
+  ['history', 'timeline'],
+  ['historyId', 'timelineId'],
+  ['history_id', 'timeline_id'],
+  ['history_origin', 'timeline_origin'],
+  ['SetHistory', 'SetTimeline'],
+  ['setHistory', 'setTimeline'],
+]);
 
 const withCurrentNames = (text: string): string =>
   text.replace(/\w+/g, (name) => RENAMED.get(name) ?? name);
@@ -115,7 +124,9 @@ test('the current version has fixtures: `npm run fixtures` writes them', () => {
 for (const release of readdirSync(RELEASES)) {
   describe(`release ${release}`, () => {
     const files = filesOf(release);
-    const expected = JSON.parse(readFileSync(files.expected, 'utf8')) as Expected;
+    const { data, cluster } = JSON.parse(readFileSync(files.expected, 'utf8')) as Expected;
+    const renamed = JSON.parse(withCurrentNames(JSON.stringify(cluster))) as Expected['cluster'];
+    const expected = { data, cluster: renamed };
     const messages = linesOf(files.messages).map(parseRecorded);
 
     test('a member starts with its data directory, and applies the rest of its log', async (t) => {
@@ -140,7 +151,7 @@ for (const release of readdirSync(RELEASES)) {
     test('its messages have the same kinds, and are encoded in the same way', () => {
       for (const message of messages) {
         const { receiver, kinds, bytes } = message;
-        if (receiver !== '-') assert.deepEqual(kindsOf(bytes), kinds);
+        if (receiver !== '-') assert.deepEqual(kindsOf(bytes), kinds.map(withCurrentNames));
         assert.deepEqual(encodeAgain(message), bytes, kinds.join());
       }
     });

@@ -68,7 +68,7 @@ class Replicas {
     if (identity === undefined) return joining.describe();
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
     const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
-    const cluster = { ...described, history: undefined };
+    const cluster = { ...described, timeline: undefined };
     return { ...NO_PROPOSAL, id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision };
   }
 }
@@ -141,10 +141,10 @@ test('a founder that returns after a crash cannot count on those that have moved
 
 test('a replica joins neither of two clusters, also if only their histories differ', async () => {
   const replicas = new Replicas();
-  const lead = (url: string, id: bigint, clusterId: bigint, historyId: bigint) => {
-    const history = { id: historyId, origin: 0n, isOpen: false };
+  const lead = (url: string, id: bigint, clusterId: bigint, timelineId: bigint) => {
+    const timeline = { id: timelineId, origin: 0n, isOpen: false };
     const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
-    const cluster = { clusterId, history, ...rest };
+    const cluster = { clusterId, timeline, ...rest };
     const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, ...NO_PROPOSAL };
     replicas.members.set(url, answer);
   };

@@ -40,7 +40,7 @@ async function start() {
     keySpace: { kv } as KeySpace,
     pending: new PendingProposals(1),
     watches: new WatchHub(kv),
-    events: { onMembers() {}, onHistory() {}, onCommandVersion() {} },
+    events: { onMembers() {}, onTimeline() {}, onCommandVersion() {} },
   });
   const { waiters } = state;
   let index = 0;

@@ -11,7 +11,7 @@ import { MemberStarts, type MemberStartsParts } from '../../src/member/membershi
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Start } from '../../src/raft/ports.js';
-import { SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
+import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import type { StartRecord } from '../../src/storage/raft-store.js';
 import { untilSaved } from '../raft/support/node-control.js';
@@ -141,17 +141,17 @@ test('numbers only the starts that were published', async (t) => {
 test('a member that learns of a later start from a peer stops, but can start again', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member, failures } = await home.start();
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.history), true);
+  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.timeline), true);
   assert.equal(
-    member.starts.onIntroduction(2n, PEER, member.starts.own, member.starts.history),
+    member.starts.onIntroduction(2n, PEER, member.starts.own, member.starts.timeline),
     true,
   );
   assert.equal(
-    member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }, member.starts.history),
+    member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }, member.starts.timeline),
     false,
   );
   assert.equal(
-    member.starts.onIntroduction(3n, PEER, undefined, member.starts.history),
+    member.starts.onIntroduction(3n, PEER, undefined, member.starts.timeline),
     false,
     'it takes part no more',
   );
@@ -215,8 +215,8 @@ async function crash({ member, disk }: Started): Promise<void> {
 }
 
 function assertKnowsLaterStart({ member }: Started): void {
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.history), false);
-  assert.equal(member.starts.onIntroduction(2n, LATER, undefined, member.starts.history), true);
+  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.timeline), false);
+  assert.equal(member.starts.onIntroduction(2n, LATER, undefined, member.starts.timeline), true);
 }
 
 test('flushes applied entries that change no key', async (t) => {
@@ -275,8 +275,8 @@ test('a member publishes its start only after its data directory has recorded it
   const { member, disk, clock } = await (
     await memberHome(t, [1n, 2n, 3n])
   ).start(transport, LONG_ELECTION_TIMEOUT);
-  const history = encodeCommand(CommandKind.setHistory, 1, 1, SetHistory.encode({ id: 5n }));
-  await lead(member, 2n, 1, 1, history);
+  const timeline = encodeCommand(CommandKind.setTimeline, 1, 1, SetTimeline.encode({ id: 5n }));
+  await lead(member, 2n, 1, 1, timeline);
   disk.writes = 'wait';
   confirmRead();
   await clock.sleep(500);

@@ -16,11 +16,11 @@ const empty = (id: bigint, url: string): Replica => ({
   restore: undefined,
 });
 
-const HISTORY = { id: 5n, origin: 0n, isOpen: false };
+const TIMELINE = { id: 5n, origin: 0n, isOpen: false };
 
-function leader(id: bigint, url: string, clusterId: bigint, history = HISTORY): Replica {
+function leader(id: bigint, url: string, clusterId: bigint, timeline = TIMELINE): Replica {
   const cluster = { clusterId, memberId: id, members: [], removedIds: [], commandVersion: 0 };
-  return { ...empty(id, url), leaderId: id, cluster: { ...cluster, history } };
+  return { ...empty(id, url), leaderId: id, cluster: { ...cluster, timeline } };
 }
 
 /**
@@ -40,7 +40,7 @@ async function endOf(
   const member = {
     memberId: 1n,
     clusterId: 7n,
-    starts: { history: HISTORY },
+    starts: { timeline: TIMELINE },
     consensus,
     removedIds: new Set(),
     status: () => ({ lastApplied: 0 }),
@@ -82,7 +82,7 @@ test('a founder stays while another one may still come', async () => {
 test('a voter that leads another cluster or history is gone, although it has its id', async () => {
   assert.equal(await endOf(0, [leader(2n, 'b', 7n)]), null);
   assert.equal(await endOf(0, [leader(2n, 'b', 6n)]), 'MEMBER_CANNOT_JOIN');
-  const restored = leader(2n, 'b', 7n, { ...HISTORY, id: 9n });
+  const restored = leader(2n, 'b', 7n, { ...TIMELINE, id: 9n });
   assert.equal(await endOf(0, [restored]), 'MEMBER_CANNOT_JOIN');
 });
 
@@ -92,7 +92,7 @@ test('a member with entries never gives up', async () => {
 
 test('a founder that has only restored a backup gives up, unless an operator did it', async () => {
   const others = [empty(8n, 'b'), empty(9n, 'c')];
-  const starts = { history: { id: 0n, origin: 3n, isOpen: false } };
+  const starts = { timeline: { id: 0n, origin: 3n, isOpen: false } };
   const members = () => [{ id: 1n, peerURLs: ['a'], management: {} }];
   assert.equal(await endOf(1, others, { starts, members }), 'MEMBER_CANNOT_JOIN');
   assert.equal(await endOf(2, others, { starts, members }), null);
@@ -100,9 +100,9 @@ test('a founder that has only restored a backup gives up, unless an operator did
 });
 
 test('founders without data give up when the one with the backup has lost it', async () => {
-  const history = { id: 0n, origin: 0n, isOpen: true };
-  const own = { starts: { history }, members: () => [] };
-  const waiting = { ...leader(2n, 'b', 7n, history), leaderId: 0n };
+  const timeline = { id: 0n, origin: 0n, isOpen: true };
+  const own = { starts: { timeline }, members: () => [] };
+  const waiting = { ...leader(2n, 'b', 7n, timeline), leaderId: 0n };
   const restored = { ...leader(3n, 'c', 7n, { id: 0n, origin: 3n, isOpen: false }), leaderId: 0n };
   assert.equal(await endOf(0, [waiting, empty(9n, 'c')], own), 'MEMBER_CANNOT_JOIN');
   assert.equal(await endOf(0, [waiting, restored], own), null);
@@ -113,7 +113,7 @@ test('a member learns of its removal from members that it has never known', asyn
   const cluster = { memberId: 8n, members: [], removedIds: [1n], commandVersion: 0 };
   const memberOf = (clusterId: bigint) => ({
     ...empty(8n, 'b'),
-    cluster: { ...cluster, clusterId, history: HISTORY },
+    cluster: { ...cluster, clusterId, timeline: TIMELINE },
   });
   assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
   assert.equal(await endOf(1, [memberOf(6n)]), null);

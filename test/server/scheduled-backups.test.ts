@@ -33,7 +33,7 @@ class Members {
     const hasCorruptAlarm = () => this.hasCorruptAlarm;
     const member: BackupMember = {
       clusterId: 7n,
-      historyId: 9n,
+      timelineId: 9n,
       get isLeader() {
         return isLeader();
       },
@@ -80,11 +80,11 @@ class Members {
   }
 }
 
-const nameOf = (minute: number, revision: number, historyId = 9n) =>
+const nameOf = (minute: number, revision: number, timelineId = 9n) =>
   formatBackupName({
     member: 'old',
     time: NOON + minute * MINUTE_MS,
-    series: seriesOf(7n, historyId),
+    series: seriesOf(7n, timelineId),
     revision,
   });
 

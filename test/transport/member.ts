@@ -20,7 +20,7 @@ export function knowing(...ids: readonly bigint[]): Pick<PeerServerOptions, 'mem
 /** Permits every connection. */
 export const ANY_START: StartCheck = {
   own: { number: 1, id: 1n },
-  history: { id: 1n, origin: 0n, isOpen: false },
+  timeline: { id: 1n, origin: 0n, isOpen: false },
   latestOf: () => undefined,
   onIntroduction: () => true,
 };

@@ -30,7 +30,7 @@ async function askingOtherCluster(
         removedIds: [],
         memberId: 9n,
         commandVersion: 1,
-        history: undefined,
+        timeline: undefined,
       };
     },
   });

@@ -40,7 +40,7 @@ async function listen(t: TestContext, secret: PeerSecret | null, tls: PortTls | 
       removedIds: [],
       memberId: PEER,
       commandVersion: 1,
-      history: undefined,
+      timeline: undefined,
     }),
   });
   return { url, handler: member.handler, reasons: () => member.reasons };

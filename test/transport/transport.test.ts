@@ -127,7 +127,7 @@ test('a removed member learns of its removal, on an open connection and on a new
 });
 
 test('a member hears of no removal from a history that may not be its own', async (t) => {
-  const startsOf = (id: bigint) => ({ ...ANY_START, history: { id, origin: 7n, isOpen: false } });
+  const startsOf = (id: bigint) => ({ ...ANY_START, timeline: { id, origin: 7n, isOpen: false } });
   for (const [id, reason] of [
     [2n, /^history mismatch/],
     [0n, /perhaps in another history/],

@@ -71,7 +71,7 @@ export interface ApplierEvents {
    */
   onMembers(command: Command | null): void;
   /** Called after each command that may have set the id of the history. */
-  onHistory(): void;
+  onTimeline(): void;
   /** Called when the command version of the cluster has increased. */
   onCommandVersion(version: number): void;
 }
@@ -249,7 +249,7 @@ export class Applier implements StateMachine {
     if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember) {
       this.events.onMembers(command);
     }
-    if (command.kind === CommandKind.setHistory) this.events.onHistory();
+    if (command.kind === CommandKind.setTimeline) this.events.onTimeline();
     this.#checkCommandVersion();
     if (!(outcome instanceof KvError)) return outcome.body.length;
     if (outcome.code === 'KV_NOT_CAPABLE') this.#logIgnored(entry.index, outcome);

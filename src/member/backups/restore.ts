@@ -79,8 +79,8 @@ async function fill(
   });
   const restored = bumped(backup.state(), bumpRevision);
   // The same for all members that are restored with the same data.
-  const historyOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
-  await kv.write([...batch, ...records, stateWrite({ ...restored, historyOrigin })]);
+  const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
+  await kv.write([...batch, ...records, stateWrite({ ...restored, timelineOrigin })]);
 }
 
 /** The member removes the compacted revisions from the disk after its start. */

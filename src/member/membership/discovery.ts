@@ -1,5 +1,5 @@
 import { asError } from '../../lib/errors.js';
-import { areDifferent, type History, UNNAMED_HISTORY } from '../../raft/history.js';
+import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../../raft/timeline.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 
 /** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
@@ -61,11 +61,11 @@ export async function survey(
 
 interface ClusterIdentity {
   readonly clusterId: bigint;
-  readonly history: History | undefined;
+  readonly timeline: Timeline | undefined;
 }
 
 /** The cluster id is not enough: each restore with the same flags has the same one. */
 export function isSameCluster(one: ClusterIdentity, other: ClusterIdentity): boolean {
   if (one.clusterId !== other.clusterId) return false;
-  return !areDifferent(one.history ?? UNNAMED_HISTORY, other.history ?? UNNAMED_HISTORY);
+  return !areDifferent(one.timeline ?? UNNAMED_TIMELINE, other.timeline ?? UNNAMED_TIMELINE);
 }

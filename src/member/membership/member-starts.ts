@@ -4,7 +4,7 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
-import { areDifferent, canBelieve, type History } from '../../raft/history.js';
+import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
 import type { LogView, RaftStatus } from '../../raft/status.js';
@@ -12,7 +12,7 @@ import type { StartRecord } from '../../storage/raft-store.js';
 import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';
-import type { MemberHistory } from './member-history.js';
+import type { MemberTimeline } from './member-timeline.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
 interface StartStore {
@@ -31,7 +31,7 @@ export interface MemberStartsParts {
   readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>;
   readonly log: Pick<LogView, 'firstIndex' | 'lastIndex' | 'at'>;
   readonly knownMembers: Pick<KnownMembers, 'list'>;
-  readonly history: Pick<MemberHistory, 'own' | 'onPeer'>;
+  readonly timeline: Pick<MemberTimeline, 'own' | 'onPeer'>;
   /** The applied members. */
   readonly members: () => readonly MemberRecord[];
   readonly lastApplied: () => number;
@@ -62,8 +62,8 @@ export class MemberStarts implements StartCheck {
     this.own = { number: store.starts.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
   }
 
-  get history(): History {
-    return this.parts.history.own;
+  get timeline(): Timeline {
+    return this.parts.timeline.own;
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
@@ -91,7 +91,7 @@ export class MemberStarts implements StartCheck {
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = { case: 'status', value: {} } as const;
     const peers = knownMembers.list().filter(({ id }) => id !== originId);
-    const isInitialMember = this.history.isOpen && members().length > 0;
+    const isInitialMember = this.timeline.isOpen && members().length > 0;
     return node.abstainDuring(async () => {
       if (isInitialMember) await beforeBootstrap?.(() => this.parts.consensus.isStopped);
       await Promise.all(
@@ -123,7 +123,7 @@ export class MemberStarts implements StartCheck {
     peer: bigint,
     start: Start,
     knownStart: Start | undefined,
-    history: History,
+    timeline: Timeline,
   ): boolean {
     const { consensus, logger } = this.parts;
     const refuse = (message: string): boolean => {
@@ -131,17 +131,17 @@ export class MemberStarts implements StartCheck {
       return false;
     };
     if (consensus.isStopped) return false;
-    if (this.#isOfOtherHistory(history, knownStart)) {
+    if (this.#isOfOtherTimeline(timeline, knownStart)) {
       return refuse('refused a member of another history');
     }
     if (isSuperseded(this.own, knownStart)) {
-      this.#onLaterStartClaimed(history);
+      this.#onLaterStartClaimed(timeline);
       return refuse('refused a member that knows a later start of this one');
     }
     if (isSuperseded(start, this.latestOf(peer))) {
       return refuse('refused a member, because a later start of it is known');
     }
-    this.parts.history.onPeer(history);
+    this.parts.timeline.onPeer(timeline);
     return true;
   }
 
@@ -149,11 +149,11 @@ export class MemberStarts implements StartCheck {
    * Only data of an older version have a published start and no history id. If their cluster has
    * got an id since, every member with that id knows this start.
    */
-  #isOfOtherHistory(peer: History, knownStart: Start | undefined): boolean {
+  #isOfOtherTimeline(peer: Timeline, knownStart: Start | undefined): boolean {
     const { memberId, knownMembers } = this.parts;
-    if (areDifferent(this.history, peer)) return true;
+    if (areDifferent(this.timeline, peer)) return true;
     const published = knownMembers.list().find(({ id }) => id === memberId)?.start;
-    if (this.history.id !== 0n || peer.id === 0n || published === undefined) return false;
+    if (this.timeline.id !== 0n || peer.id === 0n || published === undefined) return false;
     return knownStart === undefined || isSuperseded(knownStart, published);
   }
 
@@ -161,10 +161,10 @@ export class MemberStarts implements StartCheck {
    * Stops the member, but records nothing. If the cluster has accepted this start and works, the
    * log will show whether the peer is right. The peer repeats its claim with each connection.
    */
-  #onLaterStartClaimed(peer: History): void {
+  #onLaterStartClaimed(peer: Timeline): void {
     const { clock, heartbeatIntervalMs, node, consensus, store, leave } = this.parts;
     if (this.isPublished && consensus.hasActiveLeader()) return;
-    if (!canBelieve(this.history, peer)) return;
+    if (!canBelieve(this.timeline, peer)) return;
     node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
     void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.starts)));

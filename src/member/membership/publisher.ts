@@ -4,10 +4,10 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { RaftStatus } from '../../raft/status.js';
-import { SetHistory } from '../../rpc/generated/raftkv.commands.js';
+import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
 import type { Propose } from '../api.js';
-import type { MemberHistory } from './member-history.js';
+import type { MemberTimeline } from './member-timeline.js';
 import type { MemberStarts } from './member-starts.js';
 
 const RETRY_PAUSE_MS = 100;
@@ -23,7 +23,7 @@ export interface PublisherParts {
   readonly logger: Logger;
   readonly consensus: Pick<RaftStatus, 'isStopped'>;
   readonly starts: Pick<MemberStarts, 'own' | 'isPublished' | 'record'>;
-  readonly history: Pick<MemberHistory, 'proposal'>;
+  readonly timeline: Pick<MemberTimeline, 'proposal'>;
   readonly members: () => readonly MemberRecord[];
   readonly propose: Propose;
   readonly linearizableRead: () => Promise<void>;
@@ -40,26 +40,30 @@ export interface PublisherParts {
  * last member shows that all understand the command.
  */
 export async function runPublisher(parts: PublisherParts): Promise<void> {
-  const { self, clock, logger, consensus, starts, history, members } = parts;
+  const { self, clock, logger, consensus, starts, timeline, members } = parts;
   const request = MemberMessage.encode({ ...self, start: starts.own });
-  while (!consensus.isStopped && (!starts.isPublished || history.proposal() !== null)) {
+  while (!consensus.isStopped && (!starts.isPublished || timeline.proposal() !== null)) {
     if (!members().some(({ id }) => id === self.id)) {
       await clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
       continue;
     }
     const error =
-      (await catchUp(parts)) ?? (await setHistory(parts)) ?? (await publish(parts, request));
-    if (error === null && history.proposal() === null) return;
+      (await catchUp(parts)) ?? (await setTimeline(parts)) ?? (await publish(parts, request));
+    if (error === null && timeline.proposal() === null) return;
     if (error) logger.debug({ err: error }, 'publication failed, trying again');
     await clock.sleep(RETRY_PAUSE_MS);
   }
 }
 
-async function setHistory({ consensus, history, propose }: PublisherParts): Promise<Error | null> {
-  const id = history.proposal();
+async function setTimeline({
+  consensus,
+  timeline,
+  propose,
+}: PublisherParts): Promise<Error | null> {
+  const id = timeline.proposal();
   if (consensus.isStopped || id === null) return null;
-  const request = SetHistory.encode({ id });
-  return new Promise((resolve) => propose(CommandKind.setHistory, request, {}, resolve));
+  const request = SetTimeline.encode({ id });
+  return new Promise((resolve) => propose(CommandKind.setTimeline, request, {}, resolve));
 }
 
 async function publish(

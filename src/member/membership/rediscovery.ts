@@ -3,7 +3,7 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
-import { canBelieve, UNNAMED_HISTORY } from '../../raft/history.js';
+import { canBelieve, UNNAMED_TIMELINE } from '../../raft/timeline.js';
 import { majorityOf } from '../../raft/node.js';
 import type { PeerAddress, StartCheck } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
@@ -30,7 +30,7 @@ export interface ReplicaMember {
   readonly revision: number;
   readonly commandVersion: number;
   readonly removedIds: ReadonlySet<bigint>;
-  readonly starts: Pick<StartCheck, 'history'>;
+  readonly starts: Pick<StartCheck, 'timeline'>;
   readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
   readonly membership: Pick<MembershipApi, 'change'>;
   status(): { readonly lastApplied: number };
@@ -60,8 +60,8 @@ export function clusterOf(member: ReplicaMember): ClusterDescription {
   const { clusterId, memberId, commandVersion } = member;
   const members = member.peersAndSelf();
   const removedIds = [...member.removedIds];
-  const { history } = member.starts;
-  return { clusterId, memberId, members, removedIds, commandVersion, history };
+  const { timeline } = member.starts;
+  return { clusterId, memberId, members, removedIds, commandVersion, timeline };
 }
 
 export interface RediscoveryParts {
@@ -105,7 +105,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (consensus.isStopped) return;
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
-      const isBelieved = canBelieve(member.starts.history, cluster.history ?? UNNAMED_HISTORY);
+      const isBelieved = canBelieve(member.starts.timeline, cluster.timeline ?? UNNAMED_TIMELINE);
       if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }
@@ -198,7 +198,7 @@ function checkCluster(
 
 function hasData({ cluster, leaderId, firstRevision }: Replica): boolean {
   if (cluster === undefined) return false;
-  return cluster.history?.isOpen !== true || leaderId !== 0n || firstRevision !== 0;
+  return cluster.timeline?.isOpen !== true || leaderId !== 0n || firstRevision !== 0;
 }
 
 /** It has no entries, or only the backup of `--restore-from`, which can be restored again. */
@@ -206,6 +206,6 @@ function hasNothingToLose(member: ReplicaMember): boolean {
   const { lastIndex } = member.consensus.log;
   // `raftkv snapshot restore` creates members without `management`.
   const isRestored =
-    member.starts.history.origin !== 0n && member.members().some(({ management }) => management);
+    member.starts.timeline.origin !== 0n && member.members().some(({ management }) => management);
   return lastIndex === 0 || (isRestored && lastIndex === FIRST_ENTRY.index);
 }

@@ -194,7 +194,7 @@ const PROPOSAL_ENVELOPE_BYTES = 18;
  */
 export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
   CommandKind.publishMember,
-  CommandKind.setHistory,
+  CommandKind.setTimeline,
   CommandKind.leaseExpire,
   CommandKind.leaseCheckpoint,
   CommandKind.alarm,

@@ -11,7 +11,7 @@ const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, stri
   [CommandKind.txn]: 'Txn',
   [CommandKind.compact]: 'Compaction',
   [CommandKind.publishMember]: 'ClusterMemberAttrSet',
-  [CommandKind.setHistory]: 'ClusterMemberAttrSet',
+  [CommandKind.setTimeline]: 'ClusterMemberAttrSet',
   [CommandKind.leaseGrant]: 'LeaseGrant',
   [CommandKind.leaseRevoke]: 'LeaseRevoke',
   [CommandKind.leaseExpire]: 'LeaseRevoke',

@@ -206,17 +206,17 @@ export class Network {
     if (!from.runs(boot)) return false;
     const calleeStart = caller.check.latestOf(callee.id);
     if (
-      callee.check.onIntroduction(caller.id, caller.check.own, calleeStart, caller.check.history)
+      callee.check.onIntroduction(caller.id, caller.check.own, calleeStart, caller.check.timeline)
     ) {
       this.#connections.add(connection);
       return true;
     }
-    const { own, history } = callee.check;
+    const { own, timeline } = callee.check;
     const known = callee.check.latestOf(caller.id);
     const { scheduler, links } = this.#options;
     for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
       scheduler.afterOn(from, boot, delayMs, 'refusal', () =>
-        caller.check.onIntroduction(callee.id, own, known, history),
+        caller.check.onIntroduction(callee.id, own, known, timeline),
       );
     }
     return false;

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { CommandKind, encodeCommand, HISTORY_VERSION } from '../../src/kv/commands.js';
+import { CommandKind, encodeCommand, TIMELINE_VERSION } from '../../src/kv/commands.js';
 import type { Member } from '../../src/member/member.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import { areDifferent, canBelieve, type History } from '../../src/raft/history.js';
+import { areDifferent, canBelieve, type Timeline } from '../../src/raft/timeline.js';
 import type { Start } from '../../src/raft/ports.js';
-import { SetHistory } from '../../src/rpc/generated/raftkv.commands.js';
+import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { until } from '../until.js';
 import {
@@ -23,29 +23,29 @@ import {
 const THREE = [1n, 2n, 3n];
 const PEER: Start = { number: 1, id: 5n };
 const LATER: Start = { number: 99, id: 99n };
-const OLDER_VERSION = { tuning: { commandVersion: HISTORY_VERSION - 1 } };
+const OLDER_VERSION = { tuning: { commandVersion: TIMELINE_VERSION - 1 } };
 
-const history = (id: bigint, origin = 0n): History => ({ id, origin, isOpen: false });
-const OPEN: History = { id: 0n, origin: 0n, isOpen: true };
+const timeline = (id: bigint, origin = 0n): Timeline => ({ id, origin, isOpen: false });
+const OPEN: Timeline = { id: 0n, origin: 0n, isOpen: true };
 
-const setHistory = (id: bigint): Buffer =>
-  encodeCommand(CommandKind.setHistory, 1, 1, SetHistory.encode({ id }));
+const setTimeline = (id: bigint): Buffer =>
+  encodeCommand(CommandKind.setTimeline, 1, 1, SetTimeline.encode({ id }));
 
 const publish = (member: Member, id: bigint, commandVersion: number) =>
   write(member, CommandKind.publishMember, MemberMessage.encode({ id, commandVersion }));
 
 test('which histories differ, and whose word can stop a member', () => {
   for (const [what, own, peer, isDifferent, isBelieved] of [
-    ['the same', history(1n), history(1n), false, true],
-    ['founded twice', history(1n), history(2n), true, false],
-    ['restored twice', history(1n, 7n), history(2n, 7n), true, false],
-    ['an empty member', OPEN, history(1n, 7n), false, true],
-    ['an empty peer', history(1n), OPEN, false, false],
-    ['just restored, and an old peer', history(0n, 7n), history(1n), true, false],
-    ['just restored, and a peer of an older version', history(0n, 7n), history(0n), true, false],
-    ['restored from different files', history(0n, 7n), history(0n, 8n), true, false],
-    ['restored late, or again', history(0n, 7n), history(1n, 7n), false, false],
-    ['down at the end of an upgrade', history(0n), history(1n), false, true],
+    ['the same', timeline(1n), timeline(1n), false, true],
+    ['founded twice', timeline(1n), timeline(2n), true, false],
+    ['restored twice', timeline(1n, 7n), timeline(2n, 7n), true, false],
+    ['an empty member', OPEN, timeline(1n, 7n), false, true],
+    ['an empty peer', timeline(1n), OPEN, false, false],
+    ['just restored, and an old peer', timeline(0n, 7n), timeline(1n), true, false],
+    ['just restored, and a peer of an older version', timeline(0n, 7n), timeline(0n), true, false],
+    ['restored from different files', timeline(0n, 7n), timeline(0n, 8n), true, false],
+    ['restored late, or again', timeline(0n, 7n), timeline(1n, 7n), false, false],
+    ['down at the end of an upgrade', timeline(0n), timeline(1n), false, true],
   ] as const) {
     assert.deepEqual(
       [areDifferent(own, peer), areDifferent(peer, own), canBelieve(own, peer)],
@@ -63,7 +63,7 @@ test('the first id that is committed counts, not one that is only in the log', a
     leaderId: 2n,
     prevLogIndex: 0,
     prevLogTerm: 0,
-    entries: [makeEntry(1, 1, setHistory(11n))],
+    entries: [makeEntry(1, 1, setTimeline(11n))],
     leaderCommit: 0,
     round: 0,
     replicatedIndex: 0,
@@ -71,35 +71,35 @@ test('the first id that is committed counts, not one that is only in the log', a
   await first.member.stop();
 
   const { member } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
-  assert.equal(member.starts.onIntroduction(3n, PEER, undefined, history(22n)), true);
-  await lead(member, 3n, 2, 1, setHistory(22n));
-  await lead(member, 3n, 2, 2, setHistory(33n));
-  assert.equal(member.historyId, 22n);
+  assert.equal(member.starts.onIntroduction(3n, PEER, undefined, timeline(22n)), true);
+  await lead(member, 3n, 2, 1, setTimeline(22n));
+  await lead(member, 3n, 2, 2, setTimeline(33n));
+  assert.equal(member.timelineId, 22n);
 });
 
 test('a member keeps its id without its key space, also if peers never start', async (t) => {
   const { member, home } = await startLeader(t, {}, {}, THREE);
-  assert.notEqual(member.historyId, 0n);
+  assert.notEqual(member.timelineId, 0n);
   await member.stop();
   rmSync(join(home.path, 'kv-0'), { recursive: true });
-  assert.equal((await home.start()).member.historyId, member.historyId);
+  assert.equal((await home.start()).member.timelineId, member.timelineId);
 });
 
 test('a cluster of an older version gets its id when the last member is upgraded', async (t) => {
   const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
-  await publish(old, 2n, HISTORY_VERSION - 1);
+  await publish(old, 2n, TIMELINE_VERSION - 1);
   await old.stop();
   const { member: early } = await home.start(agreeingPeers);
   await until('the start is published', () => early.isPublished);
-  assert.equal(early.historyId, 0n);
+  assert.equal(early.timelineId, 0n);
   await early.stop();
 
   const { member: downgraded } = await home.start(agreeingPeers, OLDER_VERSION);
   await until('the start is published', () => downgraded.isPublished);
-  await publish(downgraded, 2n, HISTORY_VERSION);
+  await publish(downgraded, 2n, TIMELINE_VERSION);
   await downgraded.stop();
   const { member: last } = await home.start(agreeingPeers);
-  await until('the cluster has an id', () => last.historyId !== 0n);
+  await until('the cluster has an id', () => last.timelineId !== 0n);
 });
 
 test('data of an older version accept a history only if it knows their start', async (t) => {
@@ -107,17 +107,17 @@ test('data of an older version accept a history only if it knows their start', a
   await old.stop();
   const { member } = await home.start(agreeingPeers);
   const { starts } = member;
-  assert.equal(starts.onIntroduction(2n, PEER, undefined, history(11n)), false);
-  assert.equal(starts.onIntroduction(2n, PEER, { number: 1, id: 3n }, history(11n)), false);
-  assert.equal(starts.onIntroduction(2n, PEER, old.starts.own, history(22n)), true);
+  assert.equal(starts.onIntroduction(2n, PEER, undefined, timeline(11n)), false);
+  assert.equal(starts.onIntroduction(2n, PEER, { number: 1, id: 3n }, timeline(11n)), false);
+  assert.equal(starts.onIntroduction(2n, PEER, old.starts.own, timeline(22n)), true);
   // The older version may have skipped the entry with the id.
-  await until('the member has an id', () => member.historyId !== 0n);
-  assert.equal(member.historyId, 22n);
+  await until('the member has an id', () => member.timelineId !== 0n);
+  assert.equal(member.timelineId, 22n);
 });
 
 test('no peer stops a member that has a leader, and none of another history', async (t) => {
   const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
-  const own = member.starts.history;
+  const own = member.starts.timeline;
   assert.equal(member.starts.onIntroduction(2n, PEER, LATER, own), false);
   member.onRemoved();
   await clock.sleep(2 * member.electionTimeoutMs);
@@ -125,7 +125,7 @@ test('no peer stops a member that has a leader, and none of another history', as
   await member.stop();
 
   const { member: alone } = await home.start();
-  for (const other of [history(own.id + 1n), history(0n), OPEN]) {
+  for (const other of [timeline(own.id + 1n), timeline(0n), OPEN]) {
     assert.equal(alone.starts.onIntroduction(2n, PEER, LATER, other), false);
     assert.equal(alone.isStopped, false);
   }

@@ -1,18 +1,18 @@
-import { HISTORY_VERSION } from '../../kv/commands.js';
+import { TIMELINE_VERSION } from '../../kv/commands.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
-import type { History } from '../../raft/history.js';
+import type { Timeline } from '../../raft/timeline.js';
 import type { Random } from '../../raft/ports.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
 
-export interface MemberHistoryParts {
+export interface MemberTimelineParts {
   /** The version of the commands that this member understands. */
   readonly commandVersion: number;
   readonly logger: Logger;
   readonly random: Random;
-  readonly store: Pick<RaftStoreOnDisk, 'starts' | 'history' | 'saveHistory'>;
-  readonly kv: () => Pick<KvStateMachine, 'history' | 'members'>;
+  readonly store: Pick<RaftStoreOnDisk, 'starts' | 'timeline' | 'saveTimeline'>;
+  readonly kv: () => Pick<KvStateMachine, 'timeline' | 'members'>;
   /** Stops the member. */
   readonly fail: (error: unknown) => void;
 }
@@ -24,29 +24,29 @@ export interface MemberHistoryParts {
  * Invariant: the id comes only from an applied entry or a snapshot, because an entry that is not
  * committed can be replaced. It is then stored beside the log, and never changes.
  */
-export class MemberHistory {
+export class MemberTimeline {
   /** The id of a peer that has one. */
   #peerId = 0n;
 
-  constructor(private readonly parts: MemberHistoryParts) {}
+  constructor(private readonly parts: MemberTimelineParts) {}
 
-  get own(): History {
+  get own(): Timeline {
     const { store, kv } = this.parts;
-    const { id, origin } = store.history.id === 0n ? kv().history : store.history;
+    const { id, origin } = store.timeline.id === 0n ? kv().timeline : store.timeline;
     return { id, origin, isOpen: id === 0n && origin === 0n && store.starts.published === 0 };
   }
 
   /** Called when the key space may have received the id. */
   save(): void {
     const { store, kv, logger, fail } = this.parts;
-    const { history } = kv();
-    if (store.history.id !== 0n || history.id === 0n) return;
-    logger.info({ historyId: formatId(history.id) }, 'the cluster has a history id');
-    store.saveHistory(history).catch(fail);
+    const { timeline } = kv();
+    if (store.timeline.id !== 0n || timeline.id === 0n) return;
+    logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a history id');
+    store.saveTimeline(timeline).catch(fail);
   }
 
   /** Called with the history of each peer whose connection is accepted. */
-  onPeer({ id }: History): void {
+  onPeer({ id }: Timeline): void {
     this.#peerId ||= id;
   }
 
@@ -56,7 +56,8 @@ export class MemberHistory {
     const published = kv()
       .members()
       .flatMap((member) => member.commandVersion || []);
-    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < HISTORY_VERSION) return null;
+    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION)
+      return null;
     // An older version of this member may have skipped the entry, before it was published.
     if (store.starts.published > 0 && this.#peerId !== 0n) return this.#peerId;
     return BigInt(1 + random.below(2 ** 48 - 1));

@@ -4,7 +4,7 @@
  * different entries with the same index and term, so their members must never exchange messages
  * (docs/decisions/0021).
  */
-export interface History {
+export interface Timeline {
   /** Random. 0 until the member has applied the entry that sets it. */
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from. 0: it was not restored. */
@@ -14,10 +14,10 @@ export interface History {
 }
 
 /** The history of a member whose version of raftkv does not know histories. */
-export const UNNAMED_HISTORY: History = { id: 0n, origin: 0n, isOpen: false };
+export const UNNAMED_TIMELINE: Timeline = { id: 0n, origin: 0n, isOpen: false };
 
 /** Whether two members certainly belong to different histories. */
-export function areDifferent(one: History, other: History): boolean {
+export function areDifferent(one: Timeline, other: Timeline): boolean {
   if (one.isOpen || other.isOpen) return false;
   return one.id !== 0n && other.id !== 0n ? one.id !== other.id : one.origin !== other.origin;
 }
@@ -26,7 +26,7 @@ export function areDifferent(one: History, other: History): boolean {
  * Whether a member may stop because of what a peer says. A restored member without an id must not
  * believe a peer that has one: the same backup may have been restored before.
  */
-export function canBelieve(own: History, peer: History): boolean {
+export function canBelieve(own: Timeline, peer: Timeline): boolean {
   if (areDifferent(own, peer)) return false;
   return own.id === peer.id || (own.id === 0n && own.origin === 0n);
 }
