@@ -10,12 +10,13 @@ const MAY_IMPORT = {
   raft: ['rpc', 'lib'],
   kv: ['rpc', 'lib'],
   storage: ['raft', 'kv', 'rpc', 'lib'],
-  member: ['storage', 'raft', 'kv', 'rpc', 'lib'],
+  backup: ['config', 'storage', 'raft', 'kv', 'rpc', 'lib'],
+  member: ['backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   http2: ['net', 'rpc', 'lib'],
   transport: ['http2', 'raft', 'tls', 'net', 'rpc', 'lib'],
   client: ['tls', 'rpc', 'lib'],
   coordination: ['client', 'rpc', 'lib'],
-  api: ['coordination', 'client', 'http2', 'member', 'kv', 'tls', 'net', 'rpc', 'lib'],
+  api: ['coordination', 'client', 'http2', 'member', 'backup', 'kv', 'tls', 'net', 'rpc', 'lib'],
   metrics: ['api', 'transport', 'member', 'storage', 'raft', 'kv', 'net', 'rpc', 'lib'],
   config: ['tls', 'lib'],
   server: [
@@ -24,6 +25,7 @@ const MAY_IMPORT = {
     'api',
     'transport',
     'member',
+    'backup',
     'storage',
     'raft',
     'tls',
@@ -56,19 +58,33 @@ const MAY_IMPORT = {
     'rpc',
     'lib',
   ],
-  cli: ['server', 'config', 'coordination', 'client', 'tls', 'net', 'rpc', 'lib'],
+  cli: [
+    'server',
+    'config',
+    'coordination',
+    'client',
+    'backup',
+    'storage',
+    'tls',
+    'net',
+    'rpc',
+    'lib',
+  ],
   // Runs in the browser.
   console: [],
 };
 
 /** Packages that only some folders may import. */
 const PACKAGE_USERS = {
-  '@grpc/[^/]+': ['client', 'tls', 'rpc', 'server'],
+  '@grpc/[^/]+': ['client', 'tls', 'rpc', 'api'],
   '(classic-)?level': ['storage/leveldb'],
-  pino: ['cli', 'server'],
+  pino: ['cli', 'api'],
   'prom-client': ['metrics'],
   yargs: ['cli'],
 };
+
+/** The part of src/backup that a running member uses. */
+const BACKUP_CORE = '^src/backup/(format/|restore/(offers|new-member)\\.ts$)';
 
 const inFolders = (folders) => `^src/(${folders.join('|')})/`;
 
@@ -94,6 +110,17 @@ export default {
       name: 'only-ports-of-kv',
       from: { path: inFolders(['storage']) },
       to: { path: '^src/kv/', pathNot: '/ports\\.ts$' },
+    },
+    {
+      name: 'only-the-format-of-backups',
+      comment: 'The rest of src/backup uses the configuration, files and the network.',
+      from: { path: [inFolders(['member', 'api']), BACKUP_CORE] },
+      to: { path: inFolders(['backup', 'config']), pathNot: BACKUP_CORE },
+    },
+    {
+      name: 'commands-open-no-database',
+      from: { path: inFolders(['cli']) },
+      to: { path: '^src/storage/', pathNot: '/data-directory\\.ts$' },
     },
     {
       name: 'raft-state-is-hidden',

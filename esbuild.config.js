@@ -37,7 +37,7 @@ const members = await buildPrograms({
 });
 await build({
   ...PROGRAM,
-  entryPoints: ['src/server/healthcheck.ts'],
+  entryPoints: ['src/cli/healthcheck.ts'],
   format: 'esm',
   outdir: FOLDER,
 });

@@ -10,7 +10,8 @@ import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import { identityAtStart, requireLogDirectory } from '../server/data-directory.js';
+import { identityAtStart } from '../server/data-directory.js';
+import { requireLogDirectory } from '../storage/data-directory.js';
 import {
   alarmsOf,
   askEndpoints,

@@ -2,6 +2,7 @@ import { createRequire } from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import { gatherOptions, resolveOptions } from '../config/config.js';
+import { isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
@@ -10,8 +11,9 @@ import { asError, RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { COMMIT, VERSION, versionText } from '../lib/version.js';
-import { hasData, identityAtStart, isExposed, prepareDataDir } from '../server/data-directory.js';
+import { identityAtStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
+import { hasData } from '../storage/data-directory.js';
 import { ignorePipeErrors, note, writeOut } from './stdio.js';
 
 /** Exit codes of `raftkv server`. */

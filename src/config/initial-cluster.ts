@@ -80,3 +80,10 @@ export function identifyCluster(
     .sort((a, b) => (a.id < b.id ? -1 : 1));
   return { clusterId: clusterIdOf(identified.map((member) => member.id)), members: identified };
 }
+
+/** The first records of the members in --initial-cluster. They publish the rest when they start. */
+export function initialMemberRecords(members: readonly IdentifiedMember[]) {
+  return members.map(({ id, peerURLs }) => {
+    return { id, name: '', peerURLs, clientURLs: [], isLearner: false };
+  });
+}

@@ -2,7 +2,7 @@ import { asError } from '../lib/errors.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
-import { asKvError, type KvError, notCapable } from './errors.js';
+import { asKvError, KvError, notCapable } from './errors.js';
 
 /**
  * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A
@@ -272,4 +272,13 @@ export function admitForwardedCommand(payload: Buffer, origin: bigint): Buffer {
   const withoutCaller = Buffer.from(payload);
   withoutCaller.writeUInt8(payload.readUInt8(0) & ~TRUSTED_BIT, 0);
   return withoutCaller;
+}
+
+export function decodeOrRefuse(payload: Buffer): Command | KvError {
+  try {
+    return decodeCommand(payload);
+  } catch (thrown) {
+    if (thrown instanceof KvError) return thrown;
+    throw thrown;
+  }
 }

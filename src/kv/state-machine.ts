@@ -40,6 +40,9 @@ export interface KvStateMachineOptions {
 
 const CACHE_BYTES = 64 * 1024 * 1024;
 
+/** Above this many bytes of applied changes, the caller waits for flush(). */
+export const MAX_UNFLUSHED_BYTES = 64 * 1024 * 1024;
+
 /**
  * The replicated state machine: keys with their history, leases, users and roles, alarms and
  * members.

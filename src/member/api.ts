@@ -1,3 +1,4 @@
+import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
 import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
@@ -406,21 +407,3 @@ export interface AuthApi {
 }
 
 // Backups
-
-/**
- * The data that a member had applied when the backup was opened, as the content of a backup file
- * (backup.ts).
- */
-export interface Backup {
-  readonly revision: number;
-  /**
-   * The next chunk; null after the last. Rejects when the disk fails, the member stops or it
-   * installs a snapshot.
-   */
-  nextChunk(): Promise<Buffer | null>;
-  /**
-   * Must always be called: until then the disk space of data that is deleted meanwhile is not
-   * freed.
-   */
-  close(): Promise<void>;
-}

@@ -1,3 +1,4 @@
+import { type Backup, backupChunks } from '../backup/format/writer.js';
 import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
 import type { KvStore } from '../kv/ports.js';
@@ -15,8 +16,6 @@ import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
 import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
 import { snapshotChunks, SnapshotWriter } from '../storage/snapshot.js';
-import type { Backup } from './api.js';
-import { backupChunks } from './backups/backup.js';
 import { MemberError } from './errors.js';
 import type { MemberOptions, Tuning } from './options.js';
 import { OpenView, OpenViews } from './space/open-views.js';

@@ -1,3 +1,4 @@
+import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
@@ -14,7 +15,6 @@ import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js'
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
-  type Backup,
   type CallContext,
   type Done,
   type LeaseGranted,

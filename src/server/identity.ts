@@ -1,26 +1,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Restorer } from '../backup/restore/offers.js';
+import { removeDownload, RestoreSource } from '../backup/restore/source.js';
 import { ConfigError } from '../config/errors.js';
-import { initialClusterText, memberIdOf } from '../config/initial-cluster.js';
+import { initialClusterText, initialMemberRecords, memberIdOf } from '../config/initial-cluster.js';
 import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
-import type { Restorer } from '../member/backups/offers.js';
 import type { Member } from '../member/member.js';
 import type { NewIdentity } from '../member/membership/joining-member.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import type { PeerSecurity } from '../transport/dial.js';
-import {
-  findOtherCluster,
-  initialMemberRecords,
-  joinCluster,
-  type Joined,
-  requireNewCluster,
-} from './join-cluster.js';
+import { findOtherCluster, joinCluster, type Joined, requireNewCluster } from './join-cluster.js';
 import { awaitBootstrap, type BootstrapParts } from './restore-cluster.js';
-import { removeDownload, RestoreSource } from './restore-source.js';
 
 /** The identity with which a member starts. */
 export interface OwnIdentity {

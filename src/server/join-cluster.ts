@@ -80,13 +80,6 @@ export async function joinCluster(
   }
 }
 
-/** The first records of the members in --initial-cluster. They publish the rest when they start. */
-export function initialMemberRecords(members: Bootstrap['members']): MemberRecord[] {
-  return members.map(({ id, peerURLs }) => {
-    return { id, name: '', peerURLs, clientURLs: [], isLearner: false };
-  });
-}
-
 /**
  * For a member without data and --initial-cluster-state new: checks that the other members in
  * --initial-cluster do not belong to a running cluster.

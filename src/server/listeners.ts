@@ -3,6 +3,7 @@ import type { HttpAccess } from '../api/http/access.js';
 import { listenForClients, listenForHttp, type OpenListener } from '../api/http/listen.js';
 import { httpRoutes, metricsRoutes, servedElsewhere, waitingRoutes } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
+import type { BackupCounts } from '../backup/schedule.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, withPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
@@ -18,7 +19,6 @@ import type { DiskMeters } from '../storage/leveldb/level-disk.js';
 import type { CertificateInUse } from '../tls/certificate-files.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { PeerMeters } from '../transport/peer-meters.js';
-import type { BackupCounts } from './scheduled-backups.js';
 
 /** What the listeners serve. */
 export interface ListenerParts {

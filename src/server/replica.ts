@@ -1,4 +1,5 @@
 import type { OpenListener } from '../api/http/listen.js';
+import type { Restorer } from '../backup/restore/offers.js';
 import type { SelfManagement } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, isWildcard } from '../config/urls.js';
@@ -7,7 +8,6 @@ import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
-import type { Restorer } from '../member/backups/offers.js';
 import type { Member } from '../member/member.js';
 import type { Discovery } from '../member/membership/discovery.js';
 import {

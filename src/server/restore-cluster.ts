@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
+import { type Candidate, chooseBeginning, type Restorer } from '../backup/restore/offers.js';
 import { ConfigError } from '../config/errors.js';
-import type { IdentifiedMember } from '../config/initial-cluster.js';
+import { type IdentifiedMember, initialMemberRecords } from '../config/initial-cluster.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { SystemClock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
-import { type Candidate, chooseBeginning, type Restorer } from '../member/backups/offers.js';
 import { WaitReport } from '../member/membership/joining-member.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
@@ -16,7 +16,6 @@ import { startJoiningMemberServer } from '../transport/server.js';
 import {
   type ClusterAnswer,
   askMembers,
-  initialMemberRecords,
   isBootstrapped,
   type Joined,
   otherPeerUrls,

@@ -2,8 +2,11 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
 import type { TokenScheme } from '../api/auth/simple-tokens.js';
+import type { AuditLog } from '../api/interceptors/audit-log.js';
 import type { Tracing } from '../api/interceptors/tracing.js';
 import { type ClientServices, clientServices } from '../api/services.js';
+import { ScheduledBackups } from '../backup/schedule.js';
+import { checkBackupLocation, openBackupStore } from '../backup/stores/location.js';
 import { type JwtKeys, readJwtKeys } from '../config/auth-token.js';
 import { ConfigError } from '../config/errors.js';
 import { readPeerSecret } from '../config/peer-secret.js';
@@ -29,20 +32,17 @@ import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { hasData } from '../storage/data-directory.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
-import type { AuditLog } from './audit-log.js';
-import { checkBackupLocation, openBackupStore } from './backup-location.js';
-import { hasData } from './data-directory.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { logIgnoredOptions, otherClusterError, type OwnIdentity, ownIdentity } from './identity.js';
 import { awaitInitialMembers, otherPeerUrls, requireNoSecondCluster } from './join-cluster.js';
 import { chooseFreePorts, openClientListeners, requireFreePorts } from './listeners.js';
 import { PeerNetwork } from './peers.js';
 import { Replica } from './replica.js';
-import { ScheduledBackups } from './scheduled-backups.js';
 import { certificatesInUse, openClientTls, openPeerTls } from './tls.js';
 
 const API = { component: 'api' };
@@ -542,7 +542,7 @@ async function openTracing(
   if (!config.enableDistributedTracing) return undefined;
   const [{ Tracing }, { TraceExporter }] = await Promise.all([
     import('../api/interceptors/tracing.js'),
-    import('./trace-exporter.js'),
+    import('../api/interceptors/trace-exporter.js'),
   ]);
   const { distributedTracingServiceName: name, distributedTracingInstanceId: id } = config;
   const resource = { 'service.name': name, ...(id === '' ? {} : { 'service.instance.id': id }) };
@@ -557,7 +557,7 @@ async function openAudit(
   logger: Logger,
 ): Promise<AuditLog | null> {
   if (auditLog === null) return null;
-  const { AuditLog } = await import('./audit-log.js');
+  const { AuditLog } = await import('../api/interceptors/audit-log.js');
   return AuditLog.open({ path: auditLog, member: name, logger });
 }
 

@@ -67,36 +67,6 @@ export class NewerFormatError extends RaftkvError {
   readonly code = 'STORAGE_NEWER_FORMAT';
 }
 
-/** A backup would not fit. Nothing was written. */
-export class NoRoomError extends RaftkvError {
-  readonly code = 'STORAGE_NO_ROOM';
-
-  constructor(path: string, freeBytes: number, wantedBytes: number) {
-    super(
-      `${path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
-        'make room there',
-    );
-  }
-}
-
-/** A request to the S3 store of the backups has failed. */
-export class BucketError extends RaftkvError {
-  readonly code = 'STORAGE_BUCKET';
-
-  /** @param status of HTTP. Undefined if there was no valid response */
-  constructor(
-    problem: string,
-    readonly status?: number,
-  ) {
-    super(`${problem}; check the bucket, its permissions and the AWS_ variables`);
-  }
-
-  /** The same request may succeed a moment later. */
-  get isTransient(): boolean {
-    return this.status === undefined || this.status === 429 || this.status >= 500;
-  }
-}
-
 /** A snapshot or backup is damaged. */
 export class SnapshotStreamError extends RaftkvError {
   readonly code = 'STORAGE_SNAPSHOT_STREAM';

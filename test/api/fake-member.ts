@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { Backup } from '../../src/backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
 import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
@@ -7,7 +8,6 @@ import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
   type AuthApi,
-  type Backup,
   type CallContext,
   type Done,
   type LeaseGranted,

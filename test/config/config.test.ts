@@ -5,13 +5,14 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import fc from 'fast-check';
 import { gatherOptions, loadConfig } from '../../src/config/config.js';
+import { isExposed, prepareDataDir } from '../../src/config/directories.js';
 import { ConfigError } from '../../src/config/errors.js';
 import { etcdVariables } from '../../src/config/flags.js';
 import { memberIdOf } from '../../src/config/initial-cluster.js';
 import { optionKeys, options } from '../../src/config/options.js';
 import { type LoadedConfig, requireBootstrap } from '../../src/config/server-config.js';
 import type { HostPort } from '../../src/config/urls.js';
-import { identityAtStart, isExposed, prepareDataDir } from '../../src/server/data-directory.js';
+import { identityAtStart } from '../../src/server/data-directory.js';
 import { chooseFreePorts } from '../../src/server/listeners.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-config-'));

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { restoreBackup } from '../../src/backup/restore/manual.js';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { parseInitialCluster } from '../../src/config/initial-cluster.js';
-import { restoreBackup } from '../../src/server/restore-backup.js';
 import { daemons, type Lone, options, raftkv } from './daemon.js';
 
 const { folder, place, serving, start } = daemons();

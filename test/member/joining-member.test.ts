@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import type { Restorer } from '../../src/member/backups/offers.js';
 import { JoiningMember, type NewIdentity } from '../../src/member/membership/joining-member.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Backup } from '../../src/backup/format/writer.js';
 import { CommandKind } from '../../src/kv/commands.js';
-import type { Backup } from '../../src/member/api.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import { Member } from '../../src/member/member.js';
 import { CompactionRequest, DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';

@@ -1,12 +1,12 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { withBackup } from '../../src/backup/format/reader.js';
+import { restoreMember } from '../../src/backup/restore/new-member.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { type KvResult, promised } from '../../src/member/api.js';
-import { withBackup } from '../../src/member/backups/etcd-backup.js';
-import { restoreMember } from '../../src/member/backups/restore.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';

@@ -1,8 +1,8 @@
+import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
 import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
-import type { Backup, MemberApi } from '../../member/api.js';
-import { databaseBytesOf } from '../../member/backups/backup.js';
+import type { MemberApi } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { problemsOf } from '../../member/status/problems.js';
 import {

@@ -76,10 +76,10 @@ async function prepare(
       await new Promise((done) => server.close(done));
     }
   }
-  const { inspectBackup, restoreBackup } = await import('../../server/restore-backup.js');
+  const { inspectBackup, restoreBackup } = await import('../../backup/restore/manual.js');
   if (backup !== '') await inspectBackup(backup); // before data are deleted
   if (fresh) {
-    const { requireUnused } = await import('../../server/data-directory.js');
+    const { requireUnused } = await import('../../storage/data-directory.js');
     for (const { dataDir } of layouts) if (fs.existsSync(dataDir)) await requireUnused(dataDir);
     for (const { dataDir, logFile } of layouts) {
       for (const path of [dataDir, logFile]) fs.rmSync(path, { recursive: true, force: true });

@@ -68,7 +68,7 @@ async function explained(globals: Globals, work: () => Promise<void>): Promise<v
 
 async function saveToFile(globals: Globals, path: string, signal: AbortSignal): Promise<void> {
   requireDirectoryOf(path);
-  const { verifyBackup } = await import('../../server/restore-backup.js');
+  const { verifyBackup } = await import('../../backup/restore/manual.js');
   let version = '';
   await replaceFile(path, async ({ fd }, partialPath) => {
     version = await receive(globals, (blob) => writeAll(fd, blob), signal);
@@ -175,7 +175,7 @@ async function saveStopped(
   signal: AbortSignal,
 ): Promise<void> {
   requireDirectoryOf(path);
-  const { saveDirectory } = await import('../../server/save-directory.js');
+  const { saveDirectory } = await import('../../backup/save-directory.js');
   const { revision, loss } = await withProgress('Saving', (report) =>
     saveDirectory(dataDir, walDir, path, (savedBytes) => {
       signal.throwIfAborted();

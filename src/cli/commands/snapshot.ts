@@ -10,7 +10,7 @@ import { withProgress } from '../progress.js';
 import { note, writeOut } from '../stdio.js';
 import { save } from './snapshot-save.js';
 
-const backups = () => import('../../server/restore-backup.js');
+const backups = () => import('../../backup/restore/manual.js');
 
 const skipHashCheck = toggle(
   "accept a file with a wrong or missing hash, such as a copy of etcd's member/snap/db",

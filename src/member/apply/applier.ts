@@ -1,12 +1,14 @@
+import type { Backup } from '../../backup/format/writer.js';
 import {
   admitForwardedCommand,
   type Command,
   CommandKind,
   decodeCommand,
+  decodeOrRefuse,
 } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
+import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from '../../kv/state-machine.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type {
   Configuration,
@@ -16,7 +18,6 @@ import type {
   SnapshotMarker,
 } from '../../raft/messages.js';
 import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
-import type { Backup } from '../api.js';
 import type { KeySpace } from '../member-disk.js';
 import { checkChangeEntry } from '../membership/received-changes.js';
 import type { Tuning } from '../options.js';
@@ -24,12 +25,6 @@ import type { PendingProposals } from '../requests/proposals.js';
 import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
-
-/**
- * The most bytes of applied changes that are not flushed yet. Beyond it the applier waits for the
- * disk.
- */
-export const MAX_UNFLUSHED_BYTES = 64 * 1024 * 1024;
 
 /**
  * The most bytes of results in one turn of the event loop. Small commands can have large results.
@@ -342,14 +337,5 @@ export class Applier implements StateMachine {
     const result = this.#lastStep.then(step);
     this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
     return result;
-  }
-}
-
-export function decodeOrRefuse(payload: Buffer): Command | KvError {
-  try {
-    return decodeCommand(payload);
-  } catch (thrown) {
-    if (thrown instanceof KvError) return thrown;
-    throw thrown;
   }
 }

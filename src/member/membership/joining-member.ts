@@ -1,3 +1,4 @@
+import { chooseBeginning, type Restorer } from '../../backup/restore/offers.js';
 import { type MemberRecord, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -7,13 +8,12 @@ import type { Random } from '../../lib/random.js';
 import { majorityOf } from '../../raft/node.js';
 import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
-import { chooseBeginning, type Restorer } from '../backups/offers.js';
 import { requireUpToDate } from '../command-version.js';
 import type { MemberOptions } from '../options.js';
 import {
-  type ReplicaAnswer,
   type Discovery,
   isSameCluster,
+  type ReplicaAnswer,
   type Survey,
   survey,
 } from './discovery.js';

@@ -1,3 +1,4 @@
+import { FIRST_ENTRY } from '../../backup/format/reader.js';
 import type { MemberRecord } from '../../kv/members.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -10,12 +11,11 @@ import type { RaftStatus } from '../../raft/status.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
-import { FIRST_ENTRY } from '../backups/etcd-backup.js';
 import { MemberError } from '../errors.js';
 import {
-  type ReplicaAnswer,
   type Discovery,
   isSameCluster,
+  type ReplicaAnswer,
   type Survey,
   survey,
 } from './discovery.js';

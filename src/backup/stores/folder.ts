@@ -1,15 +1,27 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { makeDirectory, PARTIAL, replaceFile } from '../lib/files.js';
-import { checkHash } from './backup-files.js';
-import { type BackupStore, parseBackupName, type StoredFile } from './backup-store.js';
-import { NoRoomError } from './errors.js';
-import { freeBytesAt, nullIfMissing, removeDurably } from './files.js';
+import { RaftkvError } from '../../lib/errors.js';
+import { makeDirectory, PARTIAL, replaceFile } from '../../lib/files.js';
+import { freeBytesAt, nullIfMissing, removeDurably } from '../../storage/files.js';
+import { checkHash } from '../format/hash.js';
+import { type BackupStore, parseBackupName, type StoredFile } from './store.js';
 
 /** Free space that a backup leaves on the file system. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /** The incomplete backup of another member counts as abandoned after this time without a write. */
 const ABANDONED_MS = 3_600_000;
+
+/** A backup would not fit. Nothing was written. */
+class NoRoomError extends RaftkvError {
+  readonly code = 'STORAGE_NO_ROOM';
+
+  constructor(path: string, freeBytes: number, wantedBytes: number) {
+    super(
+      `${path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
+        'make room there',
+    );
+  }
+}
 
 /** Backups in a folder, which the first write creates. Methods throw errors of the file system. */
 export class BackupFolder implements BackupStore {

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
-import { attributesOf } from '../api/interceptors/tracing.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
-import { ExportTraceServiceRequest, type Span } from '../rpc/generated/raftkv.otlp.js';
+import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { ExportTraceServiceRequest, type Span } from '../../rpc/generated/raftkv.otlp.js';
+import { attributesOf } from './tracing.js';
 
 const EXPORT = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
 

@@ -2,7 +2,7 @@ import type {
   RestoreOffer,
   RestoreOffer_Backup as OfferedBackup,
 } from '../../rpc/generated/raftkv.join.js';
-import type { RestoredCluster } from './restore.js';
+import type { RestoredCluster } from './new-member.js';
 
 /*
  * Members without data may see different backups, or none. So each member reports the newest

@@ -4,7 +4,7 @@ import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
-import { type EtcdBackup, FIRST_ENTRY } from './etcd-backup.js';
+import { type EtcdBackup, FIRST_ENTRY } from '../format/reader.js';
 
 /** Each write is synced, so it should not be small. */
 const BATCH_BYTES = 4 * 1024 * 1024;

@@ -2,10 +2,9 @@ import { subtle } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AwsV4Signer } from 'aws4fetch';
-import { asError } from '../lib/errors.js';
-import { onAbort } from '../lib/on-abort.js';
-import type { BackupStore, StoredFile } from './backup-store.js';
-import { BucketError } from './errors.js';
+import { asError, RaftkvError } from '../../lib/errors.js';
+import { onAbort } from '../../lib/on-abort.js';
+import type { BackupStore, StoredFile } from './store.js';
 
 /** One part at a time is in memory. S3 allows 10,000 parts, and so 78 GiB. */
 const PART_BYTES = 8 * 1024 * 1024;
@@ -17,6 +16,24 @@ const UPLOAD_MS = 120_000;
 const DISCARD_MS = 2_000;
 /** The pauses before a request is repeated. S3 expects that clients repeat after a status 5xx. */
 const RETRY_PAUSES_MS = [200, 1_000];
+
+/** A request to the S3 store of the backups has failed. */
+class BucketError extends RaftkvError {
+  readonly code = 'STORAGE_BUCKET';
+
+  /** @param status of HTTP. Undefined if there was no valid response */
+  constructor(
+    problem: string,
+    readonly status?: number,
+  ) {
+    super(`${problem}; check the bucket, its permissions and the AWS_ variables`);
+  }
+
+  /** The same request may succeed a moment later. */
+  get isTransient(): boolean {
+    return this.status === undefined || this.status === 429 || this.status >= 500;
+  }
+}
 
 export interface BucketAccess {
   readonly bucket: string;

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { open, rename } from 'node:fs/promises';
 import { destination } from 'pino';
-import { asError, RaftkvError } from '../lib/errors.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
+import { asError, RaftkvError } from '../../lib/errors.js';
+import { LimitedLog, type Logger } from '../../lib/logger.js';
 
 /** The file of `--audit-log` cannot be opened. The message is one line for the operator. */
 class AuditFileError extends RaftkvError {

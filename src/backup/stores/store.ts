@@ -1,4 +1,4 @@
-import { formatId, formatPaddedId } from '../lib/ids.js';
+import { formatId, formatPaddedId } from '../../lib/ids.js';
 
 /** A file of a folder, or an object of a bucket. Times are milliseconds since 1970. */
 export interface StoredFile {

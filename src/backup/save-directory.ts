@@ -2,18 +2,28 @@ import { constants } from 'node:fs';
 import { access, cp, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
+import { decodeOrRefuse } from '../kv/commands.js';
+import { KvStateMachine, MAX_UNFLUSHED_BYTES } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
-import { verifyBackup } from '../member/backups/etcd-backup.js';
-import { backUpStopped, type SavedDirectory } from '../member/backups/stopped-backup.js';
-import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES } from '../storage/disk.js';
+import type { LogEntry } from '../raft/messages.js';
+import { hasData } from '../storage/data-directory.js';
+import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
 import { DamageError, DirectoryLockedError } from '../storage/errors.js';
 import { errorCode } from '../storage/files.js';
+import { KvStoreOnDisk } from '../storage/kv-store.js';
 import { lockDirectory } from '../storage/leveldb/directory-lock.js';
 import { LevelDisk } from '../storage/leveldb/level-disk.js';
 import { LogRemains } from '../storage/log-remains.js';
 import { CHECKPOINT_FILE, readCheckpoint } from '../storage/raft-store.js';
-import { hasData } from './data-directory.js';
+import { verifyBackup } from './format/reader.js';
+import { backupChunks } from './format/writer.js';
+
+export interface SavedDirectory {
+  readonly revision: number;
+  /** Why the backup may lack writes that the member had stored. Null: it has all. */
+  readonly loss: string | null;
+}
 
 /**
  * Writes a backup of a stopped member. Works on a copy beside `backup`, because LevelDB deletes
@@ -102,4 +112,74 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
       original.locationOf(FIRST_RAFT_DATABASE),
     );
   }
+}
+
+/**
+ * Takes a backup of a member that does not run: its key space, and the entries after it that are
+ * readable. So it needs no intact log.
+ *
+ * @param disk a copy of the data directory, which this changes
+ * @param log or why it cannot be read
+ * @throws DamageError, DamagedStoreError when the key space is damaged
+ */
+async function backUpStopped(
+  disk: Disk,
+  log: LogRemains | string,
+  write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
+): Promise<SavedDirectory> {
+  const name =
+    log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(disk);
+  const store = await KvStoreOnDisk.open(disk, name, { create: false });
+  try {
+    const kv = await KvStateMachine.open(store);
+    if (kv.members().length === 0) {
+      throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
+    }
+    if (log instanceof LogRemains) {
+      await applyAll(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm));
+    }
+    await write(backupChunks(store, kv.bytes));
+    return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };
+  } finally {
+    await store.close();
+  }
+}
+
+async function onlyKvDatabase(disk: Disk): Promise<string> {
+  const names: string[] = [];
+  for (const name of KV_DATABASES) if (await disk.exists(name)) names.push(name);
+  const [name, other] = names;
+  if (name === undefined) throw new DamageError(disk.path, 'the key space is missing');
+  if (other === undefined) return name;
+  const found = `the log, which says whether ${name} or ${other} is in use, cannot be read`;
+  throw new DamageError(
+    disk.path,
+    found,
+    'move the newer one away, which may be an incomplete snapshot',
+  );
+}
+
+async function applyAll(kv: KvStateMachine, entries: readonly LogEntry[]): Promise<void> {
+  for (const { index, term, payload } of entries) {
+    const command = payload.length === 0 ? null : decodeOrRefuse(payload);
+    if (command === null || command instanceof Error) kv.applyNoop(index, term);
+    else kv.beginApply(index, term, command, Infinity);
+    while (kv.isApplying) kv.continueApply(Infinity);
+    if (kv.pendingBytes >= MAX_UNFLUSHED_BYTES) await kv.flush();
+  }
+  await kv.flush();
+}
+
+function lossOf(log: LogRemains | string, appliedIndex: number): string | null {
+  if (!(log instanceof LogRemains)) return `the log cannot be read; check --wal-dir (${log})`;
+  const { lastIndex } = log.state;
+  if (appliedIndex < lastIndex) {
+    return (
+      `entry ${appliedIndex + 1} of the log is damaged or missing, ` +
+      `and the log ends with ${lastIndex}`
+    );
+  }
+  return log.hasLostWrites || appliedIndex > lastIndex
+    ? 'the end of the log is incomplete or damaged'
+    : null;
 }

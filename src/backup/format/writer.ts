@@ -6,9 +6,27 @@ import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
 import { deletedKeyOf } from '../../kv/wire/key-value.js';
 import { BackupLease } from '../../rpc/generated/raftkv.store.js';
-import { withHash } from '../../storage/backup-files.js';
-import { bboltBytes, bboltChunks, type Bucket, type Pair } from '../../storage/bbolt.js';
-import { MAX_REVISION_BYTES, revisionKey } from './etcd-backup.js';
+import { bboltBytes, bboltChunks, type Bucket, type Pair } from './bbolt.js';
+import { withHash } from './hash.js';
+import { MAX_REVISION_BYTES, revisionKey } from './reader.js';
+
+/**
+ * The data that a member had applied when the backup was opened, as the content of a backup file
+ * (backup.ts).
+ */
+export interface Backup {
+  readonly revision: number;
+  /**
+   * The next chunk; null after the last. Rejects when the disk fails, the member stops or it
+   * installs a snapshot.
+   */
+  nextChunk(): Promise<Buffer | null>;
+  /**
+   * Must always be called: until then the disk space of data that is deleted meanwhile is not
+   * freed.
+   */
+  close(): Promise<void>;
+}
 
 /** The key space at one moment. */
 type View = Pick<KvStore, 'scan'>;
@@ -18,7 +36,7 @@ const LEASE_KEY_BYTES = 8;
 const MAX_LEASE_BYTES = 41;
 
 /**
- * The content of a backup file, in the format that etcd-backup.ts describes. It names no storage
+ * The content of a backup file, in the format that reader.ts describes. It names no storage
  * version, because etcd rejects versions above its own, and nothing in the file needs a recent one.
  *
  * @param recordBytes KvStateMachine.bytes at the moment of the view

@@ -1,22 +1,25 @@
 import { existsSync } from 'node:fs';
 import { readdir, rmdir } from 'node:fs/promises';
 import { dirname, join, relative, resolve, sep } from 'node:path';
-import { ConfigError } from '../config/errors.js';
-import { identifyCluster, type InitialMember } from '../config/initial-cluster.js';
-import { checkWalDir, flagOf } from '../config/server-config.js';
-import { PARTIAL } from '../lib/files.js';
-import { type BackupReading, withBackup } from '../member/backups/etcd-backup.js';
-import { restoreMember, type RestoreOptions } from '../member/backups/restore.js';
-import { type Disk, kvDatabase, RAFT_DATABASES } from '../storage/disk.js';
-import { removeDurably } from '../storage/files.js';
-import { LOCK_NAME } from '../storage/leveldb/directory-lock.js';
-import { LevelDisk, openDataDirectory } from '../storage/leveldb/level-disk.js';
-import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../storage/member-store.js';
-import { CHECKPOINT_FILE } from '../storage/raft-store.js';
-import { prepareDataDir, restrictToOwner } from './data-directory.js';
-import { initialMemberRecords } from './join-cluster.js';
+import { prepareDataDir, restrictToOwner } from '../../config/directories.js';
+import { ConfigError } from '../../config/errors.js';
+import {
+  identifyCluster,
+  type InitialMember,
+  initialMemberRecords,
+} from '../../config/initial-cluster.js';
+import { checkWalDir, flagOf } from '../../config/server-config.js';
+import { PARTIAL } from '../../lib/files.js';
+import { type Disk, kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
+import { removeDurably } from '../../storage/files.js';
+import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
+import { LevelDisk, openDataDirectory } from '../../storage/leveldb/level-disk.js';
+import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../../storage/member-store.js';
+import { CHECKPOINT_FILE } from '../../storage/raft-store.js';
+import { type BackupReading, withBackup } from '../format/reader.js';
+import { restoreMember, type RestoreOptions } from './new-member.js';
 
-export { inspectBackup, verifyBackup } from '../member/backups/etcd-backup.js';
+export { inspectBackup, verifyBackup } from '../format/reader.js';
 
 export interface Restore extends BackupReading, Pick<RestoreOptions, 'onProgress'> {
   readonly backup: string;

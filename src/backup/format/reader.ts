@@ -21,12 +21,12 @@ import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
 import { BackupLease } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { checkHash } from '../../storage/backup-files.js';
-import { BboltFile, type Pair } from '../../storage/bbolt.js';
 import { NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
+import { BboltFile, type Pair } from './bbolt.js';
+import { checkHash } from './hash.js';
 
 /*
- * Reads backups; backup.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4
+ * Reads backups; writer.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4
  * to 3.7:
  *
  *   key        revision: main (8 bytes), `_`, sub (8),     mvccpb.KeyValue; for a deletion
@@ -205,7 +205,6 @@ export class EtcdBackup {
     yield [this.#settings()];
   }
 
-  /** Reads below this revision are rejected. */
   /** A later format may contain data that a restore would drop without noticing. */
   #requireKnownFormat(): void {
     const format = this.#value('meta', 'storageVersion')?.toString() ?? NEWEST_FORMAT;
@@ -216,6 +215,7 @@ export class EtcdBackup {
     );
   }
 
+  /** Reads below this revision are rejected. */
   #compactRevision(): number {
     const names = ['scheduledCompactRev', 'finishedCompactRev'];
     return Math.max(

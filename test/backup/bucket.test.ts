@@ -5,8 +5,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
-import { bucketAccess } from '../../src/config/backups.js';
-import { BackupBucket } from '../../src/storage/backup-bucket.js';
+import { BackupBucket } from '../../src/backup/stores/bucket.js';
+import { bucketAccess } from '../../src/backup/stores/location.js';
 import { until } from '../until.js';
 
 const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden' };

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { silentLogger } from '../../src/lib/logger.js';
-import { type BackupMember, ScheduledBackups } from '../../src/server/scheduled-backups.js';
+import { type BackupMember, ScheduledBackups } from '../../src/backup/schedule.js';
 import {
   type BackupStore,
   formatBackupName,
   parseBackupName,
   seriesOf,
-} from '../../src/storage/backup-store.js';
+} from '../../src/backup/stores/store.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { ManualClock } from '../manual-clock.js';
 
 const MINUTE_MS = 60_000;

@@ -7,11 +7,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
+import { bboltChunks, BboltFile } from '../../src/backup/format/bbolt.js';
+import { withHash } from '../../src/backup/format/hash.js';
+import { revisionKey } from '../../src/backup/format/reader.js';
+import { inspectBackup, restoreBackup } from '../../src/backup/restore/manual.js';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { decodeKeyValue, type StoredKeyValue } from '../../src/kv/wire/key-value.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { revisionKey } from '../../src/member/backups/etcd-backup.js';
 import {
   AuthService,
   KVService,
@@ -20,9 +23,6 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { KeyValue } from '../../src/rpc/generated/mvccpb.js';
 import { BackupLease } from '../../src/rpc/generated/raftkv.store.js';
-import { inspectBackup, restoreBackup } from '../../src/server/restore-backup.js';
-import { withHash } from '../../src/storage/backup-files.js';
-import { bboltChunks, BboltFile } from '../../src/storage/bbolt.js';
 import { NewerFormatError, SnapshotStreamError } from '../../src/storage/errors.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 

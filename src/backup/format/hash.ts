@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
-import { SnapshotStreamError } from './errors.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
 
 /** A backup is a database, whose size is a multiple of this, and its SHA-256. */
 const BLOCK_BYTES = 512;

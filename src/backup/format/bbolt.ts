@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
-import { crc32c } from './crc32c.js';
-import { SnapshotStreamError } from './errors.js';
+import { crc32c } from '../../storage/crc32c.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
 
 /*
  * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta

@@ -1,20 +1,20 @@
 import { access, constants, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { parseS3Url } from '../config/backups.js';
-import type { ServerConfig } from '../config/server-config.js';
-import { asError } from '../lib/errors.js';
-import { PARTIAL } from '../lib/files.js';
-import type { Logger } from '../lib/logger.js';
-import { withBackup } from '../member/backups/etcd-backup.js';
-import { newestOf, type Restorer } from '../member/backups/offers.js';
-import { type RestoredCluster, restoreMember } from '../member/backups/restore.js';
-import type { RestoreOffer, RestoreOffer_Backup } from '../rpc/generated/raftkv.join.js';
-import { type BackupStore, parseBackupName, type StoredFile } from '../storage/backup-store.js';
-import type { Disk } from '../storage/disk.js';
-import { SnapshotStreamError } from '../storage/errors.js';
-import { nullIfMissing } from '../storage/files.js';
-import { openBackupStore } from './backup-location.js';
-import { restrictToOwner } from './data-directory.js';
+import { parseS3Url } from '../../config/backups.js';
+import { restrictToOwner } from '../../config/directories.js';
+import type { ServerConfig } from '../../config/server-config.js';
+import { asError } from '../../lib/errors.js';
+import { PARTIAL } from '../../lib/files.js';
+import type { Logger } from '../../lib/logger.js';
+import type { RestoreOffer, RestoreOffer_Backup } from '../../rpc/generated/raftkv.join.js';
+import type { Disk } from '../../storage/disk.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
+import { nullIfMissing } from '../../storage/files.js';
+import { withBackup } from '../format/reader.js';
+import { openBackupStore } from '../stores/location.js';
+import { type BackupStore, parseBackupName, type StoredFile } from '../stores/store.js';
+import { type RestoredCluster, restoreMember } from './new-member.js';
+import { newestOf, type Restorer } from './offers.js';
 
 /** In the data directory: the copy of a backup from a bucket. */
 const DOWNLOAD = `restore.db${PARTIAL}`;

@@ -11,9 +11,9 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { AuditLog } from '../../src/server/audit-log.js';
-import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { until } from '../until.js';
+import { AuditLog } from '../../../src/api/interceptors/audit-log.js';
+import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { until } from '../../until.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-audit-'));
 after(() => rmSync(folder, { recursive: true }));

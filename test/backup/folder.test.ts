@@ -3,10 +3,10 @@ import { readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
-import { withHash } from '../../src/storage/backup-files.js';
-import { BackupFolder } from '../../src/storage/backup-folder.js';
-import { formatBackupName, parseBackupName } from '../../src/storage/backup-store.js';
-import { temporaryDirectory } from './fixtures.js';
+import { withHash } from '../../src/backup/format/hash.js';
+import { BackupFolder } from '../../src/backup/stores/folder.js';
+import { formatBackupName, parseBackupName } from '../../src/backup/stores/store.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
 
 const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
 const content = () => withHash(Readable.from([Buffer.alloc(512)]));

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { chooseBeginning } from '../../src/member/backups/offers.js';
+import { chooseBeginning } from '../../src/backup/restore/offers.js';
 import type { RestoreOffer } from '../../src/rpc/generated/raftkv.join.js';
 
 const EMPTY: RestoreOffer = { backup: undefined, problem: '', isUnknown: false };

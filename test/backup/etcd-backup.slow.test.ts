@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { gunzipSync } from 'node:zlib';
+import { inspectBackup, restoreBackup } from '../../src/backup/restore/manual.js';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
-import { inspectBackup, restoreBackup } from '../../src/server/restore-backup.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
 import { freePort } from '../cluster/ports.js';
 

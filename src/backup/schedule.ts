@@ -3,8 +3,7 @@ import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import type { Backup } from '../member/api.js';
-import type { Member } from '../member/member.js';
+import type { Backup } from './format/writer.js';
 import {
   backupsOfSeries,
   type BackupStore,
@@ -12,7 +11,7 @@ import {
   obsoleteBackups,
   type ScheduledBackup,
   seriesOf,
-} from '../storage/backup-store.js';
+} from './stores/store.js';
 
 /** The store is listed, and a failed backup is retried, after this time or a shorter interval. */
 const CHECK_MS = 60_000;
@@ -39,17 +38,18 @@ export interface BackupPorts {
   readonly openStore: (signal: AbortSignal) => Promise<BackupStore>;
 }
 
-export type BackupMember = Pick<
-  Member,
-  | 'clusterId'
-  | 'timelineId'
-  | 'isLeader'
-  | 'isPublished'
-  | 'linearizableRead'
-  | 'openBackup'
-  | 'dataBytes'
-  | 'hasCorruptAlarm'
-> & { readonly auth: { readonly view: { readonly isEnabled: boolean } } };
+/** What the schedule uses of a member. */
+export interface BackupMember {
+  readonly clusterId: bigint;
+  readonly timelineId: bigint;
+  readonly isLeader: boolean;
+  readonly isPublished: boolean;
+  readonly hasCorruptAlarm: boolean;
+  readonly dataBytes: number;
+  readonly auth: { readonly view: { readonly isEnabled: boolean } };
+  linearizableRead(): Promise<void>;
+  openBackup(): Promise<Backup>;
+}
 
 /**
  * Writes backups on a schedule. The members agree through the store alone: the one that has written
