@@ -3,7 +3,7 @@ import {
   MemberChange as MemberChangeCommand,
   MemberChange_Kind as Kind,
 } from '../rpc/generated/raftkv.commands.js';
-import { type Management, Member, type Start } from '../rpc/generated/raftkv.store.js';
+import { type Management, Member, type Incarnation } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
@@ -25,7 +25,7 @@ export interface MemberRecord {
    */
   readonly commandVersion?: number;
   /** The latest start that the member has published. */
-  readonly start?: Start | undefined;
+  readonly incarnation?: Incarnation | undefined;
   /** Present if the autopilot manages the member. */
   readonly management?: Management | undefined;
 }
@@ -35,8 +35,10 @@ export interface MemberRecord {
  * known. If the process with `start` still runs, or starts later, its data directory was emptied,
  * copied, or put back from an older copy. Numbers of two copies can be equal.
  */
-export function isSuperseded(start: Start, latest: Start | undefined): boolean {
-  return latest !== undefined && latest.number >= start.number && latest.id !== start.id;
+export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
+  return (
+    latest !== undefined && latest.number >= incarnation.number && latest.id !== incarnation.id
+  );
 }
 
 /**
@@ -193,7 +195,7 @@ export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
     isLearner: false,
     isRemoved: false,
     commandVersion: 0,
-    start: undefined,
+    incarnation: undefined,
     management: undefined,
   };
   return { kind: KINDS[kind], member: { ...unused, ...member }, reason };
@@ -310,11 +312,11 @@ export class MemberTable {
     name,
     clientURLs,
     commandVersion,
-    start = { number: 0, id: 0n },
+    incarnation = { number: 0, id: 0n },
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
-    if (known === undefined || isSuperseded(start, known.start)) return;
-    this.set({ ...known, name, clientURLs, commandVersion, start });
+    if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
+    this.set({ ...known, name, clientURLs, commandVersion, incarnation });
     this.#raiseCommandVersion();
   }
 

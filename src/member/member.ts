@@ -9,7 +9,7 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { PeerCallHandler, PeerHandler, StartCheck } from '../raft/ports.js';
+import type { PeerCallHandler, PeerHandler, IncarnationCheck } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
@@ -67,7 +67,7 @@ export class Member implements MemberApi {
   readonly maintenance: MaintenanceApi;
   readonly membership: MembershipApi;
   /** For the transport, which compares the starts when two members connect. */
-  readonly starts: StartCheck;
+  readonly incarnations: IncarnationCheck;
   /** Answers the requests of peers. */
   readonly peerHandler: PeerHandler & PeerCallHandler;
 
@@ -96,7 +96,7 @@ export class Member implements MemberApi {
     this.auth = parts.auth;
     this.maintenance = parts.maintenance;
     this.membership = parts.membership;
-    this.starts = parts.starts;
+    this.incarnations = parts.incarnations;
     this.peerHandler = parts.peerHandler;
   }
 
@@ -122,7 +122,7 @@ export class Member implements MemberApi {
       }
       requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
       const member = new Member(options, ports, disk);
-      const { refusal } = member.#parts.starts;
+      const { refusal } = member.#parts.incarnations;
       if (refusal) throw refusal;
       await ports.beforeStart?.(member);
       member.#start();
@@ -182,7 +182,7 @@ export class Member implements MemberApi {
 
   /** Whether the cluster knows this start of the member, with its name and client URLs. */
   get isPublished(): boolean {
-    return this.#parts.starts.isPublished;
+    return this.#parts.incarnations.isPublished;
   }
 
   get isAwaitingVote(): boolean {
@@ -191,7 +191,7 @@ export class Member implements MemberApi {
 
   /** Differs between clusters that were founded or restored with the same flags. 0: none yet. */
   get timelineId(): bigint {
-    return this.starts.timeline.id;
+    return this.incarnations.timeline.id;
   }
 
   /** Whether some member has the alarm CORRUPT. */

@@ -24,7 +24,7 @@ import { ChangeReporter } from './membership/change-reporter.js';
 import { KnownMembers } from './membership/known-members.js';
 import { runMajorityCheck } from './membership/lost-majority.js';
 import { MemberTimeline } from './membership/member-timeline.js';
-import { MemberStarts } from './membership/member-starts.js';
+import { MemberIncarnations } from './membership/member-incarnations.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
 import { runPublisher } from './membership/publisher.js';
@@ -269,7 +269,7 @@ export function wire(
     kv,
     fail: (error) => node.fail(error),
   });
-  const starts = new MemberStarts({
+  const incarnations = new MemberIncarnations({
     memberId,
     clock,
     logger,
@@ -407,7 +407,7 @@ export function wire(
     peerAddresses.refresh();
     membership.onApplied(command);
     changes.onApplied(command);
-    starts.onMembers();
+    incarnations.onMembers();
   }
 
   function onCommandVersion(used: number): void {
@@ -464,7 +464,7 @@ export function wire(
       consensus,
       reporter,
     };
-    const publisher = { self, clock, logger, consensus, starts, members, propose };
+    const publisher = { self, clock, logger, consensus, incarnations, members, propose };
     return [
       flusher.run(),
       runRequestTimeouts({
@@ -487,7 +487,9 @@ export function wire(
       runMaintenance({ clock, consensus, applier }, async () => {
         if (await reclaimer.reclaim()) await usage.measure();
       }),
-      peerClient ? starts.introduce(peerClient, environment.beforeBootstrap) : Promise.resolve(),
+      peerClient
+        ? incarnations.introduce(peerClient, environment.beforeBootstrap)
+        : Promise.resolve(),
     ];
   }
 
@@ -514,7 +516,7 @@ export function wire(
     knownMembers,
     membership,
     selfManagement,
-    starts,
+    incarnations,
     maintenance,
     corruption,
     reporter,

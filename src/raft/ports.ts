@@ -191,7 +191,7 @@ export interface PeerCallHandler {
 }
 
 /** One start of a member on its data directory. */
-export interface Start {
+export interface Incarnation {
   /** 1 for the first start of a data directory. */
   readonly number: number;
   /** Drawn at random. */
@@ -200,14 +200,14 @@ export interface Start {
 
 /**
  * Compares the histories and starts of two members when a connection between them opens:
- * src/member/membership/member-starts.ts.
+ * src/member/membership/member-incarnations.ts.
  */
-export interface StartCheck {
+export interface IncarnationCheck {
   /** The start of this process. */
-  readonly own: Start;
+  readonly own: Incarnation;
   readonly timeline: Timeline;
   /** The latest start of `peer` that this member knows of. */
-  latestOf(peer: MemberId): Start | undefined;
+  latestOf(peer: MemberId): Incarnation | undefined;
   /**
    * Called with what the peer has introduced itself with: its start, the latest start of this
    * member that it knows of, and its history. This member may stop if a later start of it exists.
@@ -216,8 +216,8 @@ export interface StartCheck {
    */
   onIntroduction(
     peer: MemberId,
-    start: Start,
-    knownStart: Start | undefined,
+    incarnation: Incarnation,
+    knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
   ): boolean;
 }

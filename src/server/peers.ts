@@ -5,7 +5,7 @@ import type { Member } from '../member/member.js';
 import { clusterOf } from '../member/membership/rediscovery.js';
 import type { Account } from '../net/account.js';
 import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
-import type { PeerAddress, StartCheck } from '../raft/ports.js';
+import type { PeerAddress, IncarnationCheck } from '../raft/ports.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
@@ -33,7 +33,7 @@ export class PeerNetwork {
   #found: readonly PeerAddress[] = [];
 
   /** Set before the first connection. */
-  #starts!: StartCheck;
+  #incarnations!: IncarnationCheck;
   #members = (): readonly MemberRecord[] => [];
 
   /** @param onRemoved called when a peer reports that this member was removed from the cluster */
@@ -48,7 +48,7 @@ export class PeerNetwork {
     this.#tls = tls;
     this.#urls = otherPeerUrls(config);
     const currentTls = () => this.#tls?.client ?? null;
-    const starts = () => this.#starts;
+    const incarnations = () => this.#incarnations;
     this.transport = new GrpcTransport({
       clusterId: identity.clusterId,
       memberId: identity.memberId,
@@ -58,8 +58,8 @@ export class PeerNetwork {
       get tls() {
         return currentTls();
       },
-      get starts() {
-        return starts();
+      get incarnations() {
+        return incarnations();
       },
       onRemoved,
       mayBeAbsent: (id) => this.#mayBeAbsent(id),
@@ -77,7 +77,7 @@ export class PeerNetwork {
    */
   async connect(member: Member): Promise<void> {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
-    this.#starts = member.starts;
+    this.#incarnations = member.incarnations;
     this.#members = () => member.members();
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);
     this.setPeers(peersOf(member));
@@ -105,14 +105,14 @@ export class PeerNetwork {
     const record = members.find((member) => member.id === id);
     // Its addition is not applied yet.
     if (!record) return members.some(({ management }) => management);
-    const { isLearner, management, start } = record;
-    return isLearner && !!management && (management.isStopping || !start);
+    const { isLearner, management, incarnation } = record;
+    return isLearner && !!management && (management.isStopping || !incarnation);
   }
 
   /** Asks the peers for the current members. Null when no peer answers. */
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
-    const { timeline } = this.#starts;
+    const { timeline } = this.#incarnations;
     const found = await latestDescription(
       this.#urls,
       { clusterId, timeline },

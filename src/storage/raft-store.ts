@@ -48,7 +48,7 @@ const MAX_STATE_BYTES = 1024;
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
 /** What a data directory records of the starts of its member. */
-export interface StartRecord {
+export interface IncarnationRecord {
   /** The number of the last start that the cluster may know of. 0: none. */
   readonly published: number;
   /** The cluster knew a later start of the member than this data directory. */
@@ -56,7 +56,7 @@ export interface StartRecord {
 }
 
 export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs' | 'isLearner'> & {
-  readonly start?: Member['start'];
+  readonly incarnation?: Member['incarnation'];
 };
 
 type RareState = Omit<LogState, 'lastIndex' | 'writes' | 'chunkSum'>;
@@ -235,13 +235,13 @@ export class RaftStoreOnDisk implements RaftStore {
     return this.#state.generation;
   }
 
-  get starts(): StartRecord {
-    return { published: this.#state.publishedStart, isRefused: this.#state.isRefused };
+  get incarnations(): IncarnationRecord {
+    return { published: this.#state.publishedIncarnation, isRefused: this.#state.isRefused };
   }
 
   /** Resolves when the record is on disk. */
-  saveStarts({ published, isRefused }: StartRecord): Promise<void> {
-    this.#state = { ...this.#state, publishedStart: published, isRefused };
+  saveIncarnations({ published, isRefused }: IncarnationRecord): Promise<void> {
+    this.#state = { ...this.#state, publishedIncarnation: published, isRefused };
     return this.#enqueue({ needsCheckpoint: true });
   }
 

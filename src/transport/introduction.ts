@@ -2,7 +2,7 @@ import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
 import { areDifferent, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { MemberId } from '../raft/messages.js';
-import type { StartCheck } from '../raft/ports.js';
+import type { IncarnationCheck } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -11,7 +11,7 @@ import { Status } from '../rpc/status.js';
 export interface IntroducedMember {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
-  readonly starts: StartCheck;
+  readonly incarnations: IncarnationCheck;
 }
 
 export function introductionTo(
@@ -19,17 +19,17 @@ export function introductionTo(
   isForEntries: boolean,
   own: IntroducedMember,
 ): Introduction {
-  const { clusterId, memberId, starts } = own;
-  const knownStart = starts.latestOf(peer);
+  const { clusterId, memberId, incarnations } = own;
+  const knownIncarnation = incarnations.latestOf(peer);
   return {
     clusterId,
     fromId: memberId,
     toId: peer,
     version: VERSION,
-    start: starts.own,
-    knownStart,
+    incarnation: incarnations.own,
+    knownIncarnation,
     isForEntries,
-    timeline: starts.timeline,
+    timeline: incarnations.timeline,
   };
 }
 
@@ -46,7 +46,7 @@ export function mismatchOf(
   if (clusterId !== own.clusterId) {
     return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
   }
-  if (areDifferent(own.starts.timeline, timeline)) {
+  if (areDifferent(own.incarnations.timeline, timeline)) {
     return { code: Status.FAILED_PRECONDITION, message: OTHER_TIMELINE };
   }
   if (fromId === memberId && toId === memberId) {
@@ -66,11 +66,12 @@ export function mismatchOf(
  * Compares the starts of both members. Call this only for a member of the cluster: this member
  * may stop if a later start of it exists.
  */
-export function staleStartOf(
-  { fromId, start, knownStart, timeline = UNNAMED_TIMELINE }: Introduction,
-  { starts }: IntroducedMember,
+export function staleIncarnationOf(
+  { fromId, incarnation, knownIncarnation, timeline = UNNAMED_TIMELINE }: Introduction,
+  { incarnations }: IntroducedMember,
 ): CallStatus | null {
-  if (start && starts.onIntroduction(fromId, start, knownStart, timeline)) return null;
+  if (incarnation && incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline))
+    return null;
   return {
     code: Status.PERMISSION_DENIED,
     message: 'a later start of one of the members is known',

@@ -12,7 +12,12 @@ import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
-import { type IntroducedMember, introductionTo, mismatchOf, staleStartOf } from './introduction.js';
+import {
+  type IntroducedMember,
+  introductionTo,
+  mismatchOf,
+  staleIncarnationOf,
+} from './introduction.js';
 import {
   MAX_MESSAGE_BYTES,
   receivedArgs,
@@ -264,7 +269,8 @@ export class Peer {
       const onMessage = (bytes: Buffer): void => stream.onMessage(bytes);
       const call = client.stream(RaftService.Stream.path, { onMessage, onEnd });
       const stream = new PeerStream(call, (introduction) => {
-        const refusal = mismatchOf(introduction, options) ?? staleStartOf(introduction, options);
+        const refusal =
+          mismatchOf(introduction, options) ?? staleIncarnationOf(introduction, options);
         if (refusal) return stream.close(refusal);
         wasOpen = true;
         line.isConnecting = false;

@@ -18,7 +18,7 @@ import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import { introductionTo, mismatchOf, staleStartOf } from './introduction.js';
+import { introductionTo, mismatchOf, staleIncarnationOf } from './introduction.js';
 import { type JoinHandler, joinMethods } from './join.js';
 import { MAX_MESSAGE_BYTES } from './messages.js';
 import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
@@ -190,7 +190,7 @@ function streamHandler(
       if (stream.isOver) return;
       // Contains the known start of the caller, which the next line may change.
       const own = introductionTo(fromId, isForEntries, transport.options);
-      const rejection = refusal ?? staleStartOf(introduction, transport.options);
+      const rejection = refusal ?? staleIncarnationOf(introduction, transport.options);
       if (!refusal) stream.introduce(own);
       if (!rejection) {
         context.onAuthenticated?.();
@@ -199,7 +199,8 @@ function streamHandler(
       onRejected(peerAddress, rejection.message);
       // The caller would stop, and does not learn the history of this member.
       const isDoubtful =
-        rejection.message === REMOVED && !canBelieve(timeline, transport.options.starts.timeline);
+        rejection.message === REMOVED &&
+        !canBelieve(timeline, transport.options.incarnations.timeline);
       stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));

@@ -289,7 +289,7 @@ test('--auto-tls and --peer-auto-tls create certificates and keep them', options
   const certificate = () =>
     readFileSync(join(member.dataDir, 'fixtures', 'client', 'cert.pem'), 'utf8');
   const made: string[] = [];
-  for (let starts = 0; starts < 2; starts++) {
+  for (let incarnations = 0; incarnations < 2; incarnations++) {
     member.start(['--auto-tls', '--peer-auto-tls', '--listen-client-urls', urls.join()]);
     await auto.ready();
     made.push(certificate());

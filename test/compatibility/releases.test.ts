@@ -39,6 +39,10 @@ const RENAMED = new Map([
   ['history_origin', 'timeline_origin'],
   ['SetHistory', 'SetTimeline'],
   ['setHistory', 'setTimeline'],
+  ['Start', 'Incarnation'],
+  ['start', 'incarnation'],
+  ['known_start', 'known_incarnation'],
+  ['published_start', 'published_incarnation'],
 ]);
 
 const withCurrentNames = (text: string): string =>

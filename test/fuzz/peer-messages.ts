@@ -103,7 +103,7 @@ export function likelyCommand(random: SeededRandom): Buffer {
     const published = Member.encode({
       ...likelyMessage(random, Member),
       id: HOSTILE,
-      start: undefined,
+      incarnation: undefined,
     });
     return encodeCommand(CommandKind.publishMember, 1, 1, published);
   }

@@ -63,8 +63,8 @@ suite('leases in the state machine', () => {
     const driver = await Driver.start();
     const member = { id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false };
     driver.machine.bootstrapMembers([member]);
-    const start = { number: 1, id: 1n };
-    const published = Member.encode({ id: 1n, commandVersion: COMMAND_VERSION, start });
+    const incarnation = { number: 1, id: 1n };
+    const published = Member.encode({ id: 1n, commandVersion: COMMAND_VERSION, incarnation });
     driver.done(CommandKind.publishMember, published);
     const lease = grant(driver, 1n, 600n);
     const record = (

@@ -208,7 +208,7 @@ test('openTxn rejects a transaction that can write', async () => {
 test('members from the bootstrap publish their attributes, and are still there after a restart', async () => {
   const driver = await Driver.start();
   const [one, two] = [2n ** 64n - 1n, 7n];
-  const start = { number: 3, id: 5n };
+  const incarnation = { number: 3, id: 5n };
   driver.machine.bootstrapMembers([
     {
       id: one,
@@ -226,14 +226,14 @@ test('members from the bootstrap publish their attributes, and are still there a
       clientURLs: [],
       isLearner: false,
       commandVersion: 0,
-      start: undefined,
+      incarnation: undefined,
       management: undefined,
     },
   ]);
   const publish = (id: bigint, name: string): void => {
     driver.done(
       CommandKind.publishMember,
-      Member.encode({ id, name, clientURLs: [`http://${name}:2379`], start }),
+      Member.encode({ id, name, clientURLs: [`http://${name}:2379`], incarnation }),
     );
   };
   publish(one, 'one');
@@ -246,7 +246,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       clientURLs: [],
       isLearner: false,
       commandVersion: 0,
-      start: undefined,
+      incarnation: undefined,
       management: undefined,
     },
     {
@@ -256,7 +256,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       clientURLs: ['http://one:2379'],
       isLearner: false,
       commandVersion: 0,
-      start,
+      incarnation,
       management: undefined,
     },
   ];
@@ -272,7 +272,7 @@ test('members from the bootstrap publish their attributes, and are still there a
 test('members can be added, promoted, updated and removed, but a removed id cannot be used again', async () => {
   const driver = await Driver.start();
   const [one, two] = [11n, 22n];
-  const start = { number: 1, id: 5n };
+  const incarnation = { number: 1, id: 5n };
   driver.machine.bootstrapMembers([
     { id: one, name: '', peerURLs: ['http://one:2380'], clientURLs: [], isLearner: false },
   ]);
@@ -281,7 +281,13 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   change({ kind: 'add', id: two, peerURLs: ['http://two:2380'], isLearner: true });
   driver.done(
     CommandKind.publishMember,
-    Member.encode({ id: two, name: 'two', clientURLs: ['http://two'], commandVersion: 1, start }),
+    Member.encode({
+      id: two,
+      name: 'two',
+      clientURLs: ['http://two'],
+      commandVersion: 1,
+      incarnation,
+    }),
   );
   assert.deepEqual(driver.machine.members()[1], {
     id: two,
@@ -290,7 +296,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
     clientURLs: ['http://two'],
     isLearner: true,
     commandVersion: 1,
-    start,
+    incarnation,
     management: undefined,
   });
   change({ kind: 'promote', id: two });
@@ -304,7 +310,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
       clientURLs: ['http://two'],
       isLearner: false,
       commandVersion: 1,
-      start,
+      incarnation,
       management: undefined,
     },
   ];

@@ -141,12 +141,12 @@ test('runs once; after an interruption it starts again with the same cluster id'
 test('continues with data that the old cluster has refused', async () => {
   await withMember(async (disk) => {
     const refused = await openMemberDisk(options(OLD), disk);
-    await refused.raftStore.saveStarts({ published: 3, isRefused: true });
+    await refused.raftStore.saveIncarnations({ published: 3, isRefused: true });
     await refused.close();
     await forceNewCluster(disk, ask());
     const opened = await openMemberDisk(options(NEW), disk);
     // The log may contain the publications of later starts.
-    assert.deepEqual(opened.raftStore.starts, { published: 3 + 2 ** 32, isRefused: false });
+    assert.deepEqual(opened.raftStore.incarnations, { published: 3 + 2 ** 32, isRefused: false });
     await opened.close();
   });
 });

@@ -173,7 +173,7 @@ test('answers a read that waits for entries which arrive in a snapshot', async (
 
 test('a member stops when a snapshot shows that it has started with other data', async (t) => {
   const leader = await leaderWithKeys(t);
-  const publication = MemberMessage.encode({ id: 1n, start: { number: 3, id: 5n } });
+  const publication = MemberMessage.encode({ id: 1n, incarnation: { number: 3, id: 5n } });
   await write(leader, CommandKind.publishMember, publication);
   const home = await memberHome(t, CLUSTER);
   const { member, failures } = await home.start(peers(), LONG_ELECTION_TIMEOUT);

@@ -16,7 +16,7 @@ import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { campaign } from '../raft/support/node-control.js';
 import type { Cleanup } from '../storage/fixtures.js';
-import { ANY_START, CLUSTER, knowing } from '../transport/member.js';
+import { ANY_INCARNATION, CLUSTER, knowing } from '../transport/member.js';
 import { until } from '../until.js';
 import { agreeingPeers, memberHome, peers } from './support.js';
 
@@ -60,7 +60,7 @@ export class RawPeer {
   }
 
   async introduce(isForEntries = false): Promise<this> {
-    const own = { clusterId: CLUSTER, memberId: this.id, starts: ANY_START };
+    const own = { clusterId: CLUSTER, memberId: this.id, incarnations: ANY_INCARNATION };
     this.send(PeerMessage.encode({ introduction: introductionTo(MEMBER, isForEntries, own) }));
     await this.#responseTo(0);
     return this;
@@ -96,7 +96,7 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
   const grpc = new GrpcTransport({
     clusterId: CLUSTER,
     memberId: MEMBER,
-    starts: ANY_START,
+    incarnations: ANY_INCARNATION,
     logger,
   });
   const honest = role === 'leader' ? agreeingPeers : peers();

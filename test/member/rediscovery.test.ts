@@ -40,7 +40,7 @@ async function endOf(
   const member = {
     memberId: 1n,
     clusterId: 7n,
-    starts: { timeline: TIMELINE },
+    incarnations: { timeline: TIMELINE },
     consensus,
     removedIds: new Set(),
     status: () => ({ lastApplied: 0 }),
@@ -92,16 +92,16 @@ test('a member with entries never gives up', async () => {
 
 test('a founder that has only restored a backup gives up, unless an operator did it', async () => {
   const others = [empty(8n, 'b'), empty(9n, 'c')];
-  const starts = { timeline: { id: 0n, origin: 3n, isOpen: false } };
+  const incarnations = { timeline: { id: 0n, origin: 3n, isOpen: false } };
   const members = () => [{ id: 1n, peerURLs: ['a'], management: {} }];
-  assert.equal(await endOf(1, others, { starts, members }), 'MEMBER_CANNOT_JOIN');
-  assert.equal(await endOf(2, others, { starts, members }), null);
-  assert.equal(await endOf(1, others, { starts }), null);
+  assert.equal(await endOf(1, others, { incarnations, members }), 'MEMBER_CANNOT_JOIN');
+  assert.equal(await endOf(2, others, { incarnations, members }), null);
+  assert.equal(await endOf(1, others, { incarnations }), null);
 });
 
 test('founders without data give up when the one with the backup has lost it', async () => {
   const timeline = { id: 0n, origin: 0n, isOpen: true };
-  const own = { starts: { timeline }, members: () => [] };
+  const own = { incarnations: { timeline }, members: () => [] };
   const waiting = { ...leader(2n, 'b', 7n, timeline), leaderId: 0n };
   const restored = { ...leader(3n, 'c', 7n, { id: 0n, origin: 3n, isOpen: false }), leaderId: 0n };
   assert.equal(await endOf(0, [waiting, empty(9n, 'c')], own), 'MEMBER_CANNOT_JOIN');

@@ -6,7 +6,7 @@ import { CommandKind, encodeCommand, TIMELINE_VERSION } from '../../src/kv/comma
 import type { Member } from '../../src/member/member.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { areDifferent, canBelieve, type Timeline } from '../../src/raft/timeline.js';
-import type { Start } from '../../src/raft/ports.js';
+import type { Incarnation } from '../../src/raft/ports.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { until } from '../until.js';
@@ -21,8 +21,8 @@ import {
 } from './support.js';
 
 const THREE = [1n, 2n, 3n];
-const PEER: Start = { number: 1, id: 5n };
-const LATER: Start = { number: 99, id: 99n };
+const PEER: Incarnation = { number: 1, id: 5n };
+const LATER: Incarnation = { number: 99, id: 99n };
 const OLDER_VERSION = { tuning: { commandVersion: TIMELINE_VERSION - 1 } };
 
 const timeline = (id: bigint, origin = 0n): Timeline => ({ id, origin, isOpen: false });
@@ -71,7 +71,7 @@ test('the first id that is committed counts, not one that is only in the log', a
   await first.member.stop();
 
   const { member } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
-  assert.equal(member.starts.onIntroduction(3n, PEER, undefined, timeline(22n)), true);
+  assert.equal(member.incarnations.onIntroduction(3n, PEER, undefined, timeline(22n)), true);
   await lead(member, 3n, 2, 1, setTimeline(22n));
   await lead(member, 3n, 2, 2, setTimeline(33n));
   assert.equal(member.timelineId, 22n);
@@ -106,10 +106,10 @@ test('data of an older version accept a history only if it knows their start', a
   const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
   await old.stop();
   const { member } = await home.start(agreeingPeers);
-  const { starts } = member;
-  assert.equal(starts.onIntroduction(2n, PEER, undefined, timeline(11n)), false);
-  assert.equal(starts.onIntroduction(2n, PEER, { number: 1, id: 3n }, timeline(11n)), false);
-  assert.equal(starts.onIntroduction(2n, PEER, old.starts.own, timeline(22n)), true);
+  const { incarnations } = member;
+  assert.equal(incarnations.onIntroduction(2n, PEER, undefined, timeline(11n)), false);
+  assert.equal(incarnations.onIntroduction(2n, PEER, { number: 1, id: 3n }, timeline(11n)), false);
+  assert.equal(incarnations.onIntroduction(2n, PEER, old.incarnations.own, timeline(22n)), true);
   // The older version may have skipped the entry with the id.
   await until('the member has an id', () => member.timelineId !== 0n);
   assert.equal(member.timelineId, 22n);
@@ -117,8 +117,8 @@ test('data of an older version accept a history only if it knows their start', a
 
 test('no peer stops a member that has a leader, and none of another history', async (t) => {
   const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
-  const own = member.starts.timeline;
-  assert.equal(member.starts.onIntroduction(2n, PEER, LATER, own), false);
+  const own = member.incarnations.timeline;
+  assert.equal(member.incarnations.onIntroduction(2n, PEER, LATER, own), false);
   member.onRemoved();
   await clock.sleep(2 * member.electionTimeoutMs);
   assert.deepEqual(failures, []);
@@ -126,9 +126,9 @@ test('no peer stops a member that has a leader, and none of another history', as
 
   const { member: alone } = await home.start();
   for (const other of [timeline(own.id + 1n), timeline(0n), OPEN]) {
-    assert.equal(alone.starts.onIntroduction(2n, PEER, LATER, other), false);
+    assert.equal(alone.incarnations.onIntroduction(2n, PEER, LATER, other), false);
     assert.equal(alone.isStopped, false);
   }
-  alone.starts.onIntroduction(2n, PEER, LATER, own);
+  alone.incarnations.onIntroduction(2n, PEER, LATER, own);
   assert.equal(alone.isStopped, true);
 });

@@ -84,7 +84,7 @@ test('a member that is too old for its cluster stops before the next command, an
     id: 1n,
     name: 'm1',
     commandVersion: COMMAND_VERSION + 1,
-    start: member.starts.own,
+    incarnation: member.incarnations.own,
   });
   const { lastIndex } = member.consensus.log;
   Member.inspect(member).node.propose(

@@ -2,7 +2,7 @@ import { deserialize, serialize } from 'node:v8';
 import type { MemberOptions } from '../../src/member/options.js';
 import type { LogIndex, MemberId, Term } from '../../src/raft/messages.js';
 import type { Loaded } from '../../src/raft/ports.js';
-import type { StartRecord } from '../../src/storage/raft-store.js';
+import type { IncarnationRecord } from '../../src/storage/raft-store.js';
 
 /** The index and term of a log entry. */
 export type EntryId = readonly [LogIndex, Term];
@@ -21,7 +21,7 @@ export type Mark =
   /** The next message of the member acknowledges these entries, to a leader or to a client. */
   | { readonly type: 'stored'; readonly entries: readonly EntryId[] }
   /** The member is about to publish its start with this number. */
-  | { readonly type: 'publishing'; readonly start: number }
+  | { readonly type: 'publishing'; readonly incarnation: number }
   /** A small file of the data directory is about to be replaced. */
   | { readonly type: 'replacing'; readonly file: string; readonly content: Buffer }
   /** The member goes on in the belief that the file is replaced. */
@@ -34,7 +34,7 @@ export const decodeMark = (bytes: Buffer): Mark => deserialize(bytes) as Mark;
 export class Promises {
   #term: Term = 0;
   #votedFor: MemberId | null = null;
-  #start = 0;
+  #incarnation = 0;
   /** The term of each acknowledged entry, until a leader may have replaced it. */
   readonly #entries = new Map<LogIndex, Term>();
   /**
@@ -58,7 +58,7 @@ export class Promises {
         for (const [index, term] of mark.entries) if (index > 0) this.#entries.set(index, term);
         return;
       case 'publishing':
-        this.#start = mark.start;
+        this.#incarnation = mark.incarnation;
         return;
       case 'replacing':
         this.#files.set(mark.file, [...(this.#files.get(mark.file) ?? [null]), mark.content]);
@@ -91,10 +91,13 @@ export class Promises {
   /**
    * Returns the promise that a member breaks if it starts with these data; null if it keeps all.
    */
-  brokenBy({ hardState, snapshot, entries }: Loaded, { published }: StartRecord): string | null {
+  brokenBy(
+    { hardState, snapshot, entries }: Loaded,
+    { published }: IncarnationRecord,
+  ): string | null {
     const { currentTerm, votedFor } = hardState;
-    if (published < this.#start) {
-      return `it would publish start ${published + 1} after start ${this.#start}`;
+    if (published < this.#incarnation) {
+      return `it would publish start ${published + 1} after start ${this.#incarnation}`;
     }
     if (currentTerm < this.#term) {
       return `it is back in term ${currentTerm} and was in term ${this.#term}`;

@@ -60,11 +60,11 @@ function markCandidacies(transport: Transport): Transport {
 }
 
 function markPublication(member: Member): void {
-  const { starts } = Member.inspect(member);
-  const record = starts.record.bind(starts);
-  starts.record = async () => {
+  const { incarnations } = Member.inspect(member);
+  const record = incarnations.record.bind(incarnations);
+  incarnations.record = async () => {
     await record();
-    mark({ type: 'publishing', start: starts.own.number });
+    mark({ type: 'publishing', incarnation: incarnations.own.number });
   };
 }
 

@@ -119,7 +119,7 @@ async function start(
         if (disk.keySpace.damage) {
           return `the data are damaged: ${disk.keySpace.damage.error.message}`;
         }
-        return promises.brokenBy(disk.loaded, disk.raftStore.starts);
+        return promises.brokenBy(disk.loaded, disk.raftStore.incarnations);
       } finally {
         await disk.close();
       }

@@ -171,7 +171,7 @@ export class Cluster {
    * Whether the disks of all other members know a later start of `host`. Whichever it then reaches
    * with older data, or none, refuses it.
    */
-  knowStartAfter(number: number, host: Host): boolean {
+  knowIncarnationAfter(number: number, host: Host): boolean {
     const key = tableKey('member', encodeMemberKey(host.id));
     return this.hosts.every((other) => {
       if (other === host || other.isRetired) return true;
@@ -180,7 +180,7 @@ export class Cluster {
         ?.synced.get(key.toString('latin1'));
       const value = sealed && unseal(sealed, crc32(key));
       const record = value && StoredMember.decode(value);
-      return (record?.start?.number ?? 0) > number;
+      return (record?.incarnation?.number ?? 0) > number;
     });
   }
 
@@ -288,7 +288,7 @@ export class Cluster {
       beforeStart: async (member) => {
         this.sim.options.mutate?.(member);
         this.#observeApplies(host, member);
-        this.#network.identify(host.id, host, member.starts);
+        this.#network.identify(host.id, host, member.incarnations);
       },
     };
   }

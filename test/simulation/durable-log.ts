@@ -14,7 +14,7 @@ const CHUNK_PREFIX = 'e';
 export class DurableLog implements VolumeObserver, SyncedLog {
   hardState: HardState = { currentTerm: 0, votedFor: null };
   /** The number of the last start that the member may have published. */
-  publishedStart = 0;
+  publishedIncarnation = 0;
   lastIndex: LogIndex = 0;
   /** The log begins after this index. Earlier entries are in the state machine's store. */
   markerIndex: LogIndex = 0;
@@ -66,7 +66,7 @@ export class DurableLog implements VolumeObserver, SyncedLog {
       const state = decodeState(value);
       if (state === null) throw new Error('the record of term and vote cannot be read back');
       this.hardState = { currentTerm: state.currentTerm, votedFor: state.candidateId || null };
-      this.publishedStart = state.publishedStart;
+      this.publishedIncarnation = state.publishedIncarnation;
       this.lastIndex = state.lastIndex;
       this.markerIndex = state.snapshotIndex;
       this.markerTerm = state.snapshotTerm;

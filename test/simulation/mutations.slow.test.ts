@@ -96,9 +96,9 @@ const mutations: readonly Mutation[] = [
     violates: 'one vote per term',
     profile: { membership: { ...membership, thinkMs: 500, lostDisks: 1 } },
     mutate(member) {
-      const { starts } = Member.inspect(member);
-      starts.onIntroduction = () => true;
-      starts.onMembers = () => undefined;
+      const { incarnations } = Member.inspect(member);
+      incarnations.onIntroduction = () => true;
+      incarnations.onMembers = () => undefined;
     },
   },
   {

@@ -231,9 +231,9 @@ function flipBit({ target, random }: Strike, database: string): void {
 async function putCopyBack(strike: Strike): Promise<void> {
   const { sim, cluster, target } = strike;
   const image = target.volume.image();
-  const { publishedStart } = target.disk;
+  const { publishedIncarnation } = target.disk;
   crash(strike, target);
-  while (!cluster.knowStartAfter(publishedStart, target)) await sim.sleep(200);
+  while (!cluster.knowIncarnationAfter(publishedIncarnation, target)) await sim.sleep(200);
   if (sim.phase !== 'faults') return;
   crash(strike, target);
   target.volume.restore(image);

@@ -115,7 +115,10 @@ export class Operator {
     const isCertain = scheduler.nowMs >= this.#uncertainUntilMs;
     const { voters } = cluster.configuration;
     return (
-      isCertain && voters.length >= 3 && voters.includes(host.id) && cluster.knowStartAfter(0, host)
+      isCertain &&
+      voters.length >= 3 &&
+      voters.includes(host.id) &&
+      cluster.knowIncarnationAfter(0, host)
     );
   }
 

@@ -15,7 +15,7 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { introductionTo } from '../../src/transport/introduction.js';
 import { encodeArgs, responseOf, type RpcName } from '../../src/transport/messages.js';
-import { ANY_START, CLUSTER, FakeHandler, knowing, TestMember } from './member.js';
+import { ANY_INCARNATION, CLUSTER, FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 
 /*
@@ -31,7 +31,7 @@ const introductionOf = (from: bigint, to: bigint): Buffer =>
     introduction: introductionTo(to, true, {
       clusterId: CLUSTER,
       memberId: from,
-      starts: ANY_START,
+      incarnations: ANY_INCARNATION,
     }),
   });
 

@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test';
-import type { PeerCallHandler, PeerHandler, StartCheck } from '../../src/raft/ports.js';
+import type { PeerCallHandler, PeerHandler, IncarnationCheck } from '../../src/raft/ports.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import {
   type PeerServer,
@@ -18,7 +18,7 @@ export function knowing(...ids: readonly bigint[]): Pick<PeerServerOptions, 'mem
 }
 
 /** Permits every connection. */
-export const ANY_START: StartCheck = {
+export const ANY_INCARNATION: IncarnationCheck = {
   own: { number: 1, id: 1n },
   timeline: { id: 1n, origin: 0n, isOpen: false },
   latestOf: () => undefined,
@@ -70,7 +70,7 @@ export class TestMember {
     this.transport = new GrpcTransport({
       clusterId: CLUSTER,
       memberId: id,
-      starts: ANY_START,
+      incarnations: ANY_INCARNATION,
       logger: recordingLogger(this.lines),
       ...options,
     });

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Start, StartCheck } from '../../src/raft/ports.js';
+import type { Incarnation, IncarnationCheck } from '../../src/raft/ports.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
-import { ANY_START, FakeHandler, knowing, TestMember } from './member.js';
+import { ANY_INCARNATION, FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
 
 const ME = 0x8e9e_05c5_2164_694dn;
@@ -127,14 +127,20 @@ test('a removed member learns of its removal, on an open connection and on a new
 });
 
 test('a member hears of no removal from a history that may not be its own', async (t) => {
-  const startsOf = (id: bigint) => ({ ...ANY_START, timeline: { id, origin: 7n, isOpen: false } });
+  const incarnationsOf = (id: bigint) => ({
+    ...ANY_INCARNATION,
+    timeline: { id, origin: 7n, isOpen: false },
+  });
   for (const [id, reason] of [
     [2n, /^history mismatch/],
     [0n, /perhaps in another history/],
   ] as const) {
     let notices = 0;
-    const me = new TestMember(t, ME, { starts: startsOf(id), onRemoved: () => notices++ });
-    const peer = new TestMember(t, PEER, { starts: startsOf(1n) });
+    const me = new TestMember(t, ME, {
+      incarnations: incarnationsOf(id),
+      onRemoved: () => notices++,
+    });
+    const peer = new TestMember(t, PEER, { incarnations: incarnationsOf(1n) });
     me.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen({ isRemoved: () => true })] }]);
     assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
     assert.match(me.reasons[0] ?? '', reason);
@@ -143,26 +149,30 @@ test('a member hears of no removal from a history that may not be its own', asyn
 });
 
 test('members exchange their starts when a connection opens, and each can refuse it', async (t) => {
-  const seen: [string, bigint, Start, Start | undefined][] = [];
-  const startsOf = (name: string, own: Start, known: Start): StartCheck => ({
-    ...ANY_START,
+  const seen: [string, bigint, Incarnation, Incarnation | undefined][] = [];
+  const incarnationsOf = (
+    name: string,
+    own: Incarnation,
+    known: Incarnation,
+  ): IncarnationCheck => ({
+    ...ANY_INCARNATION,
     own,
     latestOf: () => known,
-    onIntroduction(peer, start, knownStart) {
-      seen.push([name, peer, start, knownStart]);
+    onIntroduction(peer, incarnation, knownIncarnation) {
+      seen.push([name, peer, incarnation, knownIncarnation]);
       return !refusing.includes(name);
     },
   });
   const [first, second, other] = [1, 2, 3].map((number) => ({
     number,
     id: BigInt(10 * number),
-  })) as [Start, Start, Start];
+  })) as [Incarnation, Incarnation, Incarnation];
   const refusing: string[] = [];
   for (const refuses of ['', 'me', 'peer']) {
     refusing.splice(0, 1, refuses);
     seen.length = 0;
-    const me = new TestMember(t, ME, { starts: startsOf('me', first, second) });
-    const peer = new TestMember(t, PEER, { starts: startsOf('peer', other, first) });
+    const me = new TestMember(t, ME, { incarnations: incarnationsOf('me', first, second) });
+    const peer = new TestMember(t, PEER, { incarnations: incarnationsOf('peer', other, first) });
     const url = await peer.listen(knowing(ME));
     me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
     const reply = await me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
@@ -297,7 +307,7 @@ test('listens on host names and IPv6 addresses', async (t) => {
   const peer = new TestMember(t, PEER);
   for (const listenUrl of ['http://localhost:0', 'http://[::1]:0']) {
     const url = await peer.listen({ listenUrls: [listenUrl], ...knowing(ME) });
-    const me = new TestMember(t, ME, { starts: ANY_START });
+    const me = new TestMember(t, ME, { incarnations: ANY_INCARNATION });
     me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
     assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
   }

@@ -137,7 +137,7 @@ export class Autopilot {
         isLeader: false,
         silence: (now - Math.max(lastAckAt, this.#watchingSince)) / electionTimeoutMs,
         isAnswering,
-        isReady: isAnswering && isSteady && !needsSnapshot && member.start !== undefined,
+        isReady: isAnswering && isSteady && !needsSnapshot && member.incarnation !== undefined,
       };
     });
     this.#paces = paces;

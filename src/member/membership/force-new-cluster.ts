@@ -18,7 +18,7 @@ import { openMemberDisk } from '../member-disk.js';
  * Added to the number of the last start. The log may hold later starts, if this directory is an
  * older copy.
  */
-const SKIPPED_STARTS = 2 ** 32;
+const SKIPPED_INCARNATIONS = 2 ** 32;
 
 export interface ForceOptions {
   /** Must differ from the id of every other cluster. */
@@ -109,8 +109,8 @@ async function removeOtherMembers(
     // cluster.
     await writeMemberMarker(disk, begun);
     // The data may have been refused in the old cluster. The new one has no others.
-    await store.raftStore.saveStarts({
-      published: store.raftStore.starts.published + SKIPPED_STARTS,
+    await store.raftStore.saveIncarnations({
+      published: store.raftStore.incarnations.published + SKIPPED_INCARNATIONS,
       isRefused: false,
     });
     const changes: MemberChange[] = learners.includes(memberId)

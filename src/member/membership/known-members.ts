@@ -31,10 +31,10 @@ export class KnownMembers {
     const { store, fail } = this.parts;
     const members = this.list();
     const known = store.knownMembers;
-    const hasSameStarts = members.every(
-      ({ start }, place) => start?.id === known[place]?.start?.id,
+    const hasSameIncarnations = members.every(
+      ({ incarnation }, place) => incarnation?.id === known[place]?.incarnation?.id,
     );
-    if (hasSameStarts && membersText(members) === membersText(known)) return;
+    if (hasSameIncarnations && membersText(members) === membersText(known)) return;
     store.saveKnownMembers(members).catch(fail);
   }
 }

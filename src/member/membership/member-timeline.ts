@@ -11,7 +11,7 @@ export interface MemberTimelineParts {
   readonly commandVersion: number;
   readonly logger: Logger;
   readonly random: Random;
-  readonly store: Pick<RaftStoreOnDisk, 'starts' | 'timeline' | 'saveTimeline'>;
+  readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'timeline' | 'saveTimeline'>;
   readonly kv: () => Pick<KvStateMachine, 'timeline' | 'members'>;
   /** Stops the member. */
   readonly fail: (error: unknown) => void;
@@ -33,7 +33,7 @@ export class MemberTimeline {
   get own(): Timeline {
     const { store, kv } = this.parts;
     const { id, origin } = store.timeline.id === 0n ? kv().timeline : store.timeline;
-    return { id, origin, isOpen: id === 0n && origin === 0n && store.starts.published === 0 };
+    return { id, origin, isOpen: id === 0n && origin === 0n && store.incarnations.published === 0 };
   }
 
   /** Called when the key space may have received the id. */
@@ -59,7 +59,7 @@ export class MemberTimeline {
     if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION)
       return null;
     // An older version of this member may have skipped the entry, before it was published.
-    if (store.starts.published > 0 && this.#peerId !== 0n) return this.#peerId;
+    if (store.incarnations.published > 0 && this.#peerId !== 0n) return this.#peerId;
     return BigInt(1 + random.below(2 ** 48 - 1));
   }
 }

@@ -8,7 +8,7 @@ import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
 import type { Propose } from '../api.js';
 import type { MemberTimeline } from './member-timeline.js';
-import type { MemberStarts } from './member-starts.js';
+import type { MemberIncarnations } from './member-incarnations.js';
 
 const RETRY_PAUSE_MS = 100;
 
@@ -22,7 +22,7 @@ export interface PublisherParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly starts: Pick<MemberStarts, 'own' | 'isPublished' | 'record'>;
+  readonly incarnations: Pick<MemberIncarnations, 'own' | 'isPublished' | 'record'>;
   readonly timeline: Pick<MemberTimeline, 'proposal'>;
   readonly members: () => readonly MemberRecord[];
   readonly propose: Propose;
@@ -40,9 +40,9 @@ export interface PublisherParts {
  * last member shows that all understand the command.
  */
 export async function runPublisher(parts: PublisherParts): Promise<void> {
-  const { self, clock, logger, consensus, starts, timeline, members } = parts;
-  const request = MemberMessage.encode({ ...self, start: starts.own });
-  while (!consensus.isStopped && (!starts.isPublished || timeline.proposal() !== null)) {
+  const { self, clock, logger, consensus, incarnations, timeline, members } = parts;
+  const request = MemberMessage.encode({ ...self, incarnation: incarnations.own });
+  while (!consensus.isStopped && (!incarnations.isPublished || timeline.proposal() !== null)) {
     if (!members().some(({ id }) => id === self.id)) {
       await clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
       continue;
@@ -67,11 +67,11 @@ async function setTimeline({
 }
 
 async function publish(
-  { consensus, starts, propose }: PublisherParts,
+  { consensus, incarnations, propose }: PublisherParts,
   request: Uint8Array,
 ): Promise<Error | null> {
-  if (consensus.isStopped || starts.isPublished) return null;
-  await starts.record();
+  if (consensus.isStopped || incarnations.isPublished) return null;
+  await incarnations.record();
   return new Promise((resolve) => propose(CommandKind.publishMember, request, {}, resolve));
 }
 

@@ -6,7 +6,7 @@ import { formatId } from '../../lib/ids.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { canBelieve, UNNAMED_TIMELINE } from '../../raft/timeline.js';
 import { majorityOf } from '../../raft/node.js';
-import type { PeerAddress, StartCheck } from '../../raft/ports.js';
+import type { PeerAddress, IncarnationCheck } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
@@ -30,7 +30,7 @@ export interface ReplicaMember {
   readonly revision: number;
   readonly commandVersion: number;
   readonly removedIds: ReadonlySet<bigint>;
-  readonly starts: Pick<StartCheck, 'timeline'>;
+  readonly incarnations: Pick<IncarnationCheck, 'timeline'>;
   readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
   readonly membership: Pick<MembershipApi, 'change'>;
   status(): { readonly lastApplied: number };
@@ -60,7 +60,7 @@ export function clusterOf(member: ReplicaMember): ClusterDescription {
   const { clusterId, memberId, commandVersion } = member;
   const members = member.peersAndSelf();
   const removedIds = [...member.removedIds];
-  const { timeline } = member.starts;
+  const { timeline } = member.incarnations;
   return { clusterId, memberId, members, removedIds, commandVersion, timeline };
 }
 
@@ -105,7 +105,10 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (consensus.isStopped) return;
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
-      const isBelieved = canBelieve(member.starts.timeline, cluster.timeline ?? UNNAMED_TIMELINE);
+      const isBelieved = canBelieve(
+        member.incarnations.timeline,
+        cluster.timeline ?? UNNAMED_TIMELINE,
+      );
       if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }
@@ -206,6 +209,7 @@ function hasNothingToLose(member: ReplicaMember): boolean {
   const { lastIndex } = member.consensus.log;
   // `raftkv snapshot restore` creates members without `management`.
   const isRestored =
-    member.starts.timeline.origin !== 0n && member.members().some(({ management }) => management);
+    member.incarnations.timeline.origin !== 0n &&
+    member.members().some(({ management }) => management);
   return lastIndex === 0 || (isRestored && lastIndex === FIRST_ENTRY.index);
 }

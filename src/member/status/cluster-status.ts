@@ -125,9 +125,9 @@ export class StatusReporter {
 }
 
 /** See `DescribedMember.phase` in proto/status.proto. */
-function phaseOf({ management, start }: MemberRecord, isAnswering: boolean): string {
+function phaseOf({ management, incarnation }: MemberRecord, isAnswering: boolean): string {
   if (!management) return '';
-  if (!management.isStopping) return start ? 'running' : 'joining';
+  if (!management.isStopping) return incarnation ? 'running' : 'joining';
   if (management.isTemporary) return 'leaving';
   return isAnswering ? 'stopping' : 'stopped';
 }

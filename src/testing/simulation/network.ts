@@ -3,7 +3,7 @@ import type {
   PeerCallHandler,
   PeerClient,
   PeerHandler,
-  StartCheck,
+  IncarnationCheck,
   Transport,
 } from '../../raft/ports.js';
 import {
@@ -65,7 +65,10 @@ export class Network {
   readonly #options: NetworkOptions;
   readonly #endpoints = new Map<MemberId, Endpoint>();
   /** The processes that compare their starts with those of their peers. */
-  readonly #starts = new Map<Machine, { readonly id: MemberId; readonly check: StartCheck }>();
+  readonly #incarnations = new Map<
+    Machine,
+    { readonly id: MemberId; readonly check: IncarnationCheck }
+  >();
   /** Connections on which both processes have accepted each other. */
   readonly #connections = new Set<string>();
 
@@ -83,8 +86,8 @@ export class Network {
   }
 
   /** Sets how the process that runs on `machine` now compares its start with those of its peers. */
-  identify(id: MemberId, machine: Machine, check: StartCheck): void {
-    this.#starts.set(machine, { id, check });
+  identify(id: MemberId, machine: Machine, check: IncarnationCheck): void {
+    this.#incarnations.set(machine, { id, check });
   }
 
   /** The port given to the process that runs on `machine` now. */
@@ -201,12 +204,17 @@ export class Network {
    */
   #connect(from: Machine, boot: number, to: Machine): boolean {
     const connection = connectionOf(from, boot, to);
-    const [caller, callee] = [this.#starts.get(from), this.#starts.get(to)];
+    const [caller, callee] = [this.#incarnations.get(from), this.#incarnations.get(to)];
     if (this.#connections.has(connection) || !caller || !callee) return true;
     if (!from.runs(boot)) return false;
-    const calleeStart = caller.check.latestOf(callee.id);
+    const calleeIncarnation = caller.check.latestOf(callee.id);
     if (
-      callee.check.onIntroduction(caller.id, caller.check.own, calleeStart, caller.check.timeline)
+      callee.check.onIntroduction(
+        caller.id,
+        caller.check.own,
+        calleeIncarnation,
+        caller.check.timeline,
+      )
     ) {
       this.#connections.add(connection);
       return true;

@@ -167,7 +167,7 @@ export class Replica extends Machine {
       beforeStart: async (starting) => {
         options.mutate?.(starting);
         this.world.clusters.observe(process, starting);
-        network.identify(process.id, process, starting.starts);
+        network.identify(process.id, process, starting.incarnations);
       },
     }).catch((error: unknown) => {
       this.#endMember('kill');

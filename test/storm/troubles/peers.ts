@@ -101,8 +101,12 @@ async function impersonate(
     `a peer connects to ${leader.name}`,
     async () => {
       // The leader refuses this introduction, but its answer has the start that it expects.
-      const { knownStart, version } = await converse(leader.peerPort, names);
-      const introduction = { ...names, version, start: knownStart ?? { number: 1, id: 1n } };
+      const { knownIncarnation, version } = await converse(leader.peerPort, names);
+      const introduction = {
+        ...names,
+        version,
+        incarnation: knownIncarnation ?? { number: 1, id: 1n },
+      };
       await converse(
         leader.peerPort,
         introduction,

@@ -7,13 +7,16 @@ import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/apply/flusher.js';
 import { Member } from '../../src/member/member.js';
-import { MemberStarts, type MemberStartsParts } from '../../src/member/membership/member-starts.js';
+import {
+  MemberIncarnations,
+  type MemberIncarnationsParts,
+} from '../../src/member/membership/member-incarnations.js';
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
-import type { Start } from '../../src/raft/ports.js';
+import type { Incarnation } from '../../src/raft/ports.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
-import type { StartRecord } from '../../src/storage/raft-store.js';
+import type { IncarnationRecord } from '../../src/storage/raft-store.js';
 import { untilSaved } from '../raft/support/node-control.js';
 import { until } from '../until.js';
 import {
@@ -27,14 +30,14 @@ import {
   write,
 } from './support.js';
 
-const PEER: Start = { number: 1, id: 5n };
+const PEER: Incarnation = { number: 1, id: 5n };
 
 /** A data directory, as far as it matters here. */
 class Directory {
-  constructor(public starts: StartRecord = { published: 0, isRefused: false }) {}
+  constructor(public incarnations: IncarnationRecord = { published: 0, isRefused: false }) {}
 
-  saveStarts(starts: StartRecord): Promise<void> {
-    this.starts = starts;
+  saveIncarnations(incarnations: IncarnationRecord): Promise<void> {
+    this.incarnations = incarnations;
     return Promise.resolve();
   }
 }
@@ -45,7 +48,7 @@ class Directory {
  */
 class Model {
   readonly #cluster = new MemberTable([], 0);
-  readonly #sent: Start[] = [];
+  readonly #sent: Incarnation[] = [];
   #ids = 0;
   directory = new Directory();
   running = this.#start();
@@ -54,17 +57,17 @@ class Model {
     this.#cluster.set({ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false });
   }
 
-  get latest(): Start | undefined {
-    return this.#cluster.get(1n)?.start;
+  get latest(): Incarnation | undefined {
+    return this.#cluster.get(1n)?.incarnation;
   }
 
-  #start(): MemberStarts {
+  #start(): MemberIncarnations {
     // Numbering and recording a start need no other parts.
-    const parts: Partial<MemberStartsParts> = {
+    const parts: Partial<MemberIncarnationsParts> = {
       store: this.directory,
       random: { below: () => ++this.#ids },
     };
-    return new MemberStarts(parts as MemberStartsParts);
+    return new MemberIncarnations(parts as MemberIncarnationsParts);
   }
 
   do(step: number): void {
@@ -77,12 +80,18 @@ class Model {
         void this.running.record();
         return;
       case 2:
-        if (this.directory.starts.published === own.number) this.#sent.push(own);
+        if (this.directory.incarnations.published === own.number) this.#sent.push(own);
         return;
       case 3: {
-        const start = this.#sent[step % Math.max(1, this.#sent.length)];
-        if (start) {
-          this.#cluster.publish({ id: 1n, name: '', clientURLs: [], commandVersion: 0, start });
+        const incarnation = this.#sent[step % Math.max(1, this.#sent.length)];
+        if (incarnation) {
+          this.#cluster.publish({
+            id: 1n,
+            name: '',
+            clientURLs: [],
+            commandVersion: 0,
+            incarnation,
+          });
         }
       }
     }
@@ -109,9 +118,9 @@ test('a data directory is refused after a later start was published, however oft
     fc.property(steps, steps, fc.boolean(), fc.nat(5), (before, after, isEmptied, restarts) => {
       const model = new Model();
       for (const step of before) model.do(step);
-      const older = new Directory(isEmptied ? undefined : model.directory.starts);
+      const older = new Directory(isEmptied ? undefined : model.directory.incarnations);
       for (const step of [0, ...after]) model.do(step);
-      if ((model.latest?.number ?? 0) <= older.starts.published) return;
+      if ((model.latest?.number ?? 0) <= older.incarnations.published) return;
       model.directory = older;
       for (let count = 0; count <= restarts; count++) {
         model.do(0);
@@ -126,14 +135,14 @@ test('numbers only the starts that were published', async (t) => {
   const home = await memberHome(t, [1n]);
   for (const number of [1, 2]) {
     const { member } = await home.start();
-    assert.equal(member.starts.own.number, number);
+    assert.equal(member.incarnations.own.number, number);
     await until('the start is published', () => member.isPublished);
     await member.stop();
   }
   const cutOff = await memberHome(t, [1n, 2n, 3n]);
   for (let start = 0; start < 2; start++) {
     const { member } = await cutOff.start();
-    assert.equal(member.starts.own.number, 1);
+    assert.equal(member.incarnations.own.number, 1);
     await member.stop();
   }
 });
@@ -141,17 +150,30 @@ test('numbers only the starts that were published', async (t) => {
 test('a member that learns of a later start from a peer stops, but can start again', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member, failures } = await home.start();
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.timeline), true);
   assert.equal(
-    member.starts.onIntroduction(2n, PEER, member.starts.own, member.starts.timeline),
+    member.incarnations.onIntroduction(2n, PEER, undefined, member.incarnations.timeline),
     true,
   );
   assert.equal(
-    member.starts.onIntroduction(2n, PEER, { number: 1, id: 99n }, member.starts.timeline),
+    member.incarnations.onIntroduction(
+      2n,
+      PEER,
+      member.incarnations.own,
+      member.incarnations.timeline,
+    ),
+    true,
+  );
+  assert.equal(
+    member.incarnations.onIntroduction(
+      2n,
+      PEER,
+      { number: 1, id: 99n },
+      member.incarnations.timeline,
+    ),
     false,
   );
   assert.equal(
-    member.starts.onIntroduction(3n, PEER, undefined, member.starts.timeline),
+    member.incarnations.onIntroduction(3n, PEER, undefined, member.incarnations.timeline),
     false,
     'it takes part no more',
   );
@@ -166,10 +188,10 @@ test('a member that learns of a later start from a peer stops, but can start aga
 
 test('a member stops when a copy of its data directory has published a later start', async (t) => {
   const { member, failures, home } = await startLeader(t);
-  const start = { number: 2, id: 99n };
+  const incarnation = { number: 2, id: 99n };
   member.propose(
     CommandKind.publishMember,
-    MemberMessage.encode({ id: 1n, name: 'copy', start }),
+    MemberMessage.encode({ id: 1n, name: 'copy', incarnation }),
     {},
     () => undefined,
   );
@@ -205,8 +227,8 @@ test('a member takes part in consensus when its peers have answered, or cannot b
 });
 
 const THREE = [1n, 2n, 3n];
-const LATER: Start = { number: 2, id: 6n };
-const PUBLICATION = MemberMessage.encode({ id: 2n, name: 'm2', start: LATER });
+const LATER: Incarnation = { number: 2, id: 6n };
+const PUBLICATION = MemberMessage.encode({ id: 2n, name: 'm2', incarnation: LATER });
 
 /** Stops a member without its last flush. */
 async function crash({ member, disk }: Started): Promise<void> {
@@ -215,8 +237,14 @@ async function crash({ member, disk }: Started): Promise<void> {
 }
 
 function assertKnowsLaterStart({ member }: Started): void {
-  assert.equal(member.starts.onIntroduction(2n, PEER, undefined, member.starts.timeline), false);
-  assert.equal(member.starts.onIntroduction(2n, LATER, undefined, member.starts.timeline), true);
+  assert.equal(
+    member.incarnations.onIntroduction(2n, PEER, undefined, member.incarnations.timeline),
+    false,
+  );
+  assert.equal(
+    member.incarnations.onIntroduction(2n, LATER, undefined, member.incarnations.timeline),
+    true,
+  );
 }
 
 test('flushes applied entries that change no key', async (t) => {

@@ -6,27 +6,27 @@ import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
-import type { PeerClient, Random, Start, StartCheck } from '../../raft/ports.js';
+import type { PeerClient, Random, Incarnation, IncarnationCheck } from '../../raft/ports.js';
 import type { LogView, RaftStatus } from '../../raft/status.js';
-import type { StartRecord } from '../../storage/raft-store.js';
+import type { IncarnationRecord } from '../../storage/raft-store.js';
 import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';
 import type { MemberTimeline } from './member-timeline.js';
 
 /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
-interface StartStore {
-  readonly starts: StartRecord;
-  saveStarts(starts: StartRecord): Promise<void>;
+interface IncarnationStore {
+  readonly incarnations: IncarnationRecord;
+  saveIncarnations(incarnations: IncarnationRecord): Promise<void>;
 }
 
-export interface MemberStartsParts {
+export interface MemberIncarnationsParts {
   readonly memberId: bigint;
   readonly clock: Pick<Clock, 'sleep'>;
   readonly logger: Logger;
   readonly random: Random;
   readonly heartbeatIntervalMs: number;
-  readonly store: StartStore;
+  readonly store: IncarnationStore;
   readonly consensus: Pick<RaftStatus, 'isStopped' | 'hasActiveLeader'>;
   readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>;
   readonly log: Pick<LogView, 'firstIndex' | 'lastIndex' | 'at'>;
@@ -54,12 +54,12 @@ export interface MemberStartsParts {
  * directory has a higher number than the cluster knows, and is accepted. A start that was not
  * published does not count: an old directory does not reach the published number by restarts.
  */
-export class MemberStarts implements StartCheck {
-  readonly own: Start;
+export class MemberIncarnations implements IncarnationCheck {
+  readonly own: Incarnation;
 
-  constructor(private readonly parts: MemberStartsParts) {
+  constructor(private readonly parts: MemberIncarnationsParts) {
     const { store, random } = parts;
-    this.own = { number: store.starts.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
+    this.own = { number: store.incarnations.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
   }
 
   get timeline(): Timeline {
@@ -70,13 +70,13 @@ export class MemberStarts implements StartCheck {
   get refusal(): MemberError | null {
     const { memberId, store } = this.parts;
     const isLate = isSuperseded(this.own, this.latestOf(memberId));
-    return isLate || store.starts.isRefused ? refusalOf(store.starts) : null;
+    return isLate || store.incarnations.isRefused ? refusalOf(store.incarnations) : null;
   }
 
   /** Whether this start is in the applied list of members. */
   get isPublished(): boolean {
     const { memberId, members } = this.parts;
-    return members().find(({ id }) => id === memberId)?.start?.id === this.own.id;
+    return members().find(({ id }) => id === memberId)?.incarnation?.id === this.own.id;
   }
 
   /**
@@ -106,14 +106,18 @@ export class MemberStarts implements StartCheck {
    * need not be committed, because the directory of a member records a start before it is
    * published.
    */
-  latestOf(peer: bigint): Start | undefined {
+  latestOf(peer: bigint): Incarnation | undefined {
     const { log, knownMembers, lastApplied } = this.parts;
-    let latest = knownMembers.list().find(({ id }) => id === peer)?.start;
+    let latest = knownMembers.list().find(({ id }) => id === peer)?.incarnation;
     const first = Math.max(log.firstIndex, lastApplied() + 1);
     for (let index = first; index <= log.lastIndex; index++) {
       const published = publicationOf(log.at(index).payload);
-      if (published?.id === peer && published.start && !isSuperseded(published.start, latest)) {
-        latest = published.start;
+      if (
+        published?.id === peer &&
+        published.incarnation &&
+        !isSuperseded(published.incarnation, latest)
+      ) {
+        latest = published.incarnation;
       }
     }
     return latest;
@@ -121,8 +125,8 @@ export class MemberStarts implements StartCheck {
 
   onIntroduction(
     peer: bigint,
-    start: Start,
-    knownStart: Start | undefined,
+    incarnation: Incarnation,
+    knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
   ): boolean {
     const { consensus, logger } = this.parts;
@@ -131,14 +135,14 @@ export class MemberStarts implements StartCheck {
       return false;
     };
     if (consensus.isStopped) return false;
-    if (this.#isOfOtherTimeline(timeline, knownStart)) {
+    if (this.#isOfOtherTimeline(timeline, knownIncarnation)) {
       return refuse('refused a member of another history');
     }
-    if (isSuperseded(this.own, knownStart)) {
-      this.#onLaterStartClaimed(timeline);
+    if (isSuperseded(this.own, knownIncarnation)) {
+      this.#onLaterIncarnationClaimed(timeline);
       return refuse('refused a member that knows a later start of this one');
     }
-    if (isSuperseded(start, this.latestOf(peer))) {
+    if (isSuperseded(incarnation, this.latestOf(peer))) {
       return refuse('refused a member, because a later start of it is known');
     }
     this.parts.timeline.onPeer(timeline);
@@ -149,25 +153,25 @@ export class MemberStarts implements StartCheck {
    * Only data of an older version have a published start and no history id. If their cluster has
    * got an id since, every member with that id knows this start.
    */
-  #isOfOtherTimeline(peer: Timeline, knownStart: Start | undefined): boolean {
+  #isOfOtherTimeline(peer: Timeline, knownIncarnation: Incarnation | undefined): boolean {
     const { memberId, knownMembers } = this.parts;
     if (areDifferent(this.timeline, peer)) return true;
-    const published = knownMembers.list().find(({ id }) => id === memberId)?.start;
+    const published = knownMembers.list().find(({ id }) => id === memberId)?.incarnation;
     if (this.timeline.id !== 0n || peer.id === 0n || published === undefined) return false;
-    return knownStart === undefined || isSuperseded(knownStart, published);
+    return knownIncarnation === undefined || isSuperseded(knownIncarnation, published);
   }
 
   /**
    * Stops the member, but records nothing. If the cluster has accepted this start and works, the
    * log will show whether the peer is right. The peer repeats its claim with each connection.
    */
-  #onLaterStartClaimed(peer: Timeline): void {
+  #onLaterIncarnationClaimed(peer: Timeline): void {
     const { clock, heartbeatIntervalMs, node, consensus, store, leave } = this.parts;
     if (this.isPublished && consensus.hasActiveLeader()) return;
     if (!canBelieve(this.timeline, peer)) return;
     node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
-    void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.starts)));
+    void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.incarnations)));
   }
 
   /** Called when the cluster may know of another start of this member. */
@@ -178,9 +182,9 @@ export class MemberStarts implements StartCheck {
   /** Called before this start is published. */
   async record(): Promise<void> {
     const { store } = this.parts;
-    const { starts } = store;
-    if (starts.published < this.own.number) {
-      await store.saveStarts({ ...starts, published: this.own.number });
+    const { incarnations } = store;
+    if (incarnations.published < this.own.number) {
+      await store.saveIncarnations({ ...incarnations, published: this.own.number });
     }
   }
 
@@ -192,19 +196,21 @@ export class MemberStarts implements StartCheck {
     const { node, consensus, store, logger, leave } = this.parts;
     if (consensus.isStopped) return;
     node.halt();
-    const { starts } = store;
-    const onRecorded = (): void => leave(refusalOf(starts));
-    store.saveStarts({ ...starts, isRefused: true }).then(onRecorded, (thrown: unknown) => {
-      logger.error(
-        { err: asError(thrown) },
-        'the data directory does not record that it was refused',
-      );
-      onRecorded();
-    });
+    const { incarnations } = store;
+    const onRecorded = (): void => leave(refusalOf(incarnations));
+    store
+      .saveIncarnations({ ...incarnations, isRefused: true })
+      .then(onRecorded, (thrown: unknown) => {
+        logger.error(
+          { err: asError(thrown) },
+          'the data directory does not record that it was refused',
+        );
+        onRecorded();
+      });
   }
 }
 
-function refusalOf({ published }: StartRecord): MemberError {
+function refusalOf({ published }: IncarnationRecord): MemberError {
   if (published > 0) {
     const text =
       'the cluster knows a later start of this member: this data directory is a copy, ' +
