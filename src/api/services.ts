@@ -11,7 +11,7 @@ import { Audit, type AuditOptions } from './interceptors/audit.js';
 import { Authorizer } from './interceptors/authorize.js';
 import { type ClientRequests, Interceptors } from './interceptors/interceptors.js';
 import type { Tracing } from './interceptors/tracing.js';
-import { LocalServices } from './local-channel.js';
+import { LocalServices } from './local-services.js';
 import { authService } from './services/auth.js';
 import { clusterService } from './services/cluster.js';
 import { clusterStatusService } from './services/cluster-status.js';

@@ -43,7 +43,7 @@ export interface ChannelStreamListener {
 }
 
 /**
- * A connection to one member: gRPC over the network, or direct calls to a member in this process.
+ * A connection to one member: gRPC over the network, or frames to the member of an embedded node.
  * Both use the encoded protobuf messages of etcd's API, so the same client works with both.
  */
 export interface Channel {

@@ -201,7 +201,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    */
   async transferLeadership(target = ''): Promise<void> {
     const { signal } = this.#stopped;
-    const options = { endpoint: this.name, clock: this.#clock, user: undefined };
+    const options = { endpoint: this.name, clock: this.#clock };
     const call = { path: TRANSFER_LEADERSHIP, timeoutMs: Infinity, signal };
     const response = await new LinkChannel(this.#link, options)
       .unary(call, Buffer.from(target))

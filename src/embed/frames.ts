@@ -1,4 +1,4 @@
-import type { Socket } from 'node:net';
+import type { Clock } from '../lib/clock.js';
 
 /** The lengths of the frame and of its head, and the id of the call. */
 const PREFIX_BYTES = 4 + 4 + 6;
@@ -8,7 +8,17 @@ const CHUNK_BYTES = 64 * 1024;
 const WINDOW_BYTES = 256 * 1024;
 const EMPTY = Buffer.alloc(0);
 
-export interface FrameListener<Head> {
+/** A Unix socket, or a pipe in memory. */
+export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
+  readonly writable: boolean;
+  readonly writableLength: number;
+  readonly writableNeedDrain: boolean;
+  readonly destroyed: boolean;
+  write(bytes: Buffer): void;
+  destroy(): void;
+}
+
+export interface FrameSocketListener<Head> {
   /** @param body a copy, which the listener may keep */
   onFrame(id: number, head: Head | null, body: Buffer): void;
   /** `isFull` has become false. */
@@ -21,8 +31,9 @@ export interface FrameListener<Head> {
  * and bytes. Frames of one turn of the event loop are written together.
  */
 export class FrameSocket<Sent, Received> {
-  readonly #socket: Socket;
-  readonly #listener: FrameListener<Received>;
+  readonly #socket: ByteSocket;
+  readonly #clock: Clock;
+  readonly #listener: FrameSocketListener<Received>;
   /** The frames between #start and #end have not been written. */
   #output = EMPTY;
   #start = 0;
@@ -33,8 +44,9 @@ export class FrameSocket<Sent, Received> {
   #input: Buffer[] = [];
   #missingBytes = 0;
 
-  constructor(socket: Socket, listener: FrameListener<Received>) {
+  constructor(socket: ByteSocket, clock: Clock, listener: FrameSocketListener<Received>) {
     this.#socket = socket;
+    this.#clock = clock;
     this.#listener = listener;
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('drain', () => this.#openWindow());
@@ -74,7 +86,7 @@ export class FrameSocket<Sent, Received> {
     this.#windowBytes += length;
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    setImmediate(this.#endTurn);
+    this.#clock.defer(this.#endTurn);
   }
 
   /** Closes the socket. Frames that do not fit into the buffer of the kernel are lost. */

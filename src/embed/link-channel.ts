@@ -12,30 +12,36 @@ import { onAbort } from '../lib/on-abort.js';
 import { type CallStatus, CANCELLED, DEADLINE_PASSED, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
 import { EtcdError, Status } from '../rpc/status.js';
 import type { MemberConnection, Receiver } from './member-connection.js';
-import type { MemberLink } from './member-link.js';
+
+/** Provides the current connection to a member. */
+export interface Link {
+  /** Null while the member accepts no calls. */
+  readonly connection: MemberConnection | null;
+  /** The link will not connect again. */
+  readonly isOver: boolean;
+  /** Resolves when `isDone` holds, the time is over, `signal` fires, or the link is over. */
+  until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void>;
+}
 
 export interface LinkChannelOptions {
   /** The name of the member in errors. */
   readonly endpoint: string;
   readonly clock: Clock;
   /** Undefined: all permissions. */
-  readonly user: string | undefined;
+  readonly user?: string | undefined;
   readonly onClosed?: () => void;
 }
 
 /** The channel of one client to the member of a node. All channels share the node's connection. */
 export class LinkChannel implements Channel {
   readonly endpoint: string;
-  readonly #link: Pick<MemberLink, 'connection' | 'isOver' | 'until'>;
+  readonly #link: Link;
   readonly #options: LinkChannelOptions;
   readonly #calls: Deadlines<OpenCall>;
   readonly #closed = new AbortController();
   #isClosed = false;
 
-  constructor(
-    link: Pick<MemberLink, 'connection' | 'isOver' | 'until'>,
-    options: LinkChannelOptions,
-  ) {
+  constructor(link: Link, options: LinkChannelOptions) {
     this.endpoint = options.endpoint;
     this.#link = link;
     this.#options = options;
@@ -70,9 +76,11 @@ export class LinkChannel implements Channel {
       return this.#start(call, listener);
     } catch (thrown) {
       if (!(thrown instanceof ClientError || thrown instanceof ChannelError)) throw thrown;
-      const status = this.#isClosed ? Status.CANCELLED : Status.UNAVAILABLE;
-      const timer = setImmediate(() => listener.onEnd(new ChannelError(status, thrown.message)));
-      return { send: () => true, end: () => undefined, cancel: () => clearImmediate(timer) };
+      const isCancelled = this.#isClosed || call.signal?.aborted === true;
+      const status = isCancelled ? Status.CANCELLED : Status.UNAVAILABLE;
+      let waiting: ChannelStreamListener | null = listener;
+      this.#options.clock.defer(() => waiting?.onEnd(new ChannelError(status, thrown.message)));
+      return { send: () => true, end: () => undefined, cancel: () => void (waiting = null) };
     }
   }
 

@@ -1,8 +1,8 @@
-import type { Socket } from 'node:net';
+import type { Clock } from '../lib/clock.js';
 import { RequestMap } from '../lib/request-map.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { EtcdError, Status } from '../rpc/status.js';
-import { FrameSocket } from './frames.js';
+import { type ByteSocket, FrameSocket } from './frames.js';
 import { type CallHead, type MemberHead, NO_CALL, type NodeHead } from './protocol.js';
 
 /** The status of the open calls when the connection ends. A write may have been applied. */
@@ -33,11 +33,11 @@ export class MemberConnection {
   /** `draining`: the member wants to stop, and waits for the end of the unary calls. */
   #phase: 'starting' | 'open' | 'draining' | 'over' = 'starting';
 
-  constructor(socket: Socket, onNotice: (notice: Notice) => void) {
+  constructor(socket: ByteSocket, clock: Clock, onNotice: (notice: Notice) => void) {
     let onClosed: () => void;
     this.closed = new Promise((resolve) => (onClosed = resolve));
     this.#onNotice = onNotice;
-    this.#frames = new FrameSocket(socket, {
+    this.#frames = new FrameSocket(socket, clock, {
       onFrame: (id, head, body) => this.#onFrame(id, head, body),
       onClose: () => {
         this.#phase = 'over';

@@ -5,6 +5,7 @@ import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { unpackError } from './errors.js';
+import type { Link } from './link-channel.js';
 import { MemberConnection, type Notice } from './member-connection.js';
 import { connectPrivately, memberSocket } from './member-socket.js';
 import { MemberThread } from './member-thread.js';
@@ -30,7 +31,7 @@ interface LinkEvents {
  *
  * A link has at most one connection and one thread. It starts neither once it is over.
  */
-export class MemberLink extends EventEmitter<LinkEvents> {
+export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #plan: MemberPlan;
   readonly #logger: Logger;
   readonly #clock = new SystemClock();
@@ -75,7 +76,6 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     return this.#state as MemberState;
   }
 
-  /** Null while the member accepts no calls. */
   get connection(): MemberConnection | null {
     return this.#connection?.acceptsCalls ? this.#connection : null;
   }
@@ -84,7 +84,6 @@ export class MemberLink extends EventEmitter<LinkEvents> {
     return this.#over.signal.aborted;
   }
 
-  /** Resolves when `isDone` holds, the time is over, `signal` fires, or the link is over. */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const done = new AbortController();
     const check = (): void => {
@@ -133,7 +132,9 @@ export class MemberLink extends EventEmitter<LinkEvents> {
       } else if (socket === null) {
         this.#thread ??= this.#startThread();
       } else {
-        this.#connection = new MemberConnection(socket, (notice) => this.#onNotice(notice));
+        this.#connection = new MemberConnection(socket, this.#clock, (notice) =>
+          this.#onNotice(notice),
+        );
         if (this.#isClosing) this.#connection.announceClose();
         await this.#connection.closed;
         this.#onDisconnected();

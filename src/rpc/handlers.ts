@@ -56,8 +56,7 @@ export interface RequestProgress {
 }
 
 /**
- * The properties of a call. The gRPC server, the JSON gateway and the channel inside the process
- * implement it.
+ * The properties of a call. The gRPC server, the JSON gateway and LocalCall implement it.
  */
 export interface CallContext extends RequestProgress {
   /** First value of a metadata key, lower case, or undefined. */

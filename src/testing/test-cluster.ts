@@ -1,7 +1,7 @@
-import { LocalChannel } from '../api/local-channel.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { type CoordinatorOptions, createCoordinator } from '../coordination/coordinator.js';
 import type { Coordinator } from '../coordination/index.js';
+import { LinkChannel } from '../embed/link-channel.js';
 import type { Clock } from '../lib/clock.js';
 import { RaftkvError } from '../lib/errors.js';
 import { is, problemWithOptions, type Rule, type Rules } from '../lib/options.js';
@@ -361,18 +361,11 @@ export class TestCluster implements AsyncDisposable {
   #connect(member: MemberName | undefined): ClusterClient {
     if (this.#isClosed) throw new TestingError('TESTING_BAD_CALL', 'the cluster is closed');
     const reachable = member === undefined ? this.#members : [this.#member(member)];
-    const channels = reachable.map((each) => {
-      const channel: LocalChannel = new LocalChannel({
-        endpoint: each.name,
-        clock: this.clock,
-        services: () => each.services,
-        onClosed: () => each.onCrash.delete(cutOff),
-      });
-      const cutOff = channel.cutOff.bind(channel);
-      each.onCrash.add(cutOff);
-      return channel;
-    });
-    return new ClusterClient(channels, { clock: this.clock, random: this.#fork('client') });
+    const { clock } = this;
+    const channels = reachable.map(
+      ({ name, link }) => new LinkChannel(link, { endpoint: name, clock }),
+    );
+    return new ClusterClient(channels, { clock, random: this.#fork('client') });
   }
 
   #fork(name: string): SeededRandom {

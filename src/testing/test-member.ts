@@ -1,11 +1,10 @@
-import { LocalServices } from '../api/local-channel.js';
+import { LocalServices } from '../api/local-services.js';
 import { clientServices } from '../api/services.js';
 import { silentLogger } from '../lib/logger.js';
 import { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
-import type { CallStatus } from '../rpc/handlers.js';
-import { Status } from '../rpc/status.js';
-import { SimClock } from './simulation/clock.js';
+import { MemoryLink } from './memory-link.js';
+import { SimClock, SimulationClock } from './simulation/clock.js';
 import { type DiskSpeed, SimDisk } from './simulation/disk.js';
 import type { Network } from './simulation/network.js';
 import type { SeededRandom } from './simulation/random.js';
@@ -16,8 +15,6 @@ import { Volume } from './simulation/volume.js';
 const DISK: DiskSpeed = { writeMs: 0.1, syncMs: 1 };
 /** Mean delay of timers, in milliseconds. */
 const JITTER_MS = 0.5;
-/** The status of calls that were running when their member crashed. */
-const CRASHED: CallStatus = { code: Status.UNAVAILABLE, message: 'the member has crashed' };
 
 export interface TestMemberParts {
   readonly machine: Machine;
@@ -37,29 +34,22 @@ export class TestMember {
   readonly name: string;
   readonly #parts: TestMemberParts;
   readonly #volume: Volume;
-  #running: { readonly member: Member; readonly services: LocalServices } | null = null;
-  /** Called at a crash, to end the running calls. */
-  readonly onCrash = new Set<(status: CallStatus) => void>();
+  /** Connected while `member` runs. */
+  readonly link: MemoryLink;
+  /** Null while the machine is down or the member is starting. */
+  member: Member | null = null;
 
   constructor(parts: TestMemberParts) {
     const { machine, network, options, random } = parts;
     this.#parts = parts;
     this.name = machine.name;
+    this.link = new MemoryLink(new SimulationClock(parts.scheduler));
     this.#volume = new Volume(random.fork('disk'));
     network.attach(options.memberId, machine, null);
   }
 
   get id(): bigint {
     return this.#parts.options.memberId;
-  }
-
-  /** Null while the machine is down or the member is starting. */
-  get member(): Member | null {
-    return this.#running?.member ?? null;
-  }
-
-  get services(): LocalServices | null {
-    return this.#running?.services ?? null;
   }
 
   get isUp(): boolean {
@@ -98,8 +88,8 @@ export class TestMember {
         random: own.fork('services'),
         unixSeconds: () => Math.floor(scheduler.nowMs / 1000),
       });
-      const services = new LocalServices(tables, maxRequestBytes, silentLogger);
-      this.#running = { member, services };
+      this.member = member;
+      this.link.connect(new LocalServices(tables, maxRequestBytes, silentLogger));
       network.attach(options.memberId, machine, member.peerHandler);
     }, fail);
   }
@@ -111,7 +101,7 @@ export class TestMember {
     scheduler.dropBacklog(machine);
     network.attach(options.memberId, machine, null);
     this.#volume.crash('power');
-    this.#running = null;
-    for (const tell of [...this.onCrash]) tell(CRASHED);
+    this.member = null;
+    this.link.disconnect();
   }
 }

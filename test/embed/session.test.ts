@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
-import { LocalServices } from '../../src/api/local-channel.js';
+import { LocalServices } from '../../src/api/local-services.js';
 import { FrameSocket } from '../../src/embed/frames.js';
 import {
   type CallHead,
@@ -15,6 +15,7 @@ import {
 } from '../../src/embed/protocol.js';
 import { NodeServer } from '../../src/embed/thread/node-server.js';
 import { Session } from '../../src/embed/thread/session.js';
+import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { until } from '../until.js';
@@ -23,6 +24,7 @@ import { atEnd, cleanUp, folder } from './support.js';
 afterEach(cleanUp);
 
 const MIB = 2 ** 20;
+const clock = new SystemClock();
 
 async function socketPair() {
   const path = join(folder(), 'socket');
@@ -40,12 +42,11 @@ async function connected(unary: UnaryHandler, stream: StreamHandler) {
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
   const services = new LocalServices([table], MIB, silentLogger);
   const session = new Session(memberSocket, {
+    clock,
     services: () => services,
-    whyNoLeader: () => '',
-    onPhase: () => undefined,
   });
   const received: { id: number; head: MemberHead | null; body: Buffer }[] = [];
-  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, {
+  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, clock, {
     onFrame: (id, head, body) => received.push({ id, head, body }),
     onClose: () => undefined,
   });
@@ -119,7 +120,7 @@ test('a node is no successor if its request to stop overtakes the end of its con
   const { nodeSocket, memberSocket } = await socketPair();
   const nodes = new NodeServer({}, { name: 'n1', maxRequestBytes: MIB }, silentLogger);
   nodes.accept(memberSocket);
-  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, {
+  const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, clock, {
     onFrame: ignore,
     onClose: ignore,
   });

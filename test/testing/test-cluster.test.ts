@@ -126,7 +126,7 @@ test('acknowledged writes survive a crash of all members, and running calls fail
   for (const name of cluster.members) cluster.crash(name);
   await assert.rejects(waiting, {
     code: 'CLIENT_UNAVAILABLE',
-    message: 'the member has crashed',
+    message: 'etcdserver: server stopped',
     maybeApplied: true,
   });
   assert.equal(cluster.leader(), undefined);

@@ -30,7 +30,7 @@ import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED, StatusError, statusOf } from '../errors.js';
-import { LocalChannel, type LocalServices } from '../local-channel.js';
+import { LocalCall, type LocalServices } from '../local-services.js';
 import { unary } from './handler.js';
 
 /*
@@ -54,7 +54,6 @@ export interface RecipeParts {
 
 /** The key space for one call. */
 export class RecipeStore implements QueueStore {
-  readonly #channel: LocalChannel;
   readonly #caller: Credentials | null;
 
   /** @param signal ends the waiting for keys */
@@ -64,12 +63,6 @@ export class RecipeStore implements QueueStore {
     private readonly signal: AbortSignal,
   ) {
     this.#caller = caller;
-    this.#channel = new LocalChannel({
-      endpoint: 'local',
-      clock: parts.clock,
-      services: () => parts.services,
-      caller,
-    });
   }
 
   get isUpToDate(): boolean {
@@ -80,8 +73,15 @@ export class RecipeStore implements QueueStore {
     method: Method<Request, Response>,
     request: Input<Request>,
   ): Promise<Response> {
-    const call = { path: method.path, timeoutMs: Infinity };
-    return method.response.decode(await this.#channel.unary(call, method.request.encode(request)));
+    const { services, clock } = this.parts;
+    const bytes = toBuffer(method.request.encode(request));
+    const response = await new Promise<Uint8Array>((resolve, reject) => {
+      services.unary(method.path, bytes, new LocalCall(clock, this.#caller), (failure, reply) => {
+        if (failure) reject(new ChannelError(failure.code, failure.message));
+        else resolve(reply as Uint8Array);
+      });
+    });
+    return method.response.decode(toBuffer(response));
   }
 
   txn(txn: Txn): Promise<TxnResponse> {
@@ -111,9 +111,9 @@ export class RecipeStore implements QueueStore {
 
   /**
    * Resolves after the first event for which `isLast` returns true, or when the history was
-   * compacted. Rejects when the caller loses the permission to read the keys. Not over the channel:
-   * its streams deliver in a later turn of the event loop, and the writes of the old and the new
-   * owner of a lock would no longer share a write to the disk.
+   * compacted. Rejects when the caller loses the permission to read the keys. It watches the
+   * member directly: if events arrived in a later turn of the event loop, the writes of the old and
+   * the new owner of a lock would no longer share a write to the disk.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SERVER_STOPPED } from '../../api/errors.js';
-import { LocalServices } from '../../api/local-channel.js';
+import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
@@ -42,8 +42,9 @@ export class NodeServer {
 
   accept(socket: Socket): void {
     const session: Session = new Session(socket, {
+      clock: this.#clock,
       services: () => this.#services as LocalServices,
-      whyNoLeader: () => this.#reader?.whyNoLeader() ?? '',
+      whyNoLeader: () => this.#reader?.whyNoLeader(),
       onPhase: () => {
         if (session.phase === 'closed') this.#sessions.delete(session);
         this.#phaseChanged.notifyAll();

@@ -1,13 +1,12 @@
-import type { Socket } from 'node:net';
 import { statusOf } from '../../api/errors.js';
-import { HAS_LEADER } from '../../api/interceptors/interceptors.js';
-import { type LocalServices, unknownMethod } from '../../api/local-channel.js';
+import { LocalCall, type LocalServices } from '../../api/local-services.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { RequestMap } from '../../lib/request-map.js';
-import { type Credentials, TRUSTED } from '../../member/api.js';
-import type { CallStatus, ServerStream, StreamListener, UnaryContext } from '../../rpc/handlers.js';
+import { TRUSTED } from '../../member/api.js';
+import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { EtcdError } from '../../rpc/status.js';
-import { FrameSocket } from '../frames.js';
+import { type ByteSocket, FrameSocket } from '../frames.js';
 import {
   type CallHead,
   type MemberHead,
@@ -21,11 +20,12 @@ import type { MembershipChange } from '../status.js';
 const MAX_WAITING_CHANGES = 100;
 
 export interface SessionParts {
+  readonly clock: Clock;
   /** Nodes send no calls before they have received a state. */
   services(): LocalServices;
-  whyNoLeader(): string;
+  whyNoLeader?(): string | undefined;
   /** `phase` has changed. */
-  onPhase(): void;
+  onPhase?(): void;
 }
 
 /**
@@ -40,15 +40,15 @@ export class Session {
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
   readonly #parts: SessionParts;
   readonly #frames: FrameSocket<MemberHead, NodeHead>;
-  readonly #calls = new RequestMap<number, Call>();
+  readonly #calls = new RequestMap<number, LocalCall>();
   /** Streams whose `send` has returned false. */
-  readonly #paused = new Set<Call>();
+  readonly #paused = new Set<LocalCall>();
   #unsentState: MemberState | null = null;
   #unsentChanges: MembershipChange[] = [];
 
-  constructor(socket: Socket, parts: SessionParts) {
+  constructor(socket: ByteSocket, parts: SessionParts) {
     this.#parts = parts;
-    this.#frames = new FrameSocket(socket, {
+    this.#frames = new FrameSocket(socket, parts.clock, {
       onFrame: (id, head, body) => this.#onFrame(id, head, body),
       onDrain: () => this.#onDrain(),
       onClose: () => {
@@ -95,23 +95,22 @@ export class Session {
     }
   }
 
-  #startUnary(id: number, head: CallHead, request: Buffer, services: LocalServices): void {
-    const call = new Call(head);
+  #add(id: number, { user, timeoutMs, requireLeader }: CallHead): LocalCall {
+    const caller = user === undefined ? TRUSTED : { user, revision: null };
+    const call = new LocalCall(this.#parts.clock, caller, timeoutMs, requireLeader);
     this.#calls.add(id, call);
-    const handler = services.unary.get(head.path);
-    const refusal = services.limit.refusalOf(request);
-    if (!handler || refusal) return void this.#end(id, refusal ?? unknownMethod(head));
-    handler(request, call, (failure, response) => {
+    return call;
+  }
+
+  #startUnary(id: number, head: CallHead, request: Buffer, services: LocalServices): void {
+    services.unary(head.path, request, this.#add(id, head), (failure, response) => {
       if (failure) this.#end(id, this.#explained(failure));
       else if (this.#remove(id)) this.#frames.send(id, null, response);
     });
   }
 
   #startStream(id: number, head: CallHead, services: LocalServices): void {
-    const call = new Call(head);
-    this.#calls.add(id, call);
-    const handler = services.streams.get(head.path);
-    if (!handler) return void this.#end(id, unknownMethod(head));
+    const call = this.#add(id, head);
     const stream: ServerStream = {
       send: (message) => {
         if (!this.#calls.get(id)) return true;
@@ -122,7 +121,7 @@ export class Session {
       onDrain: (listener) => (call.onDrain = listener),
       end: (status) => void this.#end(id, status),
     };
-    call.listener = handler(stream, call);
+    call.listener = services.stream(head.path, stream, call);
   }
 
   #onMessage(id: number, message: Buffer, services: LocalServices): void {
@@ -132,12 +131,12 @@ export class Session {
   }
 
   #explained({ code, message }: CallStatus): CallStatus {
-    if (message !== EtcdError.noLeader) return { code, message };
-    return { code, message: `${message}: ${this.#parts.whyNoLeader()}` };
+    const why = message === EtcdError.noLeader && this.#parts.whyNoLeader?.();
+    return { code, message: why ? `${message}: ${why}` : message };
   }
 
   /** Returns the call unless it had already ended. */
-  #end(id: number, status: CallStatus | null): Call | undefined {
+  #end(id: number, status: CallStatus | null): LocalCall | undefined {
     const call = this.#remove(id);
     if (call === undefined) return undefined;
     // A status can be an error, whose message JSON would omit.
@@ -146,7 +145,7 @@ export class Session {
     return call;
   }
 
-  #remove(id: number): Call | undefined {
+  #remove(id: number): LocalCall | undefined {
     const call = this.#calls.get(id);
     this.#calls.delete(id);
     if (call?.onDrain) this.#paused.delete(call);
@@ -171,43 +170,6 @@ export class Session {
 
   #enter(phase: Session['phase']): void {
     this.phase = phase;
-    this.#parts.onPhase();
-  }
-}
-
-/** An open call. The node cancels it at its deadline. */
-class Call implements UnaryContext {
-  readonly peerCommonName = null;
-  readonly peerAddress = 'local';
-  readonly caller: Credentials;
-  /** The handler of a stream. */
-  listener: StreamListener | null = null;
-  onDrain: (() => void) | null = null;
-  readonly #requireLeader: boolean;
-  readonly #deadline: number;
-  #onCancel: (() => void) | null = null;
-
-  constructor({ user, requireLeader = false, timeoutMs = Infinity }: CallHead) {
-    this.caller = user === undefined ? TRUSTED : { user, revision: null };
-    this.#requireLeader = requireLeader;
-    this.#deadline = performance.now() + timeoutMs;
-  }
-
-  get remainingMs(): number {
-    return this.#deadline - performance.now();
-  }
-
-  metadata(key: string): string | undefined {
-    return key === HAS_LEADER && this.#requireLeader ? 'true' : undefined;
-  }
-
-  onCancel(listener: (() => void) | null): void {
-    this.#onCancel = listener;
-  }
-
-  /** Notifies the handler that the call was cancelled. */
-  cancel(): void {
-    this.#onCancel?.();
-    this.listener?.onCancel();
+    this.#parts.onPhase?.();
   }
 }

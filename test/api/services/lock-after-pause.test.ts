@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { clientServices } from '../../../src/api/services.js';
 import { keyOf } from '../../../src/kv/key.js';
 import { silentLogger } from '../../../src/lib/logger.js';
@@ -9,6 +8,7 @@ import type { AppendEntriesArgs, AppendEntriesReply } from '../../../src/raft/me
 import { DeleteRangeRequest, KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
 import { agreeingPeers, LONG_MS, memberHome, peers } from '../../member/support.js';
+import { memoryChannel } from '../../memory-channel.js';
 import { until } from '../../until.js';
 
 test('a leader that was paused does not hand over a lock before a majority confirms that it still leads', async (t) => {
@@ -36,8 +36,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
   for (const id of [1n, 2n]) await member.leaseGrant(30, id);
 
   const { tables } = clientServices(member, silentLogger, { clock });
-  const services = new LocalServices(tables, 1024 * 1024, silentLogger);
-  const channel = new LocalChannel({ endpoint: 'here', clock, services: () => services });
+  const { channel } = memoryChannel(tables, clock, 1024 * 1024);
   t.after(() => channel.close());
   const lock = async (lease: bigint) => {
     const request = LockService.Lock.request.encode({ name: 'lock', lease });

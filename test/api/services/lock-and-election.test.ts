@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { inspect } from 'node:util';
-import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
+import { LocalServices } from '../../../src/api/local-services.js';
 import { clientServices } from '../../../src/api/services.js';
 import { RecipeStore } from '../../../src/api/services/recipes.js';
 import type { TxnResponse } from '../../../src/client/types.js';
@@ -14,7 +14,9 @@ import type { CallContext } from '../../../src/rpc/handlers.js';
 import type { Input } from '../../../src/rpc/message.js';
 import type { Method } from '../../../src/rpc/service.js';
 import { Status } from '../../../src/rpc/status.js';
+import { testTable, WAIT } from '../../http2/served.js';
 import { put, startLeader } from '../../member/support.js';
+import { memoryChannel } from '../../memory-channel.js';
 import { until } from '../../until.js';
 import { enableUsers } from '../auth/support.js';
 import { watchedMember } from './watch-support.js';
@@ -26,11 +28,7 @@ const unknown = (message: string) => ({ status: Status.UNKNOWN, message });
 /** A real member with the leases 1, 2 and 3. The first one holds the lock, or leads. */
 async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
-  const connect = () => {
-    const { tables } = clientServices(member, silentLogger);
-    const services = new LocalServices(tables, 1024, silentLogger);
-    return new LocalChannel({ endpoint: 'here', clock, services: () => services });
-  };
+  const connect = () => memoryChannel(clientServices(member, silentLogger).tables, clock).channel;
   const channel = connect();
   /** Calls services that share only the keys with the others, like those of another member. */
   const lockElsewhere = (lease: bigint) => {
@@ -238,4 +236,19 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
   });
   assert.equal(((await outcome) as { code?: string }).code, 'KV_PERMISSION_DENIED');
   assert.deepEqual([member.hub.size, member.authListeners], [0, listeners]);
+});
+
+test('a request of a recipe reaches its handler in the same turn, as a request of the caller', async () => {
+  const { member } = await watchedMember();
+  const { table, seen } = testTable();
+  const services = new LocalServices([table], 1024, silentLogger);
+  const parts = { member, services, clock: new SystemClock(), logger: silentLogger };
+  const caller = { user: 'alice', revision: 1 };
+  const store = new RecipeStore(parts, { caller } as CallContext, new AbortController().signal);
+  const send = (value: Buffer) => store.call({ ...KVService.Put, path: WAIT }, { value });
+  const refused = send(Buffer.alloc(1));
+  assert.deepEqual([seen.contexts[0]?.caller, seen.contexts[0]?.remainingMs], [caller, Infinity]);
+  seen.replies[0]?.({ code: Status.NOT_FOUND, message: 'no such thing' });
+  await assert.rejects(refused, { status: Status.NOT_FOUND, message: 'no such thing' });
+  await assert.rejects(send(Buffer.alloc(600_000)), { message: /larger than max/ });
 });

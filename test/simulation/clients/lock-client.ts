@@ -1,5 +1,5 @@
-import { LocalChannel, LocalServices } from '../../../src/api/local-channel.js';
 import { clientServices } from '../../../src/api/services.js';
+import type { Channel } from '../../../src/client/channel.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
@@ -10,6 +10,7 @@ import { Member } from '../../../src/member/member.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
+import { memoryChannel } from '../../memory-channel.js';
 import type { Host } from '../cluster.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
@@ -123,21 +124,17 @@ class Application extends Machine {
   }
 }
 
-const channels = new WeakMap<Member, LocalChannel>();
+const channels = new WeakMap<Member, Channel>();
 
 /** The real gRPC services of the member on a machine, created with the first call. */
-function servicesOn(machine: Machine): LocalChannel | null {
+function servicesOn(machine: Machine): Channel | null {
   const member = (machine as Host).serving;
   if (member === null) return null;
   if (!channels.has(member)) {
     const { clock, random } = Member.inspect(member).environment;
     const { maxRequestBytes } = member.options;
     const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock, random });
-    const services = new LocalServices(tables, maxRequestBytes, silentLogger);
-    channels.set(
-      member,
-      new LocalChannel({ endpoint: machine.name, clock, services: () => services }),
-    );
+    channels.set(member, memoryChannel(tables, clock, maxRequestBytes).channel);
   }
   return channels.get(member) ?? null;
 }

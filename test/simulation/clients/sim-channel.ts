@@ -1,4 +1,3 @@
-import type { LocalChannel } from '../../../src/api/local-channel.js';
 import {
   type Channel,
   type ChannelCall,
@@ -31,7 +30,7 @@ interface Connection {
   /** Whether messages to that member are lost. */
   readonly isCut: (to: Machine) => boolean;
   /** The services of the process that runs on the machine; null when none answers. */
-  readonly servicesOn: (to: Machine) => LocalChannel | null;
+  readonly servicesOn: (to: Machine) => Channel | null;
 }
 
 /**
@@ -185,7 +184,7 @@ export class SimChannel implements Channel {
    * Delivers something to the member. If the network is cut, it is lost, and the connection breaks
    * later.
    */
-  #deliver(run: (services: LocalChannel) => void, delayMs = this.#delay()): void {
+  #deliver(run: (services: Channel) => void, delayMs = this.#delay()): void {
     const { scheduler, servicesOn, isCut } = this.#connection;
     if (isCut(this.#to)) return;
     const boot = this.#to.boot;

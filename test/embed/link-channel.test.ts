@@ -1,14 +1,12 @@
+// The channel of embedded nodes and the member's end of it, with a pipe in memory.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SERVER_STOPPED } from '../../src/api/errors.js';
-import { LocalChannel, LocalServices } from '../../src/api/local-channel.js';
-import { PIPE_BYTES } from '../../src/api/pipe.js';
 import type { ChannelError } from '../../src/client/channel.js';
-import { silentLogger } from '../../src/lib/logger.js';
 import type { ServerStream } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import { ECHO, STREAM, testTable, WAIT } from '../http2/served.js';
 import { ManualClock, settle } from '../manual-clock.js';
+import { memoryChannel } from '../memory-channel.js';
 
 const hello = Buffer.from('hello');
 
@@ -16,16 +14,11 @@ const hello = Buffer.from('hello');
  * A channel with an open stream. `heard` has the messages that its caller has received, and then
  * the status.
  */
-function open() {
+async function open() {
   const { table, seen } = testTable();
   const faulty = { unary: new Map([['/t/Throw', () => assert.fail('a bug')]]), streams: new Map() };
-  const services = new LocalServices([table, faulty], 1024, silentLogger);
-  const [clock, abort, member] = [new ManualClock(), new AbortController(), { isUp: true }];
-  const channel = new LocalChannel({
-    endpoint: 'here',
-    clock,
-    services: () => (member.isUp ? services : null),
-  });
+  const [clock, abort] = [new ManualClock(), new AbortController()];
+  const { channel, link } = memoryChannel([table, faulty], clock);
   const options = { timeoutMs: 1000, signal: abort.signal, requireLeader: true };
   const heard: (string | number)[] = [];
   const listener = {
@@ -34,12 +27,13 @@ function open() {
   };
   const openStream = () => channel.stream({ ...options, path: STREAM }, listener);
   const stream = openStream();
+  await settle();
   const call = (path: string, request = hello) => channel.unary({ ...options, path }, request);
   return {
     channel,
     clock,
     abort,
-    member,
+    link,
     seen,
     heard,
     call,
@@ -49,15 +43,15 @@ function open() {
   };
 }
 
-test('a call reaches its handler in the same turn, and returns its reply or its error', async () => {
-  const { call, seen } = open();
-  const reply = call(ECHO);
+test('a call reaches its handler with its metadata and deadline, and returns its reply or its error', async () => {
+  const { call, seen } = await open();
+  assert.deepEqual(await call(ECHO), hello);
   assert.deepEqual(
     [seen.contexts[1]?.metadata('hasleader'), seen.contexts[1]?.remainingMs],
     ['true', 1000],
   );
-  assert.deepEqual(await reply, hello);
   const refused = call(WAIT);
+  await settle();
   seen.replies[0]?.({ code: Status.NOT_FOUND, message: 'no such thing' });
   await assert.rejects(refused, { status: Status.NOT_FOUND, message: 'no such thing' });
   await assert.rejects(call('/t/Throw'), { status: Status.UNKNOWN, message: /a bug/ });
@@ -65,7 +59,7 @@ test('a call reaches its handler in the same turn, and returns its reply or its 
 });
 
 test('rejects a message above the size limit with the gRPC error before it reaches the handler', async () => {
-  const { call, stream, seen, heard } = open();
+  const { call, stream, seen, heard } = await open();
   const tooLarge = Buffer.alloc(525_313);
   await assert.rejects(call(ECHO, tooLarge), {
     message: 'grpc: received message larger than max (525313 vs. 525312)',
@@ -78,12 +72,7 @@ test('rejects a message above the size limit with the gRPC error before it reach
   );
 });
 
-type Opened = ReturnType<typeof open>;
-
-function stopMember({ member, channel }: Opened): void {
-  member.isUp = false;
-  channel.cutOff(SERVER_STOPPED);
-}
+type Opened = Awaited<ReturnType<typeof open>>;
 
 const endings: [
   when: string,
@@ -94,16 +83,22 @@ const endings: [
   ['at their deadline', ({ clock }) => clock.run(1), Status.DEADLINE_EXCEEDED],
   ['with their signal', ({ abort }) => abort.abort(), Status.CANCELLED, 'CLIENT_ABORTED'],
   ['when the channel closes', ({ channel }) => channel.close(), Status.CANCELLED, 'CLIENT_ABORTED'],
-  ['when the member stops', stopMember, Status.UNAVAILABLE, 'CLIENT_UNREACHABLE'],
+  [
+    'when the member stops',
+    ({ link }) => link.disconnect(),
+    Status.UNAVAILABLE,
+    'CLIENT_UNREACHABLE',
+  ],
 ];
 for (const [when, end, status, code] of endings) {
   test(`calls and streams end ${when}, and notify their handlers`, async () => {
-    const opened = open();
+    const opened = await open();
     const { call, clock, seen, heard } = opened;
     const ended = assert.rejects(call(WAIT), { status });
     await clock.run(999);
     assert.deepEqual(seen.events, ['call']);
     await end(opened);
+    await settle();
     seen.replies[0]?.(null, hello); // too late
     await Promise.all([ended, settle()]);
     assert.deepEqual([heard, seen.events], [[status], ['call', 'cancel', 'cancel']]);
@@ -116,7 +111,7 @@ for (const [when, end, status, code] of endings) {
 }
 
 test('a stream delivers messages in order and in a later turn, and the handler can send after the half-close', async () => {
-  const { stream, server, seen, heard } = open();
+  const { stream, server, seen, heard } = await open();
   for (const end of [stream, server]) {
     for (const text of ['one', 'two']) end.send(Buffer.from(text));
   }
@@ -130,22 +125,26 @@ test('a stream delivers messages in order and in a later turn, and the handler c
   assert.deepEqual(heard, ['one', 'two', 'hello', Status.OK]);
 });
 
-test('a cancelled stream delivers no more messages', async () => {
-  const { stream, server, seen, heard } = open();
-  for (const end of [stream, server]) end.send(hello);
+test('a cancelled stream delivers no more messages to its caller, and none that it sends afterwards', async () => {
+  const { stream, server, seen, heard } = await open();
+  server.send(hello);
   stream.cancel();
   stream.cancel();
+  stream.send(hello);
+  await settle();
   server.end(null);
   await settle();
   assert.deepEqual([seen.events, heard], [['cancel'], []]);
 });
 
 test('pauses a handler that sends faster than the caller reads, and resumes it', async () => {
-  const { server, heard } = open();
+  const { server, heard } = await open();
   let drained = 0;
   server.onDrain(() => drained++);
-  while (server.send(Buffer.alloc(1024)));
-  assert.equal(drained, 0);
+  let sent = 1;
+  while (server.send(Buffer.alloc(1024))) sent++;
+  // The window has 256 KiB, including the prefixes of the frames.
+  assert.deepEqual([sent, drained], [253, 0]);
   await settle();
-  assert.deepEqual([heard.length, drained, server.send(hello)], [PIPE_BYTES / 1024, 1, true]);
+  assert.deepEqual([heard.length, drained, server.send(hello)], [sent, 1, true]);
 });

@@ -1,0 +1,95 @@
+import type { Clock } from '../lib/clock.js';
+import type { Logger } from '../lib/logger.js';
+import type {
+  Credentials,
+  ServerStream,
+  ServiceTable,
+  StreamHandler,
+  StreamListener,
+  UnaryContext,
+  UnaryHandler,
+  UnaryReply,
+} from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { Status } from '../rpc/status.js';
+import { StatusError } from './errors.js';
+import { HAS_LEADER } from './interceptors/interceptors.js';
+
+/**
+ * The services of a member for callers without gRPC: its nodes, and its own recipes. They pass the
+ * same bytes to the same handlers as a network connection, so limits and errors are the same.
+ */
+export class LocalServices {
+  readonly limit: ReceiveLimit;
+  readonly #unary: ReadonlyMap<string, UnaryHandler>;
+  readonly #streams: ReadonlyMap<string, StreamHandler>;
+
+  constructor(
+    tables: readonly ServiceTable[],
+    maxRequestBytes: number,
+    readonly logger: Logger,
+  ) {
+    this.limit = new ReceiveLimit(maxRequestBytes);
+    this.#unary = new Map(tables.flatMap(({ unary }) => [...unary]));
+    this.#streams = new Map(tables.flatMap(({ streams }) => [...streams]));
+  }
+
+  /**
+   * Calls the handler in this turn of the event loop.
+   * @throws StatusError if the method does not exist, or the error of the handler
+   */
+  unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
+    const refusal = this.limit.refusalOf(request);
+    if (refusal) reply(refusal);
+    else handlerOf(this.#unary, path)(request, call, reply);
+  }
+
+  /** @throws StatusError if the method does not exist, or the error of the handler */
+  stream(path: string, stream: ServerStream, call: LocalCall): StreamListener {
+    return handlerOf(this.#streams, path)(stream, call);
+  }
+}
+
+function handlerOf<Handler>(handlers: ReadonlyMap<string, Handler>, path: string): Handler {
+  const handler = handlers.get(path);
+  if (handler) return handler;
+  throw new StatusError({ code: Status.UNIMPLEMENTED, message: `unknown method ${path}` });
+}
+
+/** An open call of LocalServices. Its caller cancels it at its deadline. */
+export class LocalCall implements UnaryContext {
+  readonly peerCommonName = null;
+  readonly peerAddress = 'local';
+  /** The handler of a stream. */
+  listener: StreamListener | null = null;
+  onDrain: (() => void) | null = null;
+  readonly #deadline: number;
+  #onCancel: (() => void) | null = null;
+
+  constructor(
+    private readonly clock: Clock,
+    readonly caller: Credentials | null,
+    timeoutMs = Infinity,
+    private readonly requireLeader = false,
+  ) {
+    this.#deadline = clock.now() + timeoutMs;
+  }
+
+  get remainingMs(): number {
+    return this.#deadline - this.clock.now();
+  }
+
+  metadata(key: string): string | undefined {
+    return key === HAS_LEADER && this.requireLeader ? 'true' : undefined;
+  }
+
+  onCancel(listener: (() => void) | null): void {
+    this.#onCancel = listener;
+  }
+
+  /** Notifies the handler that the call was cancelled. */
+  cancel(): void {
+    this.#onCancel?.();
+    this.listener?.onCancel();
+  }
+}

@@ -1,0 +1,71 @@
+import { EventEmitter } from 'node:events';
+import type { LocalServices } from '../api/local-services.js';
+import type { ByteSocket } from '../embed/frames.js';
+import type { Link } from '../embed/link-channel.js';
+import { MemberConnection } from '../embed/member-connection.js';
+import { Session } from '../embed/thread/session.js';
+import type { Clock } from '../lib/clock.js';
+
+/**
+ * Connects channels to a member as the link of an embedded node does, but in memory. Only `clock`
+ * decides when a frame arrives.
+ */
+export class MemoryLink implements Link {
+  connection: MemberConnection | null = null;
+  readonly isOver = false;
+
+  constructor(private readonly clock: Clock) {}
+
+  connect(services: LocalServices): void {
+    const { clock } = this;
+    const socket = new MemorySocket(clock);
+    // Its socket keeps the session.
+    new Session(socket.peer, { clock, services: () => services });
+    this.connection = new MemberConnection(socket, clock, () => undefined);
+  }
+
+  /** Ends all open calls at once, as the end of the member's process does. */
+  disconnect(): void {
+    const { connection } = this;
+    this.connection = null;
+    connection?.close();
+  }
+
+  /** Does not wait, because no other process takes the member over. */
+  async until(): Promise<void> {}
+}
+
+/** One end of a pipe. Bytes arrive in order, in a later turn of the event loop. */
+class MemorySocket extends EventEmitter implements ByteSocket {
+  readonly peer: MemorySocket;
+  /** The other end always reads. */
+  readonly writableLength = 0;
+  readonly writableNeedDrain = false;
+  writable = true;
+  readonly #unread: Buffer[] = [];
+
+  constructor(
+    private readonly clock: Clock,
+    peer?: MemorySocket,
+  ) {
+    super();
+    this.peer = peer ?? new MemorySocket(clock, this);
+  }
+
+  get destroyed(): boolean {
+    return !this.writable;
+  }
+
+  write(bytes: Buffer): void {
+    // A simulated clock runs deferred tasks in any order.
+    this.#unread.push(bytes);
+    this.clock.defer(() => this.peer.emit('data', this.#unread.shift()));
+  }
+
+  destroy(): void {
+    if (this.destroyed) return;
+    this.writable = false;
+    this.peer.destroy();
+    this.emit('close');
+  }
+}
