@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { Revocable } from '../lib/revocable.js';
-import type { Share } from '../net/account.js';
+import type { ConnectionMemory } from '../net/memory-budget.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallContext,
@@ -24,7 +24,7 @@ const NO_HEADERS = new RequestHead([]);
 export interface Connection {
   readonly server: Pick<ServerContext, 'logger' | 'statusOf'>;
   readonly sender: Sender;
-  readonly share: Share;
+  readonly memory: ConnectionMemory;
   readonly limit: ReceiveLimit;
   readonly peerAddress: string;
   readonly peerCommonName: string | null;
@@ -105,7 +105,7 @@ export abstract class Call implements CallContext, SendingCall {
   charge(bytes: number): void {
     if (this.#chargedBytes === null) return;
     this.#chargedBytes += bytes;
-    this.connection.share.add(bytes);
+    this.connection.memory.add(bytes);
   }
 
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
@@ -115,12 +115,12 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   get mayGrow(): boolean {
-    return this.connection.share.mayGrow;
+    return this.connection.memory.mayGrow;
   }
 
   /** Called once, when the connection forgets the call. */
   releaseAll(): void {
-    this.connection.share.add(-(this.#chargedBytes ?? 0));
+    this.connection.memory.add(-(this.#chargedBytes ?? 0));
     this.#chargedBytes = null;
   }
 
@@ -130,7 +130,7 @@ export abstract class Call implements CallContext, SendingCall {
 
   /** Whether the call may still be executed. A charge can end that. */
   protected get isLive(): boolean {
-    return !this.isOver && !this.connection.share.isClosed;
+    return !this.isOver && !this.connection.memory.isClosed;
   }
 
   /** Takes a part of the request. */

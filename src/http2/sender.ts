@@ -1,5 +1,5 @@
 import { Fifo } from '../lib/fifo.js';
-import type { Share } from '../net/account.js';
+import type { ConnectionMemory } from '../net/memory-budget.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,
@@ -57,7 +57,7 @@ export class Sender {
   queuedReplyBytes = 0;
   readonly #output: Output;
   readonly #headers: MessageHeaders;
-  readonly #owner: { readonly share: Share } | null;
+  readonly #owner: { readonly memory: ConnectionMemory } | null;
   /** The flow control window of the connection. */
   #window = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
@@ -71,7 +71,7 @@ export class Sender {
   constructor(
     output: Output,
     headers: MessageHeaders,
-    owner: { readonly share: Share } | null = null,
+    owner: { readonly memory: ConnectionMemory } | null = null,
   ) {
     this.#output = output;
     this.#headers = headers;
@@ -85,7 +85,7 @@ export class Sender {
   /**
    * Writes the message, or queues it. Large ones are not copied.
    *
-   * @param hadRoom see `Share.addUnread`
+   * @param hadRoom see `ConnectionMemory.addUnread`
    */
   send(call: SendingCall, message: Uint8Array, hadRoom = false): void {
     const { outgoing } = call;
@@ -101,7 +101,7 @@ export class Sender {
     }
     outgoing.push(message);
     this.#countQueued(call, size);
-    this.#owner?.share.addUnread(size, hadRoom);
+    this.#owner?.memory.addUnread(size, hadRoom);
     this.#pump(call, Infinity);
   }
 
@@ -116,7 +116,7 @@ export class Sender {
     const { bytes } = call.outgoing;
     call.outgoing.clear();
     this.#countQueued(call, -bytes);
-    this.#owner?.share.removeUnread(bytes);
+    this.#owner?.memory.removeUnread(bytes);
     this.#ready.delete(call);
   }
 
@@ -188,8 +188,8 @@ export class Sender {
       hasWritten = true;
       this.#consumeWindow(outgoing, size);
       this.#countQueued(call, -size);
-      this.#owner?.share.removeUnread(size);
-      this.#owner?.share.onRead(size);
+      this.#owner?.memory.removeUnread(size);
+      this.#owner?.memory.onRead(size);
     }
     this.#ready.delete(call);
     if (outgoing.status !== undefined) this.#writeTrailers(call, outgoing.status);

@@ -3,7 +3,12 @@ import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { RequestMap } from '../lib/request-map.js';
-import { CALL_BYTES, type Holder, type Share, STREAM_BYTES } from '../net/account.js';
+import {
+  CALL_BYTES,
+  type Evictable,
+  type ConnectionMemory,
+  STREAM_BYTES,
+} from '../net/memory-budget.js';
 import { addressOf } from '../net/peer-address.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
@@ -35,7 +40,7 @@ import { UnaryCall } from './unary-call.js';
  * The flow control window for all DATA that a client sends on a connection, in windows of one call.
  */
 const CONNECTION_WINDOWS = 4;
-/** A client that has not read this part of the account gets no more replies or events for now. */
+/** A client that has not read this part of the budget gets no more replies or events for now. */
 const UNREAD_PART = 1 / 16;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
@@ -53,10 +58,10 @@ const STRANGER_LIMIT = new ReceiveLimit(0);
  * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no
  * object per frame and uses no promises.
  */
-export class ServerConnection implements Connection, FrameListener<RequestHead>, Holder {
+export class ServerConnection implements Connection, FrameListener<RequestHead>, Evictable {
   readonly sender: Sender;
   readonly peerAddress: string;
-  share: Share;
+  memory: ConnectionMemory;
   /** The size limit for a message. */
   limit: ReceiveLimit;
   /** Monotonic time in ms. */
@@ -80,7 +85,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
-  /** The part of the share that does not belong to calls. */
+  /** The part of `memory` that does not belong to calls. */
   #ownBytes = 0;
   /** The connection closes after its last call. */
   #isDraining = false;
@@ -106,10 +111,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   ) {
     this.#stream = stream;
     this.peerAddress = addressOf(stream);
-    this.share = server.memberAccount
-      ? server.account.open(this, false)
-      : server.account.open(this);
-    this.limit = server.memberAccount ? STRANGER_LIMIT : server.limit;
+    this.memory = server.memberBudget ? server.budget.open(this, false) : server.budget.open(this);
+    this.limit = server.memberBudget ? STRANGER_LIMIT : server.limit;
     this.#pingPolicy =
       server.keepaliveMinTimeMs > 0 ? new PingPolicy(server.keepaliveMinTimeMs) : null;
     this.#output = new Output(stream, server.outputs);
@@ -127,7 +130,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       this.#close();
       this.#cancelCalls();
       this.#cancelEarlyCheck?.();
-      this.share.close();
+      this.memory.close();
       onClosed();
     });
     this.#control.settings([
@@ -171,7 +174,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Whether a new connection may take its place when there are too many. */
   get isReplaceable(): boolean {
-    return (this.#calls.size === 0 || !this.share.isAuthenticated) && !this.#stream.destroyed;
+    return (this.#calls.size === 0 || !this.memory.isAuthenticated) && !this.#stream.destroyed;
   }
 
   /** Closes the connection at once. Its client connects again before its next call. */
@@ -182,10 +185,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   rejectRequests(bytes: number): void {
-    const goal = this.share.heldBytes - bytes;
+    const goal = this.memory.heldBytes - bytes;
     const waiting = [...this.#calls.values()].filter((call) => call.canBeRejected);
     for (const call of waiting.reverse()) {
-      if (this.share.heldBytes <= goal) break;
+      if (this.memory.heldBytes <= goal) break;
       call.failWith(TOO_MANY_REQUESTS);
     }
   }
@@ -203,14 +206,14 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const bytes = this.#frames.heldBytes + this.#input.length + unsentBytes;
     const more = bytes - this.#ownBytes;
     this.#ownBytes = bytes;
-    if (more !== 0) this.share.add(more);
+    if (more !== 0) this.memory.add(more);
   }
 
   // For the calls
 
   /** Whether a read may begin or continue whose reply has this size. */
   hasRoom(bytes: number): boolean {
-    return !this.#isSlow(this.sender.queuedReplyBytes) && this.share.hasRoom(bytes);
+    return !this.#isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
   }
 
   /**
@@ -222,7 +225,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   #isSlow(unreadBytes: number): boolean {
-    return unreadBytes > UNREAD_PART * this.share.account.limitBytes;
+    return unreadBytes > UNREAD_PART * this.memory.budget.limitBytes;
   }
 
   /**
@@ -230,21 +233,21 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * first is complete, and needs more memory for that than callers without credentials get.
    */
   authenticateEarly(call: UnaryContext): void {
-    if (this.share.isAuthenticated) return;
+    if (this.memory.isAuthenticated) return;
     this.#cancelEarlyCheck ??= this.server.authenticate?.(call);
   }
 
   onAuthenticated(): void {
-    const { share, server } = this;
-    if (share.isAuthenticated || share.isClosed) return;
-    if (!server.memberAccount) return share.authenticate();
+    const { memory, server } = this;
+    if (memory.isAuthenticated || memory.isClosed) return;
+    if (!server.memberBudget) return memory.authenticate();
     const { queuedBytes } = this.sender;
-    const otherBytes = share.heldBytes + share.reservedBytes - queuedBytes;
-    share.close();
+    const otherBytes = memory.heldBytes + memory.reservedBytes - queuedBytes;
+    memory.close();
     this.limit = server.limit;
-    this.share = server.memberAccount.open(this, true);
-    this.share.add(otherBytes);
-    this.share.addUnread(queuedBytes);
+    this.memory = server.memberBudget.open(this, true);
+    this.memory.add(otherBytes);
+    this.memory.addUnread(queuedBytes);
   }
 
   /** Called after a message was sent or queued. */
@@ -281,7 +284,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.lastReceivedAt = performance.now();
     this.#pingedAt = 0;
     this.#input = chunk;
-    this.share.account.turns.run(this.#readInput);
+    this.memory.budget.turns.run(this.#readInput);
     if (this.#input === EMPTY) return;
     this.#stream.pause();
     this.#countMemory();

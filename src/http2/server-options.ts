@@ -1,5 +1,5 @@
 import type { Logger } from '../lib/logger.js';
-import type { Account } from '../net/account.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { CallStatus, ServiceTable, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import type { ReceiveLimit } from '../rpc/receive-limit.js';
@@ -22,12 +22,12 @@ export interface GrpcServerOptions {
   /** A client that pings more often is disconnected; 0: none is. */
   readonly keepaliveMinTimeMs?: number;
   /** What clients take is charged to it. May be shared with other servers. */
-  readonly account?: Account;
+  readonly budget?: MemoryBudget;
   /**
-   * For the peer port. Callers are charged to `account`, and may send only small messages, until a
+   * For the peer port. Callers are charged to `budget`, and may send only small messages, until a
    * handler has authenticated them. From then on they are charged to this one.
    */
-  readonly memberAccount?: Account | null;
+  readonly memberBudget?: MemoryBudget | null;
   /** Calls that one connection may have open at a time. */
   readonly maxConcurrentStreams?: number;
 }

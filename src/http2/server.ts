@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { nearestTick } from '../lib/clock.js';
-import { Account } from '../net/account.js';
+import { MemoryBudget } from '../net/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
@@ -55,8 +55,8 @@ export class GrpcServer {
       keepaliveIntervalMs: KEEPALIVE_INTERVAL_MS,
       keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
       keepaliveMinTimeMs: 0,
-      account: new Account(),
-      memberAccount: null,
+      budget: new MemoryBudget(),
+      memberBudget: null,
       ...options,
       maxConcurrentStreams: Math.min(
         options.maxConcurrentStreams ?? Infinity,

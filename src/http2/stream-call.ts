@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { SMALL_RESPONSE_BYTES } from '../net/account.js';
+import { SMALL_RESPONSE_BYTES } from '../net/memory-budget.js';
 import type { CallStatus, ServerStream, StreamHandler, StreamListener } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { Call } from './call.js';
@@ -18,7 +18,7 @@ export class StreamCall extends Call implements ServerStream {
   #onDrain: (() => void) | null = null;
   /** `send` has returned false, and `onDrain` has not followed yet. */
   #isWaiting = false;
-  /** Set while the stream waits for room in the account. */
+  /** Set while the stream waits for room in the budget. */
   #stopWaiting: (() => void) | null = null;
   /** `hasRoom` has promised room for a large message. */
   #hadRoom = false;
@@ -41,12 +41,12 @@ export class StreamCall extends Call implements ServerStream {
   }
 
   hasRoom(bytes: number): boolean {
-    const { share } = this.connection;
-    const hasRoom = this.isOver || share.hasRoom(bytes);
+    const { memory } = this.connection;
+    const hasRoom = this.isOver || memory.hasRoom(bytes);
     this.#hadRoom = hasRoom && bytes > SMALL_RESPONSE_BYTES;
     if (hasRoom) return true;
-    this.#stopWaiting ??= share.account.whenRoom(
-      () => share.hasRoom(bytes),
+    this.#stopWaiting ??= memory.budget.whenRoom(
+      () => memory.hasRoom(bytes),
       () => {
         this.#stopWaiting = null;
         if (this.#onDrain) this.#guarded(this.#onDrain);

@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { SMALL_RESPONSE_BYTES } from '../net/account.js';
+import { SMALL_RESPONSE_BYTES } from '../net/memory-budget.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallStatus,
@@ -73,7 +73,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   /** Calls the handler. */
   #run(request: Buffer): void {
     this.hold(request.length);
-    if (!this.connection.share.mayExecute) this.failWith(TOO_MANY_REQUESTS);
+    if (!this.connection.memory.mayExecute) this.failWith(TOO_MANY_REQUESTS);
     if (!this.isLive) return;
     this.#hasBegun = true;
     this.meter.onReceived(request.length);
@@ -100,7 +100,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   whenRoom(run: () => void): void {
     if (this.isOver) return;
     const hasRoom = (): boolean => this.connection.hasRoom(this.#wantedBytes);
-    this.#stopWaiting = this.connection.share.account.whenRoom(hasRoom, () => {
+    this.#stopWaiting = this.connection.memory.budget.whenRoom(hasRoom, () => {
       this.#stopWaiting = null;
       run();
     });

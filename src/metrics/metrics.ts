@@ -9,7 +9,7 @@ import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
-import type { Account } from '../net/account.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';
@@ -51,7 +51,7 @@ export interface MetricsSources {
   readonly logins: LoginCounts;
   /** Connections to the client port. */
   readonly connections: Pick<ConnectionBudget, 'open' | 'refused' | 'limit'>;
-  readonly account: Pick<Account, 'bytes' | 'limitBytes' | 'evictions'>;
+  readonly budget: Pick<MemoryBudget, 'bytes' | 'limitBytes' | 'evictions'>;
   /** Results of /health. */
   readonly health: { readonly successes: number; readonly failures: number };
 }
@@ -465,10 +465,10 @@ function addClients(
   clientRequests: ClientRequests,
   {
     connections,
-    account,
+    budget,
     health,
     logins,
-  }: Pick<MetricsSources, 'connections' | 'account' | 'health' | 'logins'>,
+  }: Pick<MetricsSources, 'connections' | 'budget' | 'health' | 'logins'>,
 ): void {
   const requests = [...clientRequests].flatMap(([client_api_version, counts]) =>
     (['stream', 'unary'] as const).map((type): Series<number> => [
@@ -494,12 +494,12 @@ function addClients(
     'Connections refused because of the limit.',
     refused,
   );
-  out.gauge('raftkv_client_memory_bytes', 'Memory that is held for clients.', account.bytes);
-  out.gauge('raftkv_client_memory_limit_bytes', 'The limit for it.', account.limitBytes);
+  out.gauge('raftkv_client_memory_bytes', 'Memory that is held for clients.', budget.bytes);
+  out.gauge('raftkv_client_memory_limit_bytes', 'The limit for it.', budget.limitBytes);
   out.counter(
     'raftkv_client_evictions_total',
-    'Times that a client lost requests or its connection to the limit.',
-    account.evictions,
+    'Times that a client was evicted to stay within the memory budget.',
+    budget.evictions,
   );
 }
 

@@ -9,7 +9,7 @@ import { type HostPort, withPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
-import type { Account } from '../net/account.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import type { ConnectionLimits } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
@@ -36,7 +36,7 @@ export interface ListenerParts {
   readonly certificates: () => Promise<readonly CertificateInUse[]>;
   readonly logger: Logger;
   readonly limits: ConnectionLimits;
-  readonly account: Account;
+  readonly budget: MemoryBudget;
   /** gRPC requests wait until it resolves. HTTP requests do not. */
   readonly serving: Promise<void>;
 }
@@ -70,7 +70,7 @@ export async function openClientListeners(
     certificates,
     logger,
     limits,
-    account,
+    budget,
     serving,
   }: ListenerParts,
   onOpened: (close: () => Promise<unknown>) => void,
@@ -99,7 +99,7 @@ export async function openClientListeners(
     clientRequests,
     logins,
     connections,
-    account,
+    budget,
     health,
   });
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
@@ -109,7 +109,7 @@ export async function openClientListeners(
     http: metricsRoutes(routes),
     tls,
     connections: new ConnectionBudget(limits.metrics),
-    account,
+    budget,
     logger,
   });
   onOpened(() => metricsServer.close(0));
@@ -131,14 +131,14 @@ export async function openClientListeners(
     http: pages,
     tls,
     connections,
-    account,
+    budget,
     logger,
   });
   onOpened(() => pagesServer.close(0));
   const server = await listenForClients({
     ...shared,
     connections,
-    account,
+    budget,
     listenUrls: listenClientUrls.map(({ url }) => url),
     tls,
     http: isApart ? servedElsewhere(VERSION) : pages,

@@ -3,7 +3,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import { clusterOf } from '../member/membership/rediscovery.js';
-import type { Account } from '../net/account.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { PeerAddress, IncarnationCheck } from '../raft/ports.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
@@ -129,7 +129,7 @@ export class PeerNetwork {
   listen(
     member: Member,
     maxConnections: number,
-    account: Account,
+    budget: MemoryBudget,
     join?: JoinHandler,
   ): ReturnType<typeof startPeerServer> {
     const peerUrlsOf = (id: bigint) =>
@@ -150,7 +150,7 @@ export class PeerNetwork {
       },
       describeCluster: () => (member.members().length > 0 ? clusterOf(member) : null),
       maxConnections,
-      account,
+      budget,
       join,
     });
   }

@@ -21,7 +21,7 @@ import { Member } from '../member/member.js';
 import type { MembershipChange } from '../member/membership/change-reporter.js';
 import { ReplicaLife } from '../member/membership/replica-life.js';
 import type { MemberOptions } from '../member/options.js';
-import { Account, MAX_ACCOUNT_BYTES } from '../net/account.js';
+import { MemoryBudget, MAX_BUDGET_BYTES } from '../net/memory-budget.js';
 import {
   type ConnectionLimits,
   connectionLimitsOfProcess,
@@ -62,7 +62,7 @@ const MIN_FREE_BYTES = 128 * 1024 * 1024;
  * in memory.
  */
 const KEY_MEMORY_PART = 0.4;
-/** The part of the old generation that the account of the clients may have. */
+/** The part of the old generation that the budget of the clients may have. */
 const CLIENT_MEMORY_PART = 0.25;
 const MIN_LARGEST_REQUESTS = 16;
 /** An idle connection needs 5 to 25 KiB of the heap, depending on the headers that it has sent. */
@@ -350,16 +350,16 @@ async function startMember(
       (error) => error && member.leave(error),
     );
   }
-  const account = clientAccount(config, member, logger.child(API));
+  const budget = clientBudget(config, member, logger.child(API));
   const peerServer = await peers.listen(
     member,
     connectionLimitsOfProcess().peers,
-    account,
+    budget,
     replica?.handlerOf(member),
   );
   resources.add(() => peerServer.close());
   replica?.keepConnected(member, peers.setFound);
-  return { member, peers, account, peerUrls: peerServer.addresses, failed: failed.signal };
+  return { member, peers, budget, peerUrls: peerServer.addresses, failed: failed.signal };
 }
 
 /**
@@ -373,7 +373,7 @@ async function serveClients(
   running: Running,
 ) {
   const { config, logger, resources } = startup;
-  const { member, peers, account, failed } = running;
+  const { member, peers, budget, failed } = running;
   const services = await openServices(
     config,
     member,
@@ -395,7 +395,7 @@ async function serveClients(
     certificates: () => certificatesInUse([clientTls, peerTls]),
     logger: logger.child(API),
     limits: connectionLimits(),
-    account,
+    budget,
   };
   await startup.replica?.closeProbes();
   const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
@@ -413,11 +413,11 @@ async function serveClients(
 }
 
 /** Clients get a part of the heap, and always room for some requests of the largest size. */
-function clientAccount(config: ServerConfig, member: Member, logger: Logger): Account {
+function clientBudget(config: ServerConfig, member: Member, logger: Logger): MemoryBudget {
   const heapPartBytes = CLIENT_MEMORY_PART * oldGenerationMib() * 2 ** 20;
   const minBytes = MIN_LARGEST_REQUESTS * new ReceiveLimit(config.maxRequestBytes).bytes;
-  return new Account({
-    limitBytes: Math.max(minBytes, Math.min(heapPartBytes, MAX_ACCOUNT_BYTES)),
+  return new MemoryBudget({
+    limitBytes: Math.max(minBytes, Math.min(heapPartBytes, MAX_BUDGET_BYTES)),
     isAuthEnabled: () => member.auth.view.isEnabled,
     logger,
   });
@@ -432,7 +432,7 @@ function requireDescriptors(): void {
   );
 }
 
-/** Limits connections by file descriptors, and by the heap: an idle one is not in the account. */
+/** Limits connections by file descriptors, and by the heap: an idle one is not in the budget. */
 function connectionLimits(): ConnectionLimits {
   const limits = connectionLimitsOfProcess();
   const fitting = Math.floor(CONNECTIONS_PER_MIB * oldGenerationMib());

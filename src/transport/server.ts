@@ -4,7 +4,7 @@ import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
-import { Account } from '../net/account.js';
+import { MemoryBudget } from '../net/memory-budget.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { MemberId } from '../raft/messages.js';
@@ -34,8 +34,8 @@ export interface PeerPortOptions {
   readonly tls?: ServerTls | null;
   /** Connections that no member uses are closed when there are too many. */
   readonly maxConnections?: number;
-  /** The account of the clients. Callers are charged to it until they are known to be members. */
-  readonly account?: Account;
+  /** The budget of the clients. Callers are charged to it until they are known to be members. */
+  readonly budget?: MemoryBudget;
   /** Only in a self-managed cluster. */
   readonly join?: JoinHandler | undefined;
   /** Null while this member does not know its cluster yet. */
@@ -113,9 +113,9 @@ async function openPeerPort(
     statusOf: (error: Error): CallStatus => ({ code: Status.INTERNAL, message: error.message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
-    account: options.account ?? new Account({ logger }),
+    budget: options.budget ?? new MemoryBudget({ logger }),
     // Members have their own, so that consensus never waits for clients.
-    memberAccount: new Account({ limitBytes: 16 * MAX_MESSAGE_BYTES, logger }),
+    memberBudget: new MemoryBudget({ limitBytes: 16 * MAX_MESSAGE_BYTES, logger }),
     keepaliveIntervalMs: KEEPALIVE_MS,
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,

@@ -19,7 +19,7 @@ import { memberHome } from '../member/support.js';
 import { until } from '../until.js';
 import { heapBytes } from './heap.js';
 
-/* Without a leader, requests wait for seconds. The account releases a cancelled one at once. */
+/* Without a leader, requests wait for seconds. The budget releases a cancelled one at once. */
 
 const MAX_GROWTH_BYTES = 4_000_000;
 const reset = (stream: number): Buffer => frame(RST_STREAM, 0, stream, uint32(8));

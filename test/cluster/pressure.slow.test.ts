@@ -31,8 +31,8 @@ import { Workload } from './workloads.js';
 
 const options = { timeout: TEST_TIMEOUT_MS };
 /**
- * As in the image, but with a small heap, which gives clients an account of 32 MiB. By default the
- * account, and the garbage that V8 and the C library keep beside it, depend on the machine.
+ * As in the image, but with a small heap, which gives clients a budget of 32 MiB. By default the
+ * budget, and the garbage that V8 and the C library keep beside it, depend on the machine.
  */
 const SMALL_HEAP = [
   'env',

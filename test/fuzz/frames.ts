@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { GrpcServer } from '../../src/http2/server.js';
-import { Account } from '../../src/net/account.js';
+import { MemoryBudget } from '../../src/net/memory-budget.js';
 import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -268,7 +268,7 @@ export function mutate(frames: Buffer[], dice: SeededRandom): Buffer {
  */
 export class FramesTarget {
   readonly #lines: LogLine[] = [];
-  readonly #account = new Account();
+  readonly #budget = new MemoryBudget();
   /** The error codes of all GOAWAY frames: a measure of what was covered. */
   readonly errorCodes = new Set<number>();
   #server = this.#start();
@@ -283,7 +283,7 @@ export class FramesTarget {
       logger,
       statusOf: (error) => statusOf(error, logger),
       maxConcurrentStreams: 50,
-      account: this.#account,
+      budget: this.#budget,
     });
   }
 
@@ -340,7 +340,7 @@ export class FramesTarget {
     );
     this.#honest.frames.length = 0;
 
-    const left = () => ({ handlers: open, bytes: this.#account.bytes });
+    const left = () => ({ handlers: open, bytes: this.#budget.bytes });
     const nothing = { handlers: 0, bytes: 0 };
     for (
       let turns = 0;

@@ -8,7 +8,7 @@ import { PingPolicy } from '../../src/http2/flood-guard.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
-import { Account } from '../../src/net/account.js';
+import { MemoryBudget } from '../../src/net/memory-budget.js';
 import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { UnaryHandler } from '../../src/rpc/handlers.js';
 import { heapBytes } from '../api/heap.js';
@@ -65,10 +65,10 @@ const beginning = (stream: number, bytes: number): Buffer =>
     ),
   ]);
 
-test('rejects the newest incomplete request of the largest holder, and its other calls go on', async (t) => {
+test('rejects the newest incomplete request of the largest connection, and its other calls go on', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 112 * KIB });
-  const { dial } = await serveTest({ account });
+  const budget = new MemoryBudget({ limitBytes: 112 * KIB });
+  const { dial } = await serveTest({ budget });
   const client = await dial();
   client.send(opening, ...[1, 3, 5, 7].map((stream) => beginning(stream, 10_000)));
   assert.deepEqual(said(await client.outcome(7)), TOO_MANY);
@@ -76,53 +76,53 @@ test('rejects the newest incomplete request of the largest holder, and its other
   assert.equal((await client.outcome(9)).status, 0);
   assert.equal(client.of(1).length, 0);
   client.socket.destroy();
-  await until('everything is released', () => account.bytes === 0);
+  await until('everything is released', () => budget.bytes === 0);
 });
 
-test('calls with large headers and no message do not keep a newcomer out', async (t) => {
+test('calls with large headers and no message do not keep a new client out', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: MIB });
-  const { dial } = await serveTest({ account });
+  const budget = new MemoryBudget({ limitBytes: MIB });
+  const { dial } = await serveTest({ budget });
   // 6 KiB for each call
   const headers = Array.from({ length: 40 }, (): [string, string] => ['token', 'x'.repeat(120)]);
   for (const path of [ECHO, STREAM]) {
     for (let count = 0; count < 30; count++) {
-      const holder = await dial();
-      holder.send(
+      const other = await dial();
+      other.send(
         opening,
         ...[1, 3, 5, 7].map((stream) => openCall(stream, path, ...headers)),
         callOf(9, '/no/Such'),
       );
-      await holder.outcome(9);
+      await other.outcome(9);
     }
-    assert.ok(account.evictions > 0 && account.bytes <= MIB);
-    const newcomer = await dial();
+    assert.ok(budget.evictions > 0 && budget.bytes <= MIB);
+    const newClient = await dial();
     const parts = [0, 1, 2, 3, 4].map((place) =>
       message(Buffer.alloc(79_995))
         .subarray(place * 16_000)
         .subarray(0, 16_000),
     );
-    newcomer.send(
+    newClient.send(
       opening,
       readingAgain,
       openCall(1, ECHO),
       ...parts.map((part) => frame(DATA, 0, 1, part)),
       frame(DATA, END_STREAM, 1),
     );
-    assert.equal((await newcomer.outcome(1)).status, 0);
+    assert.equal((await newClient.outcome(1)).status, 0);
   }
 });
 
 test('a client with credentials may send large requests before the first one is complete', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 400 * KIB, isAuthEnabled: () => true });
+  const budget = new MemoryBudget({ limitBytes: 400 * KIB, isAuthEnabled: () => true });
   const { interceptors } = intercepting();
   const { path } = KVService.Put;
   const table = interceptors.wrap({
     unary: new Map([[path, () => undefined]]),
     streams: new Map(),
   });
-  const { dial } = await serveTest({ account, tables: [table] });
+  const { dial } = await serveTest({ budget, tables: [table] });
   const start = Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(10_000)]);
   for (const [token, evictions] of [
     ['root', 0],
@@ -133,41 +133,41 @@ test('a client with credentials may send large requests before the first one is 
       Buffer.concat([openCall(id, path, ['token', token]), frame(DATA, 0, id, start)]);
     client.send(opening, ...[1, 3, 5, 7, 9].map(call), callOf(11, '/no/Such'));
     await client.outcome(11);
-    assert.equal(account.evictions, evictions);
+    assert.equal(budget.evictions, evictions);
   }
 });
 
 test('a request is charged until its reply, and is never rejected once the handler has it', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 800 * KIB });
-  const { dial, seen } = await serveTest({ account });
+  const budget = new MemoryBudget({ limitBytes: 800 * KIB });
+  const { dial, seen } = await serveTest({ budget });
   const client = await dial();
   const streams = Array.from({ length: 60 }, (_, place) => 2 * place + 1);
   client.send(opening, ...streams.map((stream) => callOf(stream, WAIT, Buffer.alloc(12_000))));
   assert.deepEqual(said(await client.outcome(119)), TOO_MANY);
-  assert.ok(account.bytes > 400 * KIB);
+  assert.ok(budget.bytes > 400 * KIB);
   for (const reply of seen.replies) reply(null);
   const outcomes = await Promise.all(streams.map((stream) => client.outcome(stream)));
   assert.equal(outcomes.filter(({ status }) => status === 0).length, seen.replies.length);
-  assert.equal(account.bytes, 0);
+  assert.equal(budget.bytes, 0);
 });
 
 test('closes a connection whose incomplete header blocks and frames take too much memory', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 50 * KIB });
-  const { dial } = await serveTest({ account });
+  const budget = new MemoryBudget({ limitBytes: 50 * KIB });
+  const { dial } = await serveTest({ budget });
   const client = await dial();
   client.send(opening, frame(HEADERS, 0, 1, Buffer.alloc(16_000)));
-  await until('they are counted', () => account.bytes >= 16_000);
+  await until('they are counted', () => budget.bytes >= 16_000);
   client.send(frame(CONTINUATION, 0, 1, Buffer.alloc(16_000)).subarray(0, 10));
   await until('the connection is closed', () => client.isClosed);
-  assert.equal(account.bytes, 0);
+  assert.equal(budget.bytes, 0);
 });
 
 test('closes connections that do not read, even if they get no messages', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 256 * KIB });
-  const server = grpcServer({ account });
+  const budget = new MemoryBudget({ limitBytes: 256 * KIB });
+  const server = grpcServer({ budget });
   let largest = 0;
   for (let count = 0; count < 5; count++) {
     const stuck = new Duplex({ read() {}, write() {} }); // the operating system takes nothing more
@@ -176,33 +176,33 @@ test('closes connections that do not read, even if they get no messages', async 
     for (let stream = 1; !stuck.destroyed; stream += 200) {
       stuck.push(repeat(100, (place) => openCall(stream + 2 * place, '/test.T/Unknown')));
       await turn();
-      largest = Math.max(largest, account.bytes);
+      largest = Math.max(largest, budget.bytes);
     }
   }
   assert.ok(largest > 64 * KIB && largest <= 256 * KIB, `${largest} bytes`);
-  assert.equal(account.bytes, 0);
+  assert.equal(budget.bytes, 0);
   await server.drain(SERVER_STOPPED);
 });
 
-test('a client with too many unread replies pays, but not one with a single large reply', async (t) => {
+test('a client with too many unread replies is evicted, but not one with a single large reply', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: MIB });
+  const budget = new MemoryBudget({ limitBytes: MIB });
   const large = Buffer.alloc(2 * MIB);
   const unary = new Map<string, UnaryHandler>([
     ['/t/Large', (_request, _call, reply) => reply(null, large)],
     ['/t/Small', (_request, _call, reply) => reply(null, large.subarray(0, 10_000))],
   ]);
-  const { dial } = await serveTest({ account, tables: [{ unary, streams: new Map() }] });
+  const { dial } = await serveTest({ budget, tables: [{ unary, streams: new Map() }] });
   const patient = await dial();
   patient.send(notReading, callOf(1, '/t/Large'), callOf(3, '/t/Small'));
-  await until('the replies wait', () => account.bytes > large.length + 10_000);
+  await until('the replies wait', () => budget.bytes > large.length + 10_000);
   const [small, greedy] = [await dial(), await dial()];
   const calls = (path: string) => repeat(100, (place) => callOf(2 * place + 1, path));
   small.send(notReading, calls('/t/Small'));
   assert.deepEqual(said(await small.outcome(199)), TOO_MANY);
   greedy.send(notReading, calls('/t/Large'));
   await until('the connection is closed', () => greedy.isClosed);
-  assert.ok(account.bytes < large.length + MIB);
+  assert.ok(budget.bytes < large.length + MIB);
   patient.send(readingAgain);
   assert.equal((await patient.outcome(1)).body.length, large.length + 5);
   assert.equal((await patient.outcome(3)).status, 0);
@@ -219,8 +219,8 @@ const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
 
 test('reads of a client wait until it has read earlier replies, and so does their memory', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 16 * MIB });
-  const { dial } = await serveTest({ account, tables: reads });
+  const budget = new MemoryBudget({ limitBytes: 16 * MIB });
+  const { dial } = await serveTest({ budget, tables: reads });
   const client = await dial();
   const streams = Array.from({ length: 40 }, (_, place) => 2 * place + 1);
   client.send(
@@ -229,18 +229,18 @@ test('reads of a client wait until it has read earlier replies, and so does thei
     callOf(81, '/no/Such'),
   );
   await client.outcome(81);
-  assert.ok(account.bytes > MIB / 2 && account.bytes < 1.5 * MIB, `${account.bytes} bytes`);
+  assert.ok(budget.bytes > MIB / 2 && budget.bytes < 1.5 * MIB, `${budget.bytes} bytes`);
   client.send(frame(RST_STREAM, 0, 79, uint32(8)), readingAgain);
   for (const stream of streams.slice(0, -1)) {
     assert.equal((await client.outcome(stream)).body.length, 100_005);
   }
-  assert.equal(account.bytes, 0);
+  assert.equal(budget.bytes, 0);
 });
 
 test('reads do not wait for streams that the client does not read', async () => {
   const { table, seen } = testTable();
   const { dial } = await serveTest({
-    account: new Account({ limitBytes: 16 * MIB }),
+    budget: new MemoryBudget({ limitBytes: 16 * MIB }),
     tables: [table, ...reads],
   });
   const client = await dial();
@@ -254,7 +254,7 @@ test('reads do not wait for streams that the client does not read', async () => 
 test('drops a client that reads nothing for three seconds while large reads of others wait', async (t) => {
   const clock = stopTime(t);
   const { dial } = await serveTest({
-    account: new Account({ limitBytes: 4 * MIB }),
+    budget: new MemoryBudget({ limitBytes: 4 * MIB }),
     tables: reads,
   });
   const [stuck, honest] = [await dial(), await dial()];
@@ -272,8 +272,8 @@ test('drops a client that reads nothing for three seconds while large reads of o
 
 test('streams send less when their client has not read much', async (t) => {
   stopTime(t);
-  const account = new Account({ limitBytes: 1600 * KIB });
-  const { dial, seen } = await serveTest({ account });
+  const budget = new MemoryBudget({ limitBytes: 1600 * KIB });
+  const { dial, seen } = await serveTest({ budget });
   const client = await dial();
   client.send(notReading, openCall(1, STREAM));
   await until('the stream is open', () => seen.streams.length === 1);
@@ -285,7 +285,7 @@ test('streams send less when their client has not read much', async (t) => {
   let drained = 0;
   stream?.onDrain(() => drained++);
   client.send(readingAgain);
-  await until('the stream may send again', () => drained === 1 && account.bytes < 10 * KIB);
+  await until('the stream may send again', () => drained === 1 && budget.bytes < 10 * KIB);
   assert.equal(stream?.send(event), true);
 });
 
@@ -293,7 +293,7 @@ test('a stream waits for room for a large message, and not for a small one', asy
   stopTime(t);
   const { table, seen } = testTable();
   const { dial } = await serveTest({
-    account: new Account({ limitBytes: 4 * MIB }),
+    budget: new MemoryBudget({ limitBytes: 4 * MIB }),
     tables: [table, ...reads],
   });
   const [slow, watcher] = [await dial(), await dial()];
@@ -375,7 +375,7 @@ test('a small request does not keep the whole input buffer in memory', async () 
   await server.drain(SERVER_STOPPED);
 });
 
-test('slow calls of many connections do not make a turn long, and a newcomer does not wait for all of them', async (t) => {
+test('slow calls of many connections do not make a turn long, and a new client does not wait for all of them', async (t) => {
   const clock = stopTime(t);
   let slowCalls = 0;
   const slow: UnaryHandler = (_request, _call, reply) => {
@@ -405,11 +405,11 @@ test('slow calls of many connections do not make a turn long, and a newcomer doe
     }
   };
   await runUntil(300);
-  const [newcomer, arrivedAt] = [dial(), slowCalls];
-  newcomer.send(opening, callOf(1, ECHO));
+  const [newClient, arrivedAt] = [dial(), slowCalls];
+  newClient.send(opening, callOf(1, ECHO));
   await runUntil(500);
-  assert.ok(Number((await newcomer.outcome(1)).body.subarray(5)) - arrivedAt <= 30);
-  for (const client of [...clients, newcomer]) client.socket.end();
+  assert.ok(Number((await newClient.outcome(1)).body.subarray(5)) - arrivedAt <= 30);
+  for (const client of [...clients, newClient]) client.socket.end();
   await server.drain(SERVER_STOPPED);
 });
 

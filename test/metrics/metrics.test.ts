@@ -7,7 +7,7 @@ import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/h
 import { MaintenanceMeters, type MemberMeters } from '../../src/member/status/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
-import { Account } from '../../src/net/account.js';
+import { MemoryBudget } from '../../src/net/memory-budget.js';
 import { ConnectionBudget } from '../../src/net/connection-budget.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { Status } from '../../src/rpc/status.js';
@@ -101,7 +101,7 @@ function pageOf(calls: CallMeters) {
     clientRequests: new Map(),
     logins: { failed: 0 },
     connections: new ConnectionBudget(Infinity),
-    account: new Account(),
+    budget: new MemoryBudget(),
     health: { successes: 0, failures: 0 },
   });
 }

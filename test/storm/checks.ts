@@ -45,11 +45,11 @@ export async function checkNoAlarm(honest: HonestClient, verdict: Verdict): Prom
   });
 }
 
-/** The clients that are connected hold no more than the account allows. */
-export async function checkAccountLimit(member: Member, verdict: Verdict): Promise<void> {
+/** The clients that are connected hold no more than the budget allows. */
+export async function checkBudgetLimit(member: Member, verdict: Verdict): Promise<void> {
   await verdict.eventually(
     'memory stays within its limit',
-    `the account of ${member.name}`,
+    `the budget of ${member.name}`,
     async () => {
       if (!member.isOnDuty) return;
       const metrics = await member.metrics();
@@ -63,7 +63,7 @@ export async function checkAccountLimit(member: Member, verdict: Verdict): Promi
 /** Called when no client is connected. Returns the gauges that the member does not publish. */
 export function checkAtRest(member: Member, verdict: Verdict): Promise<string[]> {
   return verdict.eventually(
-    'every account returns to zero',
+    'every gauge returns to zero',
     `${member.name} comes to rest`,
     async () => {
       const metrics = await member.metrics();

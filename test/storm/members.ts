@@ -15,7 +15,7 @@ export const MAX_TXN_OPS = 1_000;
 const HEAP_MIB = 128;
 const DISK_MIB = 768;
 const QUOTA_BYTES = 300 * MIB;
-/** The heap, the caches, the log and the account of the clients at their limits, and garbage. */
+/** The heap, the caches, the log and the memory budget at their limits, and garbage. */
 const MAX_MEMORY_BYTES = 1024 * MIB;
 /** So long that a busy machine causes no election. The probe finds the turns that would. */
 export const ELECTION_TIMEOUT_MS = 10_000;

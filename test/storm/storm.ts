@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { checkAccountLimit, checkAtRest, checkFiles, checkNoAlarm, leadership } from './checks.js';
+import { checkBudgetLimit, checkAtRest, checkFiles, checkNoAlarm, leadership } from './checks.js';
 import { HonestClient } from './honest-client.js';
 import { Ledger, LEDGER_FOLDER } from './ledger.js';
 import { ELECTION_TIMEOUT_MS, type Member, prepareMembers, startAll } from './members.js';
@@ -123,7 +123,7 @@ class Storm {
     await Promise.all(troubles.map((trouble, index) => trouble.run(scenes[index] as Scene)));
     await verdict.wait(HOLD_MS);
     await honest.useEverything();
-    await Promise.all(members.map((member) => checkAccountLimit(member, verdict)));
+    await Promise.all(members.map((member) => checkBudgetLimit(member, verdict)));
 
     this.close();
     await Promise.all(scenes.map((scene) => scene.repair()));
@@ -159,7 +159,7 @@ class Storm {
         if (this.options.program !== undefined) {
           this.#unchecked.add(gauge);
         } else {
-          verdict.report('every account returns to zero', `${member.name} has no gauge ${gauge}`);
+          verdict.report('every gauge returns to zero', `${member.name} has no gauge ${gauge}`);
         }
       }
     }

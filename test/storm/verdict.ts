@@ -10,7 +10,7 @@ export type Assertion =
   | 'an acknowledged write is applied'
   | 'memory stays within its limit'
   | 'files stay within their limit'
-  | 'every account returns to zero';
+  | 'every gauge returns to zero';
 
 /** How long something may take that has to happen, without the time spent waiting for a CPU. */
 const PATIENCE_MS = 30_000;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { Account } from '../../src/net/account.js';
+import { MemoryBudget } from '../../src/net/memory-budget.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { Status } from '../../src/rpc/status.js';
@@ -27,9 +27,9 @@ test('a caller that has not introduced itself cannot send a large compressed mes
   }
 });
 
-test('a member connects beside strangers with open calls, and is not charged to the account of the clients', async (t) => {
-  const account = new Account({ limitBytes: 100_000 });
-  const url = await new TestMember(t, PEER).listen({ ...knowing(ME), account, maxConnections: 4 });
+test('a member connects beside strangers with open calls, and is not charged to the budget of the clients', async (t) => {
+  const budget = new MemoryBudget({ limitBytes: 100_000 });
+  const url = await new TestMember(t, PEER).listen({ ...knowing(ME), budget, maxConnections: 4 });
   const strangers = [];
   for (let count = 0; count < 4; count++) {
     const stranger = await connectRaw(new URL(url).host);
@@ -42,7 +42,7 @@ test('a member connects beside strangers with open calls, and is not charged to 
   const entries = [makeEntry(42, 7, Buffer.alloc(1_000_000))];
   const args = { ...sampleArgs(ME).appendEntries, entries };
   await until('the peer replies', async () => (await me.ask(PEER, 'appendEntries', args)) !== null);
-  assert.equal(account.evictions, 0);
+  assert.equal(budget.evictions, 0);
   for (const stranger of strangers) stranger.socket.destroy();
-  await until('the account is empty', () => account.bytes === 0);
+  await until('the budget is empty', () => budget.bytes === 0);
 });

@@ -1,6 +1,6 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
 import { Revocable } from '../../lib/revocable.js';
-import { type Share, SMALL_RESPONSE_BYTES } from '../../net/account.js';
+import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from '../../net/memory-budget.js';
 import type { CallMeter } from '../../rpc/call-meters.js';
 import {
   type CallStatus,
@@ -42,7 +42,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
   ) {
     this.#connection = connectionOf(request);
     this.peerAddress = this.#connection.peerAddress;
-    this.writer = new ResponseWriter(response, this.share, onError);
+    this.writer = new ResponseWriter(response, this.memory, onError);
     this.#begunAt = meter.begin();
     // Writing to a client that has disconnected is no error.
     response.on('error', () => undefined);
@@ -51,8 +51,8 @@ export class GatewayCall implements UnaryContext, FlowControl {
     });
   }
 
-  get share(): Share {
-    return this.#connection.share;
+  get memory(): ConnectionMemory {
+    return this.#connection.memory;
   }
 
   metadata(key: string): string | undefined {
@@ -68,7 +68,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
   }
 
   charge(bytes: number): void {
-    if (!this.isOver) this.share.add(bytes);
+    if (!this.isOver) this.memory.add(bytes);
   }
 
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
@@ -78,11 +78,11 @@ export class GatewayCall implements UnaryContext, FlowControl {
   }
 
   get mayGrow(): boolean {
-    return this.share.mayGrow;
+    return this.memory.mayGrow;
   }
 
   onAuthenticated(): void {
-    this.share.authenticate();
+    this.memory.authenticate();
   }
 
   /** Sets the memory of the request. May reject the call. */
@@ -106,7 +106,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
   }
 
   get isCancelled(): boolean {
-    return this.isOver || this.share.isClosed;
+    return this.isOver || this.memory.isClosed;
   }
 
   /** Whether the handler had room for a large response. */
@@ -116,13 +116,13 @@ export class GatewayCall implements UnaryContext, FlowControl {
 
   hasRoom(bytes: number): boolean {
     this.#wantedBytes = bytes;
-    return this.share.hasRoom(bytes);
+    return this.memory.hasRoom(bytes);
   }
 
   whenRoom(run: () => void): void {
     if (this.isOver) return;
-    this.#stopWaiting ??= this.share.account.whenRoom(
-      () => this.share.hasRoom(this.#wantedBytes),
+    this.#stopWaiting ??= this.memory.budget.whenRoom(
+      () => this.memory.hasRoom(this.#wantedBytes),
       () => {
         this.#stopWaiting = null;
         run();
@@ -140,9 +140,9 @@ export class GatewayCall implements UnaryContext, FlowControl {
     try {
       for (;;) {
         // Reading fails only when the connection has ended. That cancels the call.
-        const next = await parts.next().catch(() => this.share.evict());
+        const next = await parts.next().catch(() => this.memory.evict());
         if (!next || next.done || this.isCancelled) return;
-        await this.share.account.turns.finish(take(next.value));
+        await this.memory.budget.turns.finish(take(next.value));
       }
     } finally {
       await parts.return();

@@ -158,7 +158,7 @@ export class Gateway {
     // A rejected call must release its body, also if the client sends nothing more.
     call.response.once('close', () => body.take());
     await call.receive(append);
-    await call.share.account.turns.finish(pass());
+    await call.memory.budget.turns.finish(pass());
   }
 
   /**

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import { asError } from '../../lib/errors.js';
 import { Fifo } from '../../lib/fifo.js';
-import type { Share } from '../../net/account.js';
+import type { ConnectionMemory } from '../../net/memory-budget.js';
 import { PIECE_BYTES } from './json.js';
 
 /** What a queued message needs besides its bytes. */
@@ -29,21 +29,21 @@ export class ResponseWriter {
   /** @param onError called if a message cannot be converted. The connection is closed then */
   constructor(
     private readonly response: ServerResponse,
-    private readonly share: Share,
+    private readonly memory: ConnectionMemory,
     private readonly onError: (error: Error) => void,
   ) {}
 
   /**
    * @param encodedBytes the size of the message
    * @param text its JSON, in pieces
-   * @param hadRoom see `Share.addUnread`
+   * @param hadRoom see `ConnectionMemory.addUnread`
    * @returns false: the caller should wait for `onDrain`
    */
   write(encodedBytes: number, text: Iterator<string, void>, hadRoom = false): boolean {
     const bytes = encodedBytes + MESSAGE_BYTES;
     this.#queue.push({ bytes, text });
     this.#unsentBytes += bytes;
-    this.share.addUnread(bytes, hadRoom);
+    this.memory.addUnread(bytes, hadRoom);
     if (!this.#isWriting) this.#writeInTurn();
     return this.#unsentBytes < PIECE_BYTES;
   }
@@ -57,14 +57,14 @@ export class ResponseWriter {
   #writeInTurn(): void {
     this.#isWriting = true;
     const askedAt = performance.now();
-    this.share.account.turns.run(() => {
+    this.memory.budget.turns.run(() => {
       try {
         if (!this.response.destroyed) this.#writePiece();
       } catch (thrown) {
         this.response.destroy();
         this.onError(asError(thrown));
       }
-      this.share.allowTime(performance.now() - askedAt);
+      this.memory.allowTime(performance.now() - askedAt);
       return false;
     });
   }
@@ -90,8 +90,8 @@ export class ResponseWriter {
 
   #onSent(pieceBytes: number, completedBytes: number): void {
     this.#unsentBytes -= completedBytes;
-    this.share.removeUnread(completedBytes);
-    this.share.onRead(pieceBytes);
+    this.memory.removeUnread(completedBytes);
+    this.memory.onRead(pieceBytes);
     if (this.#queue.length > 0) return this.#writeInTurn();
     this.#isWriting = false;
     (this.#end ?? this.onDrain)?.();

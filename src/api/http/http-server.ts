@@ -7,7 +7,12 @@ import {
 } from 'node:http';
 import type { Socket } from 'node:net';
 import { interceptHttpParser } from '../../lib/private-fields.js';
-import { type Account, type Holder, type Share, STREAM_BYTES } from '../../net/account.js';
+import {
+  type MemoryBudget,
+  type Evictable,
+  type ConnectionMemory,
+  STREAM_BYTES,
+} from '../../net/memory-budget.js';
 import { addressOf } from '../../net/peer-address.js';
 import type { Task } from '../../net/turns.js';
 
@@ -35,18 +40,18 @@ export function connectionOf({ socket }: IncomingMessage): HttpConnection {
 }
 
 /** A connection of HTTP/1.1. It has at most one request, so all that it holds belongs to that. */
-export class HttpConnection implements Holder {
+export class HttpConnection implements Evictable {
   readonly peerAddress: string;
-  readonly share: Share;
+  readonly memory: ConnectionMemory;
   /** Set by the handler while it has not executed the request. */
   rejectRequest: (() => void) | null = null;
 
   constructor(
     private readonly socket: Socket,
-    account: Account,
+    budget: MemoryBudget,
   ) {
     this.peerAddress = addressOf(socket);
-    this.share = account.open(this);
+    this.memory = budget.open(this);
   }
 
   rejectRequests(): void {
@@ -68,7 +73,7 @@ export class HttpServer {
 
   constructor(
     private readonly listener: RequestListener,
-    private readonly account: Account,
+    private readonly budget: MemoryBudget,
   ) {
     // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
@@ -82,14 +87,14 @@ export class HttpServer {
   }
 
   accept(socket: Socket): void {
-    const connection = new HttpConnection(socket, this.account);
+    const connection = new HttpConnection(socket, this.budget);
     connections.set(socket, connection);
     // A client may half-close the connection after its request.
     socket.allowHalfOpen = true;
     this.#idle.add(socket);
     socket.once('close', () => {
       this.#idle.delete(socket);
-      connection.share.close();
+      connection.memory.close();
     });
     this.#server.emit('connection', socket);
     // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
@@ -102,9 +107,9 @@ export class HttpServer {
         start = end;
       }
       // These are the incomplete headers of the next request.
-      if (this.#idle.has(socket)) connection.share.add(chunk.length);
+      if (this.#idle.has(socket)) connection.memory.add(chunk.length);
     };
-    const parse = interceptHttpParser(socket, inTurns(socket, connection.share, parseInSlices));
+    const parse = interceptHttpParser(socket, inTurns(socket, connection.memory, parseInSlices));
   }
 
   /**
@@ -114,7 +119,7 @@ export class HttpServer {
   closeIdle(): boolean {
     const [idle] = this.#idle;
     const isAnonymous = (socket: Socket): boolean =>
-      !socket.destroyed && connections.get(socket)?.share.isAuthenticated === false;
+      !socket.destroyed && connections.get(socket)?.memory.isAuthenticated === false;
     const oldest = idle ?? [...this.#busy].find(isAnonymous);
     if (!oldest) return false;
     this.#idle.delete(oldest);
@@ -130,26 +135,26 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    const { share } = connectionOf(request);
+    const { memory } = connectionOf(request);
     this.#busy.add(socket);
     this.#idle.delete(socket);
     socket.setTimeout(STALL_MS);
     // The handler has ended the response. What the operating system has not taken stays in memory.
-    response.once('prefinish', () => process.nextTick(() => share.add(socket.writableLength)));
+    response.once('prefinish', () => process.nextTick(() => memory.add(socket.writableLength)));
     response.once('close', () => {
       socket.setTimeout(0);
-      share.releaseAll();
+      memory.releaseAll();
       this.#busy.delete(socket);
       if (!socket.destroyed) this.#idle.add(socket);
       if (this.#busy.size === 0) this.#onIdle?.();
     });
     if (this.#onIdle) response.setHeader('connection', 'close');
-    share.releaseAll();
+    memory.releaseAll();
     const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
     if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
     else this.listener(request, response);
     // After the handler has begun, so that /metrics does not count its own request.
-    share.add(STREAM_BYTES + headerBytesOf(request));
+    memory.add(STREAM_BYTES + headerBytesOf(request));
   }
 
   /** Resolves when all requests have been answered. */
@@ -164,19 +169,19 @@ export class HttpServer {
 
 /**
  * Returns a listener for the data of a socket, which passes it to `onChunk` in a task of `Turns`.
- * Until then the data is charged to `share` and stays in the socket, so that the end of the
+ * Until then the data is charged to `memory` and stays in the socket, so that the end of the
  * connection does not overtake it.
  */
 function inTurns(
   socket: Socket,
-  share: Share,
+  memory: ConnectionMemory,
   onChunk: (chunk: Buffer) => void,
 ): (chunk: Buffer) => void {
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
   let chargedBytes = 0;
   const read: Task = () => {
-    // A response that has ended meanwhile has released the whole share.
-    share.add(-Math.min(chargedBytes, share.heldBytes));
+    // A response that has ended meanwhile has released all of the memory.
+    memory.add(-Math.min(chargedBytes, memory.heldBytes));
     chargedBytes = 0;
     state = 'reading';
     socket.resume().read();
@@ -188,10 +193,10 @@ function inTurns(
     socket.pause().unshift(chunk);
     if (state === 'waiting') return;
     state = 'waiting';
-    share.account.turns.run(read);
+    memory.budget.turns.run(read);
     if (state !== 'waiting') return;
     chargedBytes = socket.readableLength;
-    share.add(chargedBytes);
+    memory.add(chargedBytes);
   };
 }
 

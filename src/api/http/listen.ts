@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcServer } from '../../http2/server.js';
 import type { GrpcServerOptions } from '../../http2/server-options.js';
 import type { Logger } from '../../lib/logger.js';
-import { Account } from '../../net/account.js';
+import { MemoryBudget } from '../../net/memory-budget.js';
 import type { ConnectionBudget } from '../../net/connection-budget.js';
 import { peek } from '../../net/peek.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
@@ -23,7 +23,7 @@ export interface HttpListenerOptions {
   /** No limit by default. */
   readonly connections?: ConnectionBudget;
   /** What clients take is charged to it. May be shared with other ports. */
-  readonly account?: Account;
+  readonly budget?: MemoryBudget;
   readonly logger: Logger;
 }
 
@@ -52,8 +52,8 @@ export interface OpenListener {
  * @throws ListenError
  */
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
-  const { listenUrls, tls, connections, logger, account = new Account({ logger }) } = options;
-  const http = new HttpServer(options.http, account);
+  const { listenUrls, tls, connections, logger, budget = new MemoryBudget({ logger }) } = options;
+  const http = new HttpServer(options.http, budget);
   const accept = httpAcceptor(http, connections);
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
@@ -78,14 +78,14 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     connections,
     logger,
     serving,
-    account = new Account({ logger }),
+    budget = new MemoryBudget({ logger }),
   } = options;
   const server = new GrpcServer({
     ...options,
-    account,
+    budget,
     statusOf: (error) => statusOf(error, logger),
   });
-  const http = new HttpServer(options.http, account);
+  const http = new HttpServer(options.http, budget);
   const acceptHttp = httpAcceptor(http, connections);
   connections?.servers.push(server);
   const acceptGrpc = async (socket: Socket, peerCommonName: string | null): Promise<void> => {

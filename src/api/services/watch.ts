@@ -10,7 +10,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { SMALL_RESPONSE_BYTES } from '../../net/account.js';
+import { SMALL_RESPONSE_BYTES } from '../../net/memory-budget.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,

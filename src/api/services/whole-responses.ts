@@ -7,7 +7,7 @@ import { Fifo } from '../../lib/fifo.js';
 export interface WholeResponse {
   readonly parts: readonly Buffer[];
   readonly isCancelled: () => boolean;
-  /** Resolves when the account has room for it, or when it is cancelled. */
+  /** Resolves when the budget has room for it, or when it is cancelled. */
   readonly untilRoom: () => Promise<void>;
   /** Sends the joined parts. */
   readonly send: (response: Buffer) => void;

@@ -338,7 +338,7 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefin
 export const MAX_LONG_READS = 4;
 /** One connection leaves a place for the others. */
 const MAX_LONG_READS_OF_CONNECTION = MAX_LONG_READS - 1;
-/** Only one read at a time goes on beyond this many bytes, since no account has partial results. */
+/** Only one read at a time goes on beyond this many bytes, as partial results are not charged. */
 const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
 /** The permission to run a read with several steps. */

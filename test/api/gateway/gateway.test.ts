@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { Gateway, type GatewayOptions } from '../../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../../src/api/http/routes.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
-import { Account } from '../../../src/net/account.js';
+import { MemoryBudget } from '../../../src/net/memory-budget.js';
 import { CallMeters } from '../../../src/rpc/call-meters.js';
 import { KVService, WatchResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import type {
@@ -17,6 +17,7 @@ import type {
   UnaryReply,
 } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
+import { stopTime } from '../../manual-clock.js';
 import { until } from '../../until.js';
 import { FakeMember } from '../fake-member.js';
 import { atEnd, MAX_REQUEST_BYTES, serve } from '../server.js';
@@ -33,7 +34,10 @@ interface Open {
 /** Starts a gateway with these handlers. */
 async function open(
   handlers: { unary?: Record<string, UnaryHandler>; streams?: Record<string, StreamHandler> },
-  { account = new Account(), ...options }: Partial<GatewayOptions> & { account?: Account } = {},
+  {
+    budget = new MemoryBudget(),
+    ...options
+  }: Partial<GatewayOptions> & { budget?: MemoryBudget } = {},
 ): Promise<Open> {
   const { unary = {}, streams = {} } = handlers;
   const tables = [
@@ -51,7 +55,7 @@ async function open(
   const { hostAndPort, server } = await serve({
     tables,
     http,
-    account,
+    budget,
     onDrain: () => gateway.drain(),
   });
   return { port: Number(hostAndPort.split(':')[1]), meters, close: () => server.close(60_000) };
@@ -285,7 +289,7 @@ test('disconnects clients that read nothing when the unread messages of all take
   };
   const gateway = await open(
     { streams: { [WATCH]: handler } },
-    { account: new Account({ limitBytes: 40_000_000 }) },
+    { budget: new MemoryBudget({ limitBytes: 40_000_000 }) },
   );
   for (let client = 0; client < 3; client++) begin(gateway, '/v3/watch').end('{}');
   await until('all streams are open', () => opened.length === 3);
@@ -297,16 +301,16 @@ test('disconnects clients that read nothing when the unread messages of all take
 
 test('a stream holds nothing once its client has read its messages', async () => {
   const { events, streams, stream } = recording();
-  const account = new Account();
-  const responded = responseTo(begin(await open({ streams }, { account }), '/v3/watch').end('{}'));
+  const budget = new MemoryBudget();
+  const responded = responseTo(begin(await open({ streams }, { budget }), '/v3/watch').end('{}'));
   await until('the request ends', () => events.includes('end'));
-  const idleBytes = account.bytes;
+  const idleBytes = budget.bytes;
   stream().send(WatchResponse.encode({ cancelReason: 'x'.repeat(1_000_000) }));
-  assert.ok(account.bytes > 1_000_000);
+  assert.ok(budget.bytes > 1_000_000);
   const response = (await responded).resume();
-  await until('the message is released', () => account.bytes === idleBytes);
+  await until('the message is released', () => budget.bytes === idleBytes);
   response.destroy();
-  await until('the stream is released', () => account.bytes === 0);
+  await until('the stream is released', () => budget.bytes === 0);
 });
 
 test('a call that was executed never gets "too many requests", however large its response is', async () => {
@@ -314,32 +318,42 @@ test('a call that was executed never gets "too many requests", however large its
     kvs: [{ key: Buffer.from('a'), value: Buffer.alloc(3_000_000) }],
   });
   const unary = { [RANGE]: ((_request, _context, reply) => reply(null, response)) as UnaryHandler };
-  const gateway = await open({ unary }, { account: new Account({ limitBytes: 1_000_000 }) });
+  const gateway = await open({ unary }, { budget: new MemoryBudget({ limitBytes: 1_000_000 }) });
   const { status, text } = await post(gateway, '/v3/kv/range', '{}');
   assert.equal(status, 200);
   assert.ok(text.length > 4_000_000);
 });
 
-test('unfinished bodies and headers are evicted for a newcomer', async () => {
-  const account = new Account({ limitBytes: 1_000_000 });
+test('unfinished bodies and headers are evicted for a new client', async (t) => {
+  // Input that waited for a later turn would be charged besides the body. The new client would then
+  // hold more than an eighth of the budget, and not be spared.
+  stopTime(t);
+  const accepted: Socket[] = [];
+  const onAccepted = (event: unknown) => accepted.push((event as { socket: Socket }).socket);
+  subscribe('net.server.socket', onAccepted);
+  t.after(() => unsubscribe('net.server.socket', onAccepted));
+  const budget = new MemoryBudget({ limitBytes: 1_000_000 });
   let calls = 0;
   const range: UnaryHandler = (_request, _context, reply) => {
     calls++;
     reply(null);
   };
-  const gateway = await open({ unary: { [RANGE]: range } }, { account });
+  const gateway = await open({ unary: { [RANGE]: range } }, { budget });
   const head = 'POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\n';
   for (const start of [`${head}content-length: 60000\r\n\r\n`, `${head}x: `]) {
-    const { evictions } = account;
+    const { evictions } = budget;
     const sockets = Array.from({ length: 40 }, () =>
       connect(gateway.port, '127.0.0.1').on('error', () => undefined),
     );
     for (const socket of sockets) socket.write(start + ' '.repeat(50_000));
-    await until('the account is full', () => account.evictions >= evictions + 20);
+    // The new client is the largest, so any input that came after its own would evict it.
+    const hasArrived = ({ bytesRead }: Socket): boolean => bytesRead === start.length + 50_000;
+    await until('all input has arrived', () => accepted.filter(hasArrived).length === 40);
+    assert.ok(budget.evictions >= evictions + 20);
     const body = JSON.stringify({ key: Buffer.alloc(75_000).toString('base64') });
     assert.equal((await post(gateway, '/v3/kv/range', body)).status, 200);
     for (const socket of sockets) socket.destroy();
-    await until('everything is released', () => account.bytes === 0);
+    await until('everything is released', () => budget.bytes === 0);
   }
   assert.equal(calls, 2);
 });

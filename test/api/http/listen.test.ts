@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { listenForHttp } from '../../../src/api/http/listen.js';
-import { Account } from '../../../src/net/account.js';
+import { MemoryBudget } from '../../../src/net/memory-budget.js';
 import { ConnectionBudget } from '../../../src/net/connection-budget.js';
 import { ListenError } from '../../../src/net/listen-url.js';
 import type { UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
@@ -56,12 +56,12 @@ test('answers a client that half-closes its connection after the request', async
 });
 
 test('a request waits for its turn, and the end of its connection does not overtake it', async (t) => {
-  const account = new Account();
-  const turns = t.mock.method(account.turns, 'run', () => undefined);
+  const budget = new MemoryBudget();
+  const turns = t.mock.method(budget.turns, 'run', () => undefined);
   const listener = await listenForHttp({
     listenUrls: ['http://127.0.0.1:0'],
     http: (request, response) => response.end(request.url),
-    account,
+    budget,
     logger: recordingLogger([]),
   });
   atEnd(() => listener.close(0));
@@ -69,7 +69,7 @@ test('a request waits for its turn, and the end of its connection does not overt
   socket.end(GET_VERSION);
   await until('the connection waits', () => turns.mock.callCount() === 1);
   await settle();
-  assert.equal(account.bytes, GET_VERSION.length);
+  assert.equal(budget.bytes, GET_VERSION.length);
   turns.mock.calls[0]!.arguments[0]!(Infinity);
   assert.match(await text(socket), /^HTTP\/1\.1 200 .*\/version$/s);
 });

@@ -175,7 +175,7 @@ test('rejects what etcd rejects: other orders, filters and an empty key', async 
   assert.equal((await statusOf({ key: '' }))?.message, 'etcdserver: key is not provided');
 });
 
-test('sends no part while the account has no room for it', async (t) => {
+test('sends no part while the budget has no room for it', async (t) => {
   const { member, services } = await start(t);
   await fill(member);
   const { path } = KVService.RangeStream;

@@ -363,7 +363,7 @@ test('without fragment a large revision is one response, before later events and
   );
 });
 
-test('builds a whole response when the account has room for it', async () => {
+test('builds a whole response when the budget has room for it', async () => {
   const { member, open } = await withKeys(17, 'v'.repeat(1024 * 1024));
   const [first, gone, last] = [0, 0, Infinity].map((roomBytes) => {
     const opened = open();
@@ -398,7 +398,7 @@ test('a client without room for a small whole response does not delay those of o
   await until('the other client is served', () => streams[1]?.sent.length === 1);
 });
 
-test('events wait until the account has room for them', async () => {
+test('events wait until the budget has room for them', async () => {
   const { member, create, stream } = await watchedMember();
   create({});
   stream.roomBytes = 0;

@@ -60,7 +60,7 @@ export class FakeStream implements ServerStream {
   readonly sent: Buffer[] = [];
   ended: CallStatus | null | undefined;
   isRead = true;
-  /** The size of the largest message for which the account has room. */
+  /** The size of the largest message for which the budget has room. */
   roomBytes = Infinity;
   #onDrain: () => void = () => undefined;
 

@@ -4,35 +4,33 @@ import { Turns } from './turns.js';
 const MIB = 1024 * 1024;
 
 /** The limit of a member with a large heap. */
-export const MAX_ACCOUNT_BYTES = 512 * MIB;
+export const MAX_BUDGET_BYTES = 512 * MIB;
 /** Responses up to this size do not wait for the responses of other clients. */
 export const SMALL_RESPONSE_BYTES = 64 * 1024;
 /** What an open call and an open stream need besides their headers and messages. */
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
-/**
- * While this part of the account is held, the largest shares get no more watches.
- */
-const MAX_LASTING_PART = 1 / 2;
-const SMALL_SHARE_PART = 1 / 256;
+/** While this part of the budget is held, the largest connections get no more watches. */
+const MAX_GROWTH_PART = 1 / 2;
+const SMALL_CONNECTION_PART = 1 / 256;
 /** A connection that holds more than this part gets errors for its requests, and stays open. */
-const MAX_SHARE_PART = 5 / 8;
+const MAX_CONNECTION_PART = 5 / 8;
 
 /** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
 /** Then it must read at a rate at which it would have read them in this time. */
 const MAX_READ_MS = 30_000;
 /**
- * A client may read nothing for this time while the account is beyond its limit. It is long because
+ * A client may read nothing for this time while the budget is beyond its limit. It is long because
  * socket buffers and HTTP/2 windows show the progress of a slow client only in steps of megabytes.
  */
 const MAX_READ_PAUSE_MS = 20_000;
-/** How often the clients are checked while responses wait, or the account is beyond its limit. */
+/** How often the clients are checked while responses wait, or the budget is beyond its limit. */
 const CHECK_INTERVAL_MS = 100;
 
-/** A connection, as the account sees it. */
-export interface Holder {
+/** A connection, as the budget sees it. */
+export interface Evictable {
   /** The address of the client, for the log. */
   readonly peerAddress: string;
   /** Rejects requests that were not executed yet, until about `bytes` are released. */
@@ -41,7 +39,7 @@ export interface Holder {
   evict(): void;
 }
 
-export interface AccountOptions {
+export interface MemoryBudgetOptions {
   readonly limitBytes?: number;
   /** Whether clients must authenticate. By default they need not. */
   readonly isAuthEnabled?: () => boolean;
@@ -56,31 +54,31 @@ interface Waiter {
 /**
  * The memory and the time that clients take from a member, on all its ports.
  *
- * Each connection has a share, and all that the member holds for it is charged to that share: open
- * calls, requests, watches, unread responses. A charge always succeeds. If it takes the account
- * beyond its limit, the largest holder pays before the charge returns: it loses requests that were
- * not executed yet, or else its connection. So no client can keep another one out.
+ * All that the member holds for a connection is charged to its `ConnectionMemory`: open calls,
+ * requests, watches, unread responses. A charge always succeeds. If it takes the budget beyond its
+ * limit, the largest connection is evicted before the charge returns: it loses requests that were
+ * not executed yet, or else it is closed. So no client can keep another one out.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
- * built. A single one may exceed it. While responses wait, the largest holder that reads too
- * slowly pays. While the account is beyond its limit, the largest one that reads nothing pays.
+ * built. A single one may exceed it. While responses wait, the largest connection that reads too
+ * slowly is evicted. While the budget is beyond its limit, so is the largest that reads nothing.
  *
- * Callers that are not authenticated get a quarter of the limit together, and pay for it
- * among themselves.
+ * Callers that are not authenticated get a quarter of the limit together. Beyond it, one of them is
+ * evicted.
  *
- * Invariant: its totals are the sums over the open shares. When a charge returns, they hold at most
- * three quarters of the limit besides the reserve, and those that are not authenticated at most one
- * quarter. Only the charges that a holder makes while it pays return earlier.
+ * Invariant: its totals are the sums over the open connections. When a charge returns, they hold at
+ * most three quarters of the limit besides the reserve, and those that are not authenticated at
+ * most one quarter. Only the charges that a connection makes during its eviction return earlier.
  */
-export class Account {
+export class MemoryBudget {
   readonly limitBytes: number;
   /** The size of each of the two quarters. */
   readonly quarterBytes: number;
   readonly turns = new Turns();
-  /** How often a holder has paid. */
+  /** How often a client was evicted. */
   evictions = 0;
-  readonly #shares = new Set<Share>();
-  /** The sums of the shares' `heldBytes` and `reservedBytes`. */
+  readonly #connections = new Set<ConnectionMemory>();
+  /** The sums of the connections' `heldBytes` and `reservedBytes`. */
   #heldBytes = 0;
   #reservedBytes = 0;
   /** The part of `#heldBytes` that belongs to callers that are not authenticated. */
@@ -88,9 +86,7 @@ export class Account {
   #isEnforcing = false;
   readonly #waiters = new Set<Waiter>();
   #isWaking = false;
-  /**
-   * The newest and the oldest waiter alternate: a newcomer passes a backlog, and nobody starves.
-   */
+  /** The newest and the oldest waiter alternate: a new one passes a backlog, and none starves. */
   #isNewestNext = true;
   #checking: NodeJS.Timeout | null = null;
   /** Monotonic time in ms. */
@@ -98,8 +94,8 @@ export class Account {
   readonly #isAuthEnabled: () => boolean;
   readonly #log: LimitedLog;
 
-  constructor(options: AccountOptions = {}) {
-    this.limitBytes = options.limitBytes ?? MAX_ACCOUNT_BYTES;
+  constructor(options: MemoryBudgetOptions = {}) {
+    this.limitBytes = options.limitBytes ?? MAX_BUDGET_BYTES;
     this.quarterBytes = this.limitBytes / 4;
     this.#isAuthEnabled = options.isAuthEnabled ?? (() => false);
     this.#log = new LimitedLog(options.logger ?? silentLogger);
@@ -115,11 +111,11 @@ export class Account {
     return this.#reservedBytes <= this.quarterBytes;
   }
 
-  /** Opens the share of a new connection. The holder must close it. */
-  open(holder: Holder, isAuthenticated = !this.#isAuthEnabled()): Share {
-    const share = new Share(this, holder, isAuthenticated);
-    this.#shares.add(share);
-    return share;
+  /** Begins to count for a new connection, which must close the result. */
+  open(connection: Evictable, isAuthenticated = !this.#isAuthEnabled()): ConnectionMemory {
+    const memory = new ConnectionMemory(this, connection, isAuthenticated);
+    this.#connections.add(memory);
+    return memory;
   }
 
   /**
@@ -135,27 +131,27 @@ export class Account {
     return () => this.#waiters.delete(waiter);
   }
 
-  // For the shares
+  // For the connections
 
-  /** See `Share.mayGrow`. */
-  mayGrow({ heldBytes }: Share): boolean {
-    if (this.#heldBytes <= MAX_LASTING_PART * this.limitBytes) return true;
-    if (heldBytes <= SMALL_SHARE_PART * this.limitBytes) return true;
-    for (const other of this.#shares) if (other.heldBytes > 2 * heldBytes) return true;
+  /** See `ConnectionMemory.mayGrow`. */
+  mayGrow({ heldBytes }: ConnectionMemory): boolean {
+    if (this.#heldBytes <= MAX_GROWTH_PART * this.limitBytes) return true;
+    if (heldBytes <= SMALL_CONNECTION_PART * this.limitBytes) return true;
+    for (const other of this.#connections) if (other.heldBytes > 2 * heldBytes) return true;
     return false;
   }
 
-  /** Records a change of a share, and enforces the limits. */
-  onChange(share: Share, heldBytes: number, reservedBytes: number): void {
+  /** Records a change of a connection, and enforces the limits. */
+  onChange(memory: ConnectionMemory, heldBytes: number, reservedBytes: number): void {
     this.#heldBytes += heldBytes;
     this.#reservedBytes += reservedBytes;
-    if (!share.isAuthenticated) this.#anonymousBytes += heldBytes;
-    if (heldBytes > 0 && this.#isOverLimit) this.#enforce(share);
+    if (!memory.isAuthenticated) this.#anonymousBytes += heldBytes;
+    if (heldBytes > 0 && this.#isOverLimit) this.#enforce(memory);
     if (this.bytes > this.limitBytes) this.#startChecking();
   }
 
-  onClosed(share: Share): void {
-    this.#shares.delete(share);
+  onClosed(memory: ConnectionMemory): void {
+    this.#connections.delete(memory);
   }
 
   /** Runs the waiters that have room now. */
@@ -183,32 +179,32 @@ export class Account {
     return this.#anonymousBytes > this.quarterBytes || this.#heldBytes > 3 * this.quarterBytes;
   }
 
-  #enforce(charged: Share): void {
+  #enforce(charged: ConnectionMemory): void {
     // A rejection is charged too, as a response.
     if (this.#isEnforcing) return;
     this.#isEnforcing = true;
     while (this.#isOverLimit) {
-      const payer = this.#payerFor(charged);
-      const before = payer.heldBytes;
-      const reason = payer.isAuthenticated ? 'it holds the most' : 'it is not authenticated';
-      this.#record(payer, reason);
-      payer.holder.rejectRequests(before / 2);
-      if (payer.heldBytes >= before) payer.evict();
+      const victim = this.#victimFor(charged);
+      const before = victim.heldBytes;
+      const reason = victim.isAuthenticated ? 'it holds the most' : 'it is not authenticated';
+      this.#record(victim, reason);
+      victim.connection.rejectRequests(before / 2);
+      if (victim.heldBytes >= before) victim.evict();
     }
     this.#isEnforcing = false;
   }
 
   /**
-   * The largest holder. The share that was just charged is spared unless it is large: otherwise
-   * many small holders could keep out each request that is larger than they are.
+   * The largest connection. The one that was just charged is spared unless it is large: otherwise
+   * many small ones could keep out each request that is larger than they are.
    */
-  #payerFor(charged: Share): Share {
+  #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const isAnonymous = this.#anonymousBytes > this.quarterBytes;
     const isSpared = charged.heldBytes <= this.quarterBytes / 2;
-    let largest: Share | null = null;
-    for (const share of this.#shares) {
-      if ((isAnonymous && share.isAuthenticated) || (isSpared && share === charged)) continue;
-      if (share.heldBytes > (largest?.heldBytes ?? 0)) largest = share;
+    let largest: ConnectionMemory | null = null;
+    for (const memory of this.#connections) {
+      if ((isAnonymous && memory.isAuthenticated) || (isSpared && memory === charged)) continue;
+      if (memory.heldBytes > (largest?.heldBytes ?? 0)) largest = memory;
     }
     return largest ?? charged;
   }
@@ -232,30 +228,30 @@ export class Account {
     const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
     this.#checkedAt = now;
     if (this.hasReserve) return;
-    const holders = [...this.#shares].filter((share) => share.reservedBytes > 0);
-    for (const share of holders) share.allowTime(stalledMs);
-    const slow = holders.filter((share) => share.readBy < now);
-    const slowBytes = slow.reduce((sum, share) => sum + share.reservedBytes, 0);
+    const readers = [...this.#connections].filter((memory) => memory.reservedBytes > 0);
+    for (const memory of readers) memory.allowTime(stalledMs);
+    const slow = readers.filter((memory) => memory.readBy < now);
+    const slowBytes = slow.reduce((sum, memory) => sum + memory.reservedBytes, 0);
     const wouldMakeRoom = this.#reservedBytes - slowBytes <= this.quarterBytes;
     if (hasWaiters && wouldMakeRoom) this.#evictReaders(slow, () => this.hasReserve);
-    const stopped = holders.filter((share) => share.resumeBy < now && !share.isClosed);
+    const stopped = readers.filter((memory) => memory.resumeBy < now && !memory.isClosed);
     this.#evictReaders(stopped, () => this.bytes <= this.limitBytes);
   }
 
   /** Begins with the largest. */
-  #evictReaders(readers: Share[], isEnough: () => boolean): void {
-    for (const share of readers.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
+  #evictReaders(readers: ConnectionMemory[], isEnough: () => boolean): void {
+    for (const memory of readers.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
       if (isEnough()) return;
-      this.#record(share, 'it does not read its responses');
-      share.evict();
+      this.#record(memory, 'it does not read its responses');
+      memory.evict();
     }
   }
 
-  #record({ holder, heldBytes, reservedBytes }: Share, reason: string): void {
+  #record({ connection, heldBytes, reservedBytes }: ConnectionMemory, reason: string): void {
     this.evictions++;
     const { limitBytes } = this;
     const fields = {
-      peer: holder.peerAddress,
+      peer: connection.peerAddress,
       bytes: heldBytes + reservedBytes,
       limitBytes,
       reason,
@@ -265,7 +261,7 @@ export class Account {
 }
 
 /** What one connection holds. After `close` it ignores all changes. Hot: each call is charged. */
-export class Share {
+export class ConnectionMemory {
   /** All that is charged, except `reservedBytes`. */
   heldBytes = 0;
   /** Unread responses that count against the reserve for large ones. */
@@ -279,12 +275,12 @@ export class Share {
   #unreadBytes = 0;
 
   constructor(
-    readonly account: Account,
-    readonly holder: Holder,
+    readonly budget: MemoryBudget,
+    readonly connection: Evictable,
     public isAuthenticated: boolean,
   ) {}
 
-  /** Charges `bytes`, or releases them if negative. A charge may make this holder pay. */
+  /** Charges `bytes`, or releases them if negative. A charge may evict this connection. */
   add(bytes: number): void {
     this.#change(bytes, 0);
   }
@@ -299,22 +295,22 @@ export class Share {
   }
 
   /**
-   * Whether it may add something that lasts, such as a watch. A refusal is better than an eviction.
-   * But a small share is never refused, nor one that has less than half of what another one has.
+   * Whether it may add something long-lived, such as a watch. A refusal is better than an eviction.
+   * But a small connection is never refused, nor one that has less than half of what another has.
    */
   get mayGrow(): boolean {
-    return this.account.mayGrow(this);
+    return this.budget.mayGrow(this);
   }
 
   /** Whether a request that is charged may be executed. That leaves room for other clients. */
   get mayExecute(): boolean {
-    return this.heldBytes <= MAX_SHARE_PART * this.account.limitBytes;
+    return this.heldBytes <= MAX_CONNECTION_PART * this.budget.limitBytes;
   }
 
-  /** Whether a response of this size may be built now. If not, see `Account.whenRoom`. */
+  /** Whether a response of this size may be built now. If not, see `MemoryBudget.whenRoom`. */
   hasRoom(bytes: number): boolean {
-    if (bytes > SMALL_RESPONSE_BYTES) return this.account.hasReserve && !this.isClosed;
-    return this.#unreadBytes - this.reservedBytes <= this.account.quarterBytes && !this.isClosed;
+    if (bytes > SMALL_RESPONSE_BYTES) return this.budget.hasReserve && !this.isClosed;
+    return this.#unreadBytes - this.reservedBytes <= this.budget.quarterBytes && !this.isClosed;
   }
 
   /**
@@ -324,7 +320,7 @@ export class Share {
    * @param hadRoom `hasRoom` was true when the work on it began
    */
   addUnread(bytes: number, hadRoom = false): void {
-    const isReserved = bytes > SMALL_RESPONSE_BYTES && (hadRoom || this.account.hasReserve);
+    const isReserved = bytes > SMALL_RESPONSE_BYTES && (hadRoom || this.budget.hasReserve);
     if (isReserved && this.reservedBytes === 0) this.allowTime(Infinity);
     this.#unreadBytes += bytes;
     this.#change(isReserved ? 0 : bytes, isReserved ? bytes : 0);
@@ -335,7 +331,7 @@ export class Share {
     const heldBytes = Math.min(bytes, this.#unreadBytes - this.reservedBytes);
     this.#unreadBytes -= bytes;
     this.#change(-heldBytes, heldBytes - bytes);
-    this.account.wake();
+    this.budget.wake();
   }
 
   /** Records that the client has read `bytes`. */
@@ -355,26 +351,26 @@ export class Share {
   /** Releases everything, and closes the connection. */
   evict(): void {
     this.close();
-    this.holder.evict();
+    this.connection.evict();
   }
 
   releaseAll(): void {
     this.#unreadBytes = 0;
     this.#change(-this.heldBytes, -this.reservedBytes);
-    this.account.wake();
+    this.budget.wake();
   }
 
   /** Releases everything. May be called again. */
   close(): void {
     this.releaseAll();
     this.isClosed = true;
-    this.account.onClosed(this);
+    this.budget.onClosed(this);
   }
 
   #change(heldBytes: number, reservedBytes: number): void {
     if (this.isClosed) return;
     this.heldBytes += heldBytes;
     this.reservedBytes += reservedBytes;
-    this.account.onChange(this, heldBytes, reservedBytes);
+    this.budget.onChange(this, heldBytes, reservedBytes);
   }
 }

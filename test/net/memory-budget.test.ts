@@ -1,58 +1,58 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { Account, type Share } from '../../src/net/account.js';
+import { MemoryBudget, type ConnectionMemory } from '../../src/net/memory-budget.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 
 const MIB = 1024 * 1024;
 
-/** An account whose holders have no requests to reject. `evicted` lists their names. */
-function accountOf(limitBytes: number, isAuthEnabled = false) {
-  const account = new Account({ limitBytes, isAuthEnabled: () => isAuthEnabled });
+/** A budget whose connections have no requests to reject. `evicted` lists their names. */
+function budgetOf(limitBytes: number, isAuthEnabled = false) {
+  const budget = new MemoryBudget({ limitBytes, isAuthEnabled: () => isAuthEnabled });
   const evicted: string[] = [];
-  const open = (peerAddress: string, bytes = 0): Share => {
-    const share = account.open({
+  const open = (peerAddress: string, bytes = 0): ConnectionMemory => {
+    const memory = budget.open({
       peerAddress,
       rejectRequests() {},
       evict: () => evicted.push(peerAddress),
     });
-    share.add(bytes);
-    return share;
+    memory.add(bytes);
+    return memory;
   };
-  return { account, evicted, open };
+  return { budget, evicted, open };
 }
 
-test('the largest holder pays for a newcomer', () => {
-  const { account, evicted, open } = accountOf(400);
+test('the largest connection is evicted for a new one', () => {
+  const { budget, evicted, open } = budgetOf(400);
   const large = open('large', 200);
   open('small', 90);
-  open('newcomer', 20);
-  assert.deepEqual([evicted, account.bytes], [['large'], 110]);
+  open('new', 20);
+  assert.deepEqual([evicted, budget.bytes], [['large'], 110]);
   large.add(-200);
-  assert.equal(account.bytes, 110, 'a closed share changes nothing');
+  assert.equal(budget.bytes, 110, 'a closed connection changes nothing');
 });
 
-test('many small holders do not keep out a larger newcomer, but a very large one pays itself', () => {
-  const { evicted, open } = accountOf(400);
+test('many small connections do not keep out a larger one, but a very large one is evicted itself', () => {
+  const { evicted, open } = budgetOf(400);
   for (let count = 0; count < 30; count++) open('small', 10);
-  open('newcomer', 40);
+  open('new', 40);
   open('greedy', 60);
   assert.deepEqual(evicted, ['small', 'small', 'small', 'small', 'greedy']);
 });
 
-test('callers without credentials get a quarter, and pay among themselves', () => {
-  const { account, evicted, open } = accountOf(400, true);
+test('callers without credentials get a quarter, and evict only each other', () => {
+  const { budget, evicted, open } = budgetOf(400, true);
   const user = open('user', 10);
   user.authenticate();
   user.add(140);
   open('stranger', 95);
-  open('newcomer', 10);
-  assert.deepEqual([evicted, account.bytes], [['stranger'], 160]);
+  open('new', 10);
+  assert.deepEqual([evicted, budget.bytes], [['stranger'], 160]);
 });
 
 test('what a caller held before its login does not count for those without credentials', () => {
-  const { evicted, open } = accountOf(400, true);
+  const { evicted, open } = budgetOf(400, true);
   const user = open('user', 90);
   user.authenticate();
   user.close();
@@ -60,25 +60,25 @@ test('what a caller held before its login does not count for those without crede
   assert.deepEqual(evicted, []);
 });
 
-test('while half of the account is held, the largest shares may not add something that lasts', () => {
-  const { open } = accountOf(256_000);
+test('while half of the budget is held, the largest connections may not add a watch', () => {
+  const { open } = budgetOf(256_000);
   const [first, small] = [open('first', 100_000), open('small', 1000)];
   assert.ok(first.mayGrow);
-  const shares = [first, open('second', 60_000), open('modest', 20_000), small];
+  const connections = [first, open('second', 60_000), open('modest', 20_000), small];
   assert.deepEqual(
-    shares.map(({ mayGrow }) => mayGrow),
+    connections.map(({ mayGrow }) => mayGrow),
     [false, false, true, true],
   );
 });
 
-test('a slow reader pays only if that makes room, and not for a stall of the member', async (t) => {
+test('a slow reader is evicted only if that makes room, and not for a stall of the member', async (t) => {
   const clock = stopTime(t);
-  const { account, evicted, open } = accountOf(4 * MIB);
+  const { budget, evicted, open } = budgetOf(4 * MIB);
   const [fast, trickling, waiting] = [open('fast'), open('trickling'), open('waiting')];
   fast.addUnread(50 * MIB, true);
   trickling.addUnread(10 * MIB, true);
   let hasRun = false;
-  account.whenRoom(
+  budget.whenRoom(
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
@@ -94,13 +94,13 @@ test('a slow reader pays only if that makes room, and not for a stall of the mem
   assert.deepEqual([evicted, hasRun], [[], false]);
   fast.removeUnread(50 * MIB);
   await until('the waiting response is built', () => hasRun);
-  assert.deepEqual([evicted, account.bytes], [['trickling'], 0]);
+  assert.deepEqual([evicted, budget.bytes], [['trickling'], 0]);
 });
 
-test('beyond the limit, clients that read nothing pay until the account is within it', (t) => {
+test('beyond the limit, clients that read nothing are evicted until the budget is within it', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const clock = stopTime(t);
-  const { account, evicted, open } = accountOf(4 * MIB);
+  const { budget, evicted, open } = budgetOf(4 * MIB);
   const trickling = open('trickling');
   trickling.addUnread(3 * MIB, true);
   open('stopped').addUnread(MIB, true);
@@ -113,12 +113,12 @@ test('beyond the limit, clients that read nothing pay until the account is withi
       t.mock.timers.tick(100);
     }
   }
-  assert.deepEqual([evicted, account.bytes], [['stopped'], 3.5 * MIB]);
+  assert.deepEqual([evicted, budget.bytes], [['stopped'], 3.5 * MIB]);
 });
 
-test('a client that has trickled while nobody waited pays as soon as a response waits', async (t) => {
+test('a client that has trickled while nobody waited is evicted as soon as a response waits', async (t) => {
   const clock = stopTime(t);
-  const { account, evicted, open } = accountOf(4 * MIB);
+  const { budget, evicted, open } = budgetOf(4 * MIB);
   const [trickling, waiting] = [open('trickling'), open('waiting')];
   trickling.addUnread(2 * MIB, true);
   for (let seconds = 0; seconds < 5; seconds++) {
@@ -126,7 +126,7 @@ test('a client that has trickled while nobody waited pays as soon as a response 
     trickling.onRead(1);
   }
   let hasRun = false;
-  account.whenRoom(
+  budget.whenRoom(
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
@@ -134,44 +134,44 @@ test('a client that has trickled while nobody waited pays as soon as a response 
   assert.deepEqual(evicted, ['trickling']);
 });
 
-test('newcomers do not starve the oldest waiting response', async () => {
-  const { account, open } = accountOf(4 * MIB);
-  const holder = open('holder');
+test('new responses do not starve the oldest waiting response', async () => {
+  const { budget, open } = budgetOf(4 * MIB);
+  const other = open('other');
   const order: string[] = [];
   const wait = (name: string) =>
-    account.whenRoom(
-      () => account.hasReserve,
+    budget.whenRoom(
+      () => budget.hasReserve,
       () => {
         order.push(name);
-        holder.addUnread(2 * MIB);
+        other.addUnread(2 * MIB);
       },
     );
-  holder.addUnread(2 * MIB);
+  other.addUnread(2 * MIB);
   wait('oldest');
   for (const round of [1, 2]) {
-    wait('newcomer');
-    holder.removeUnread(2 * MIB);
+    wait('new');
+    other.removeUnread(2 * MIB);
     await until('a response is built', () => order.length === round);
   }
-  assert.deepEqual(order, ['newcomer', 'oldest']);
-  holder.close();
+  assert.deepEqual(order, ['new', 'oldest']);
+  other.close();
 });
 
 test('the newest and the oldest waiting response take turns', async () => {
-  const { account, open } = accountOf(4 * MIB);
-  const holder = open('holder');
-  holder.addUnread(2 * MIB);
+  const { budget, open } = budgetOf(4 * MIB);
+  const other = open('other');
+  other.addUnread(2 * MIB);
   const order: number[] = [];
   const waits = [1, 2, 3, 4, 5, 6].map((place) =>
-    account.whenRoom(
-      () => account.hasReserve,
+    budget.whenRoom(
+      () => budget.hasReserve,
       () => order.push(place),
     ),
   );
   waits[2]?.();
   await turn();
   assert.deepEqual(order, []);
-  holder.close();
+  other.close();
   await until('all have run', () => order.length === 5);
   assert.deepEqual(order, [6, 1, 5, 2, 4]);
 });
