@@ -27,7 +27,7 @@ export interface MemberView {
   readonly phase: string;
 }
 
-export interface ClusterView {
+export interface ClusterReport {
   /** Sorted by name. */
   readonly views: readonly MemberView[];
   /** What to do if no majority answers. */
@@ -45,7 +45,7 @@ const REMEDY =
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */
-export async function viewCluster(globals: Globals): Promise<ClusterView> {
+export async function viewCluster(globals: Globals): Promise<ClusterReport> {
   const { clusterId, known, remedy } = await withClient(globals, askOneMember).catch(
     async (thrown: unknown) => {
       throw hasReason(thrown, 'NO_LEADER') ? await loginFailure(globals) : thrown;

@@ -9,7 +9,7 @@ const SERVICES = [
   ['etcd-client', 'http'],
 ] as const;
 
-export interface Discovery {
+export interface SrvDiscovery {
   readonly domain: string;
   /** `--discovery-srv-name`. Can be empty. */
   readonly serviceName: string;
@@ -19,7 +19,7 @@ export interface Discovery {
 
 /** Looks up endpoints in SRV records, as etcdctl does. @throws Failure */
 export async function discoverEndpoints(
-  { domain, serviceName, isInsecure }: Discovery,
+  { domain, serviceName, isInsecure }: SrvDiscovery,
   resolver: Resolver = systemResolver,
 ): Promise<readonly string[]> {
   const endpoints: string[] = [];

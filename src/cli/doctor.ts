@@ -15,7 +15,7 @@ import { requireLogDirectory } from '../storage/data-directory.js';
 import {
   alarmsOf,
   askEndpoints,
-  type ClusterView,
+  type ClusterReport,
   type MemberView,
   notAnswering,
   shownName,
@@ -354,7 +354,7 @@ async function checkCluster(
   globals: Globals,
   unavailable: typeof error,
 ): Promise<readonly Finding[]> {
-  let cluster: ClusterView;
+  let cluster: ClusterReport;
   try {
     cluster = await viewCluster(globals);
   } catch (thrown) {
@@ -393,7 +393,7 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
 /** A healthy member can be this many entries behind during a burst of writes. */
 const USUAL_LAG = 5_000;
 
-export function judgeCluster({ views, remedy }: ClusterView): Finding[] {
+export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
   const whole = verdict(views);
   const voters = views.filter(({ member }) => !member.isLearner).length;
   const versions = new Set(

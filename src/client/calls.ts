@@ -5,11 +5,11 @@ import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
+import type { Authenticator } from './authenticator.js';
 import { type Channel, type ChannelCall, ChannelError, type ChannelStream } from './channel.js';
 import type { Endpoints } from './endpoints.js';
-import { aborted, ClientError, fromStatus } from './errors.js';
+import { aborted, ClientError, fromStatus, unlessAborted } from './errors.js';
 import { CALL, checkOptions } from './options.js';
-import { type Session, unlessAborted } from './session.js';
 import type { Answer, CallOptions } from './types.js';
 
 /** Pauses between attempts while no member has a leader. An election takes about a second. */
@@ -42,7 +42,7 @@ export class Calls {
   constructor(
     readonly clock: Clock,
     private readonly endpoints: Endpoints,
-    private readonly session: Session | undefined,
+    private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: number,
   ) {}
 
@@ -131,7 +131,7 @@ export class Calls {
     const { signal, requireLeader = !route.local } = options;
     const endpoint = await this.endpoints.next(signal, deadline - this.clock.now());
     const { channel } = endpoint;
-    const login = this.session?.token(channel);
+    const login = this.authenticator?.token(channel);
     try {
       const token = login && (await unlessAborted(login, signal));
       const timeoutMs = this.#timeoutOf(request, attempt);
@@ -146,7 +146,7 @@ export class Calls {
       const failure = toClientError(thrown, channel.endpoint, !isIdempotent, signal);
       if (toClientError(thrown, channel.endpoint, true).maybeApplied) request.onMaybeApplied?.();
       this.endpoints.onFailure(endpoint, failure);
-      if (!login || !this.session?.canRenew(failure, login)) throw failure;
+      if (!login || !this.authenticator?.canRenew(failure, login)) throw failure;
       throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
         endpoint: channel.endpoint,
         retryable: true,

@@ -3,13 +3,13 @@ import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
+import { Authenticator } from './authenticator.js';
 import { Calls, sendOnly } from './calls.js';
 import type { Channel } from './channel.js';
 import { Client } from './client.js';
 import { Endpoints } from './endpoints.js';
 import { aborted } from './errors.js';
 import { AUTH, CALL, checkOptions, WATCH } from './options.js';
-import { Session } from './session.js';
 import type {
   Answer,
   Bytes,
@@ -69,7 +69,7 @@ export class ClusterClient extends Client {
     } = options;
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#channels = channels;
-    this.#calls = new Calls(clock, endpoints, auth && new Session(auth), commandTimeoutMs);
+    this.#calls = new Calls(clock, endpoints, auth && new Authenticator(auth), commandTimeoutMs);
     this.#random = options.random ?? new SystemRandom();
   }
 

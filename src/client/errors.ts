@@ -1,4 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
+import { onAbort } from '../lib/on-abort.js';
 import { EtcdError, Status } from '../rpc/status.js';
 import { type ClientErrorReason, reasonOf } from './reasons.js';
 
@@ -109,6 +110,15 @@ export function aborted(
     signal ? 'the call was aborted' : 'the client is closed',
     details,
   );
+}
+
+/** Waits for a promise that other callers share. The signal ends only this wait. */
+export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (signal === undefined) return shared;
+  return new Promise((resolve, reject) => {
+    const removeListener = onAbort(signal, () => reject(aborted('', signal)));
+    shared.then(resolve, reject).finally(removeListener);
+  });
 }
 
 /**

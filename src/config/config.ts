@@ -3,7 +3,7 @@ import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
 import {
-  type Environment,
+  type EnvironmentVariables,
   type GatheredOptions,
   parseServerFlags,
   readEnvironment,
@@ -29,7 +29,7 @@ import type { HostPort } from './urls.js';
 export interface ConfigSources {
   /** The arguments after `raftkv server`. */
   readonly args: readonly string[];
-  readonly environment: Environment;
+  readonly environment: EnvironmentVariables;
   /** Selects the default of --log-format. */
   readonly stderrIsTerminal: boolean;
 }

@@ -58,7 +58,7 @@ export function isBooleanFlag(name: string): boolean | undefined {
   return option === undefined ? isUnsupportedBoolean(name) : option.kind === boolean;
 }
 
-export type Environment = Readonly<Record<string, string | undefined>>;
+export type EnvironmentVariables = Readonly<Record<string, string | undefined>>;
 
 /** The ETCD_* variables whose values are in use. */
 export function etcdVariables({ given }: GatheredOptions): string[] {
@@ -84,7 +84,7 @@ const OTHER_VARIABLES = new RegExp(
  * Reads the variables RAFTKV_* and, for those who replace etcd, ETCD_*, by flag name. RAFTKV_* have
  * precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
  */
-export function readEnvironment(environment: Environment): {
+export function readEnvironment(environment: EnvironmentVariables): {
   given: Map<string, Given>;
   warnings: string[];
 } {

@@ -7,7 +7,7 @@ import { type HostPort, isLoopback, parseUrl } from './urls.js';
 const PEER_PORT = 2380;
 
 /** The settings of a replica of a self-managed cluster. */
-export interface SelfManagement {
+export interface SelfManagementConfig {
   readonly voters: number;
   readonly allowsBootstrap: boolean;
   readonly leavesOnStop: boolean;
@@ -63,7 +63,10 @@ function defaultListenUrl(values: OptionValues, addresses: readonly HostPort[]):
 }
 
 /** @throws ConfigError if strangers could join, or no replica could */
-export function selfManagementOf(values: OptionValues & PeerPort, nameOf: NameOf): SelfManagement {
+export function selfManagementOf(
+  values: OptionValues & PeerPort,
+  nameOf: NameOf,
+): SelfManagementConfig {
   if (values.listenPeerUrls.length === 0) {
     throw new ConfigError(`${nameOf('join')} needs a URL in ${nameOf('listenPeerUrls')}`);
   }

@@ -14,7 +14,7 @@ import {
   type OptionValues,
 } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
-import { type SelfManagement, selfManagementOf } from './self-management.js';
+import { type SelfManagementConfig, selfManagementOf } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
 import { advertised, type HostPort, isLoopback, isWildcard, parseUrl } from './urls.js';
 
@@ -32,7 +32,7 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
    * Null unless the cluster is self-managed. An advertised URL may then have a wildcard host, which
    * the server replaces with the address of this machine.
    */
-  readonly selfManagement: SelfManagement | null;
+  readonly selfManagement: SelfManagementConfig | null;
   /** Null without the option. */
   readonly hostWhitelist: readonly string[] | null;
   readonly logFormat: 'json' | 'console';

@@ -99,13 +99,13 @@ export interface NodeOptions extends ServerOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The options that decide how the member runs. */
-export type MemberOptions = Omit<NodeOptions, 'logger' | 'signal'>;
+/** The options that decide how the member runs. All its nodes must have the same ones. */
+export type SharedNodeOptions = Omit<NodeOptions, 'logger' | 'signal'>;
 
 /** The member that a node asks for. */
 export interface MemberPlan {
   /** `dataDir` is absolute. */
-  readonly options: MemberOptions & { readonly dataDir: string };
+  readonly options: SharedNodeOptions & { readonly dataDir: string };
   /** The application has given no `dataDir`. */
   readonly isTemporary: boolean;
 }
@@ -114,7 +114,7 @@ export interface MemberPlan {
 const LONE_PEER_URL = 'http://localhost:2380';
 
 /** @throws ConfigError */
-export function nodeConfig(options: MemberOptions): LoadedConfig {
+export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   requireKnown(others);
   // The log would outlast the temporary data that it belongs to.

@@ -3,7 +3,7 @@
  */
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
-import type { MemberOptions, MemberPlan } from './node-options.js';
+import type { SharedNodeOptions, MemberPlan } from './node-options.js';
 import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
@@ -43,7 +43,7 @@ export type NodeHead =
 
 /** The heads of frames from the member. A frame without a head is a response. */
 export type MemberHead =
-  | { readonly kind: 'hello'; readonly version: number; readonly options: MemberOptions }
+  | { readonly kind: 'hello'; readonly version: number; readonly options: SharedNodeOptions }
   /** The first one says that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
   | { readonly kind: 'membership'; readonly change: MembershipChange }

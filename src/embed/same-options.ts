@@ -1,5 +1,5 @@
 import { ConfigError } from '../config/errors.js';
-import type { MemberOptions } from './node-options.js';
+import type { SharedNodeOptions } from './node-options.js';
 
 /** Errors do not show their values. */
 const SECRET = /secret/i;
@@ -8,7 +8,7 @@ const SECRET = /secret/i;
  * Checks that a node asks for the member that already runs in its data directory.
  * @throws ConfigError that names each option that differs
  */
-export function requireSameOptions(own: MemberOptions, running: MemberOptions): void {
+export function requireSameOptions(own: SharedNodeOptions, running: SharedNodeOptions): void {
   const [here, there] = [flatten(own), flatten(running)];
   // Two paths can name one directory.
   const keys = new Set([...here.keys(), ...there.keys()].filter((key) => key !== 'dataDir'));

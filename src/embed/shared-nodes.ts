@@ -1,9 +1,9 @@
-import { unlessAborted } from '../client/session.js';
-import type { MemberOptions, MemberPlan } from './node-options.js';
+import { unlessAborted } from '../client/errors.js';
+import type { SharedNodeOptions, MemberPlan } from './node-options.js';
 import { requireSameOptions } from './same-options.js';
 
 interface SharedNode<Node> {
-  readonly options: MemberOptions;
+  readonly options: SharedNodeOptions;
   readonly node: Promise<Node>;
 }
 

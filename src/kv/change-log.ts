@@ -6,7 +6,7 @@ import { FIRST_REVISION, type Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /** One put or deletion of one key. */
-export interface Change {
+export interface LoggedChange {
   readonly key: KeyString;
   readonly isDelete: boolean;
   /** Whether the change created the key. */
@@ -73,7 +73,7 @@ export class ChangeLog {
    * @param revision at most the current one
    * @throws KvError KV_COMPACTED
    */
-  *at(revision: number, first = 0): Iterable<Change> {
+  *at(revision: number, first = 0): Iterable<LoggedChange> {
     const { records } = this.#mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
@@ -127,10 +127,10 @@ export class ChangeLog {
     from: number,
     limit: number,
     maxBytes: number,
-  ): { readonly changes: Change[]; readonly isAll: boolean } {
+  ): { readonly changes: LoggedChange[]; readonly isAll: boolean } {
     this.#checkNotCompacted(from);
     const history = this.#mvcc.index.find(key);
-    const changes: Change[] = [];
+    const changes: LoggedChange[] = [];
     if (history === undefined) return { changes, isAll: true };
     let bytes = 0;
     for (let position = history.positionAt(from - 1) + 1; position <= history.newest; position++) {
@@ -182,7 +182,7 @@ export class ChangeLog {
  * Reads the fields in the order in which kv/wire/key-value.ts writes them: key, then revisions,
  * then the rest.
  */
-function changeOf(kv: Buffer, revision: number): Change {
+function changeOf(kv: Buffer, revision: number): LoggedChange {
   const reader = new WireReader(kv);
   reader.tag('KeyValue');
   const key = reader.key();

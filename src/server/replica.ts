@@ -1,6 +1,6 @@
 import type { OpenListener } from '../api/http/listen.js';
 import type { Restorer } from '../backup/restore/offers.js';
-import type { SelfManagement } from '../config/self-management.js';
+import type { SelfManagementConfig } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, isWildcard } from '../config/urls.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
@@ -34,7 +34,7 @@ const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
   'to start sooner, set the peer URL to advertise';
 
-export interface ReplicaParts extends SelfManagement {
+export interface ReplicaParts extends SelfManagementConfig {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly clientTls: PortTls | null;

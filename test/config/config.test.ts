@@ -18,9 +18,9 @@ import { chooseFreePorts } from '../../src/server/listeners.js';
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-config-'));
 after(() => rmSync(folder, { recursive: true }));
 
-type Environment = Record<string, string>;
+type EnvironmentVariables = Record<string, string>;
 
-const load = (args: string[], environment: Environment = {}): Promise<LoadedConfig> =>
+const load = (args: string[], environment: EnvironmentVariables = {}): Promise<LoadedConfig> =>
   loadConfig({ args, environment, stderrIsTerminal: false });
 const urlsOf = (urls: readonly HostPort[]): string[] => urls.map(({ url }) => url);
 
@@ -34,7 +34,7 @@ const loadFile = (content: string, ...args: string[]) =>
   load(['--config-file', file(content), ...args]);
 
 /** The message of the refusal. */
-async function refusal(args: string[], environment: Environment = {}): Promise<string> {
+async function refusal(args: string[], environment: EnvironmentVariables = {}): Promise<string> {
   try {
     requireBootstrap((await load(args, environment)).config);
   } catch (thrown) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Change } from '../../src/kv/change-log.js';
+import type { LoggedChange } from '../../src/kv/change-log.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { loadState, stateWrite } from '../../src/kv/load.js';
 import { decodeKeyValue } from '../../src/kv/wire/key-value.js';
@@ -41,7 +41,7 @@ function compact(driver: Driver, revision: number): void {
   driver.done(CommandKind.compact, CompactionRequest.encode({ revision }));
 }
 
-const textOf = ({ key, isDelete, isCreation, revision, kv }: Change) => {
+const textOf = ({ key, isDelete, isCreation, revision, kv }: LoggedChange) => {
   assert.equal(decodeKeyValue(kv).modRevision, revision);
   return `${revision}${isDelete ? '-' : isCreation ? '*' : '+'}${key}`;
 };

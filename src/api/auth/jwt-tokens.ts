@@ -7,7 +7,7 @@ import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { FairQueue, type WaitingCall } from './fair-queue.js';
 import { SharedReads } from './shared-reads.js';
-import type { Authenticated, Issued, TokenScheme } from './simple-tokens.js';
+import type { Authenticated, IssuedToken, TokenScheme } from './simple-tokens.js';
 
 /** The keys and parameters of `--auth-token=jwt`. */
 export interface JwtTokenOptions {
@@ -62,7 +62,7 @@ export class JwtTokens implements TokenScheme {
     this.#limited = new LimitedLog(logger);
   }
 
-  issue(authenticated: Authenticated, call: WaitingCall): Promise<Issued> {
+  issue(authenticated: Authenticated, call: WaitingCall): Promise<IssuedToken> {
     // This member may not know yet that the password has changed.
     const read = this.#reads.fromNow();
     return this.#signing.run(call, async (endTurn) => {
@@ -72,7 +72,7 @@ export class JwtTokens implements TokenScheme {
     });
   }
 
-  async #sign({ user, revision }: Authenticated): Promise<Issued> {
+  async #sign({ user, revision }: Authenticated): Promise<IssuedToken> {
     const { signMethod, signing, ttlMs } = this.options;
     const { view } = this.member.auth;
     if (!view.isEnabled) throw authNotEnabled();

@@ -15,7 +15,7 @@ export interface Authenticated {
   readonly revision: number;
 }
 
-export interface Issued {
+export interface IssuedToken {
   readonly token: string;
   /** The store's revision, for the response header. */
   readonly revision: number;
@@ -30,7 +30,7 @@ export interface TokenScheme {
   issue(
     authenticated: Authenticated,
     call: WaitingCall & Pick<CallContext, 'remainingMs'>,
-  ): Promise<Issued>;
+  ): Promise<IssuedToken>;
   /**
    * Returns the user of a token; null: the token is not valid. A promise only if it has to wait,
    * since every call comes through here. It rejects if the call is cancelled.
@@ -53,7 +53,7 @@ export class SimpleTokens implements TokenScheme {
   async issue(
     { user, revision }: Authenticated,
     { remainingMs }: Pick<CallContext, 'remainingMs'>,
-  ): Promise<Issued> {
+  ): Promise<IssuedToken> {
     const token = randomBytes(18).toString('base64url');
     const entry = Authenticate.encode({ name: user, digest: digestOf(token), revision });
     const command = encodeAuthCommand(AuthOperation.authenticate, entry);

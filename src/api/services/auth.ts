@@ -17,7 +17,7 @@ import type { CallContext, ServiceTable, UnaryContext } from '../../rpc/handlers
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { noPassword, type Passwords } from '../auth/passwords.js';
-import type { Issued, TokenScheme } from '../auth/simple-tokens.js';
+import type { IssuedToken, TokenScheme } from '../auth/simple-tokens.js';
 import { type ResponseEncoder, unary } from './handler.js';
 
 /** The permissions of the role root, as RoleGet returns them. */
@@ -75,7 +75,7 @@ export function authService(
   const login = async (
     { name, password }: AuthenticateRequest,
     call: UnaryContext,
-  ): Promise<Issued> => {
+  ): Promise<IssuedToken> => {
     for (;;) {
       const authenticated = await passwords.verify(name, password, call);
       try {

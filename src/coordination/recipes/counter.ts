@@ -1,4 +1,4 @@
-import { unlessAborted } from '../../client/session.js';
+import { unlessAborted } from '../../client/errors.js';
 import { is } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';

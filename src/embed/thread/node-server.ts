@@ -13,7 +13,7 @@ import type { MembershipChange } from '../../member/membership/change-reporter.j
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
-import type { MemberOptions } from '../node-options.js';
+import type { SharedNodeOptions } from '../node-options.js';
 import { type MemberState, PROTOCOL_VERSION, TRANSFER_LEADERSHIP } from '../protocol.js';
 import { StateReader } from './member-state.js';
 import { Session } from './session.js';
@@ -35,7 +35,7 @@ export class NodeServer {
   #isStopping = false;
 
   constructor(
-    private readonly options: MemberOptions,
+    private readonly options: SharedNodeOptions,
     private readonly config: Pick<ServerConfig, 'name' | 'maxRequestBytes'>,
     private readonly logger: Logger,
   ) {}

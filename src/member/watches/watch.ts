@@ -1,4 +1,4 @@
-import type { Change, ChangeLog } from '../../kv/change-log.js';
+import type { LoggedChange, ChangeLog } from '../../kv/change-log.js';
 import { endOf, type KeyString } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
@@ -110,7 +110,7 @@ export class SharedEvent implements KeyChange {
    *   encoded
    */
   constructor(
-    private readonly change: Change,
+    private readonly change: LoggedChange,
     private readonly log: ChangeLog,
     private readonly onGrown: (bytes: number) => void = () => undefined,
   ) {}

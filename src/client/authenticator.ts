@@ -1,15 +1,14 @@
-import { onAbort } from '../lib/on-abort.js';
 import { AuthService } from '../rpc/generated/etcdserverpb.js';
 import { EtcdError } from '../rpc/status.js';
 import { type Channel, ChannelError } from './channel.js';
-import { aborted, type ClientError, fromStatus, hasReason } from './errors.js';
+import { type ClientError, fromStatus, hasReason } from './errors.js';
 import type { Login, Token } from './types.js';
 
 /** The longest time for one authentication. */
 const AUTHENTICATE_MS = 5_000;
 
 /** The token of a user, for all calls of a client: every member accepts it. */
-export class Session {
+export class Authenticator {
   /** Undefined: authentication is disabled in the cluster. Null: the next call authenticates. */
   #token: Promise<string | undefined> | null;
 
@@ -50,13 +49,4 @@ export class Session {
         : thrown;
     }
   }
-}
-
-/** Waits for a promise that other callers share. The signal ends only this wait. */
-export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return shared;
-  return new Promise((resolve, reject) => {
-    const removeListener = onAbort(signal, () => reject(aborted('', signal)));
-    shared.then(resolve, reject).finally(removeListener);
-  });
 }
