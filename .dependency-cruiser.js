@@ -104,7 +104,7 @@ export default {
     {
       name: 'only-ports-of-raft',
       from: { path: inFolders(['storage', 'transport']) },
-      to: { path: '^src/raft/', pathNot: '/(ports|messages|history|entry-codec|errors)\\.ts$' },
+      to: { path: '^src/raft/', pathNot: '/(ports|messages|timeline|entry-codec|errors)\\.ts$' },
     },
     {
       name: 'only-ports-of-kv',
@@ -128,7 +128,7 @@ export default {
       from: { pathNot: inFolders(['raft']) },
       to: {
         path: '^src/raft/',
-        pathNot: '/(node|status|ports|messages|history|options|errors|entry-codec|log)\\.ts$',
+        pathNot: '/(node|status|ports|messages|timeline|options|errors|entry-codec|log)\\.ts$',
       },
     },
     {
