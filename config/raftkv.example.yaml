@@ -55,14 +55,14 @@
 
 # ---- Self-managed cluster ----
 
-# Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses of a name count. The replicas found a cluster or join it, and it manages its members itself. Name and peer URLs are then derived, unless given. Needs --peer-secret-file or peer certificates, except on loopback.
+# Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses of a name count. The replicas bootstrap or join a cluster, which manages its members itself. Name and peer URLs are then derived, unless given. Needs --peer-secret-file or peer certificates, except on loopback.
 # join: ''
 
 # Number of members that vote. All further ones are learners. A new cluster needs this many replicas. Must be the same on all of them.
 # voters: 3
 
-# Found a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
-# allow-founding: true
+# Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
+# allow-bootstrap: true
 
 # Leave the cluster when stopping. For a data directory that does not last.
 # leave-on-stop: false

@@ -16,7 +16,7 @@ replicas: 3
 voters: 3
 # Whether pods without data may found a cluster if they find none. Set it to false after the
 # installation if you prefer an outage to an empty cluster when all data is lost.
-allowFounding: true
+allowBootstrap: true
 
 # A volume for each pod. Kubernetes does not let you change these values after the installation.
 storage:

@@ -154,7 +154,7 @@ export const groups = {
       defaultText: '',
       help:
         'Peer addresses of the replicas as host:port, instead of --initial-cluster. ' +
-        'All addresses of a name count. The replicas found a cluster or join it, and it manages ' +
+        'All addresses of a name count. The replicas bootstrap or join a cluster, which manages ' +
         'its members itself. Name and peer URLs are then derived, unless given. ' +
         'Needs --peer-secret-file or peer certificates, except on loopback.',
     }),
@@ -166,12 +166,12 @@ export const groups = {
         'Number of members that vote. All further ones are learners. A new cluster needs this ' +
         'many replicas. Must be the same on all of them.',
     }),
-    allowFounding: option({
-      flag: 'allow-founding',
+    allowBootstrap: option({
+      flag: 'allow-bootstrap',
       kind: boolean,
       defaultText: 'true',
       help:
-        'Found a cluster if no replica has one. Turn it off after the first start, ' +
+        'Bootstrap a cluster if no replica has one. Turn it off after the first start, ' +
         'so that a lost cluster is not replaced by an empty one.',
     }),
     leaveOnStop: option({

@@ -77,7 +77,7 @@ export function selfManagementOf(
         `and so read and change all data; ${open.remedy}`,
     );
   }
-  const { voters, allowFounding: allowsBootstrap, leaveOnStop: leavesOnStop } = values;
+  const { voters, allowBootstrap: allowsBootstrap, leaveOnStop: leavesOnStop } = values;
   return { voters, allowsBootstrap, leavesOnStop };
 }
 
@@ -89,7 +89,7 @@ export function selfManagementWarnings(
 ): string[] {
   const ignored: readonly OptionKey[] = isSelfManaged
     ? ['initialCluster', 'initialClusterState', 'initialClusterToken', 'maxLearners']
-    : ['voters', 'allowFounding', 'leaveOnStop'];
+    : ['voters', 'allowBootstrap', 'leaveOnStop'];
   const condition = `${isSelfManaged ? 'with' : 'without'} ${nameOf('join')}`;
   const isChanged = (key: OptionKey) => values[key] !== options[key].read(undefined, '');
   return ignored.filter(isChanged).map((key) => `${nameOf(key)} has no effect ${condition}`);

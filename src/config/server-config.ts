@@ -70,7 +70,7 @@ type ResolvedKey =
   | 'initialAdvertisePeerUrls'
   | 'advertiseClientUrls'
   | 'voters'
-  | 'allowFounding'
+  | 'allowBootstrap'
   | 'leaveOnStop'
   | 'hostWhitelist'
   | 'logFormat'

@@ -1,7 +1,7 @@
 import { VERSION } from '../lib/version.js';
 import { ConfigError } from './errors.js';
 import type { Given } from './option.js';
-import { currentName } from './options.js';
+import { currentName, environmentName } from './options.js';
 
 /**
  * Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a
@@ -63,6 +63,9 @@ const REJECTED: typeof IGNORED = [
 ];
 const OFF = ['false', 'off', ''];
 
+/** Former names of raftkv's own boolean flags, which are rejected with any value. */
+const RENAMED = new Map([['allow-founding', 'allow-bootstrap']]);
+
 const BOOLEANS = new RegExp(
   '^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|' +
     'next-.*|socket-reuse-.*|stop-.*|txn-.*)$',
@@ -78,6 +81,7 @@ export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...reject
 /** Whether the flag needs no value. Undefined: etcd has no such flag, or raftkv has it too. */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
+  if (RENAMED.has(name)) return true;
   return unsupportedFlags.includes(name) ? BOOLEANS.test(name) : undefined;
 }
 
@@ -88,6 +92,11 @@ export function isUnsupportedBoolean(flag: string): boolean | undefined {
  */
 export function checkUnsupported(flag: string, { text, place }: Given): string | null {
   const name = currentName(flag);
+  const renamed = RENAMED.get(name);
+  if (renamed !== undefined) {
+    const variable = environmentName(renamed);
+    throw new ConfigError(`${place} was renamed: use ${renamed}, or ${variable} as a variable`);
+  }
   const reason = ignored.get(name) ?? rejected.get(name);
   // etcd has only one logger, zap, and many configurations name it.
   if (reason === undefined || name === 'logger') return null;

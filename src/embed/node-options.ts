@@ -22,7 +22,7 @@ const OMITTED = [
   'initialAdvertisePeerUrls',
   'join',
   'voters',
-  'allowFounding',
+  'allowBootstrap',
 ] as const;
 
 type OmittedOption = (typeof OMITTED)[number];
@@ -61,8 +61,8 @@ export interface ClusterOptions {
   readonly secret?: string | undefined;
   /** The number of members that vote. A new cluster needs this many replicas. Default: 3. */
   readonly voters?: number;
-  /** Founds a cluster if no replica has one. Default: true. */
-  readonly allowFounding?: boolean;
+  /** Bootstraps a cluster if no replica has one. Default: true. */
+  readonly allowBootstrap?: boolean;
 }
 
 /** The options of startNode. The defaults are those of `raftkv server`, except for the URLs. */
@@ -148,10 +148,13 @@ function requireKnown(options: object): void {
 }
 
 function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {
-  const { discover, secret, voters, allowFounding, ...others } = cluster;
+  const { discover, secret, voters, allowBootstrap, ...others } = cluster;
+  if ('allowFounding' in others) {
+    throw new ConfigError('cluster.allowFounding was renamed: use cluster.allowBootstrap');
+  }
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) {
-    const known = ['discover', 'secret', 'voters', 'allowFounding'];
+    const known = ['discover', 'secret', 'voters', 'allowBootstrap'];
     throw new ConfigError(`cluster.${unknown} is not an option${didYouMean(unknown, known)}`);
   }
   const hasDiscoverFunction = typeof discover === 'function';
@@ -159,7 +162,7 @@ function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedCo
     throw new ConfigError('cluster.discover: expected host:port, a list of these, or a function');
   }
   const join = hasDiscoverFunction ? undefined : discover;
-  const values = { ...given, join, voters, allowFounding };
+  const values = { ...given, join, voters, allowBootstrap };
   const nameInCluster = (key: OptionKey) =>
     key === 'peerSecretFile' && given.peerSecretFile === undefined ? 'cluster.secret' : nameOf(key);
   return programConfig(values, nameInCluster, { peerSecret: secret, hasDiscoverFunction });
@@ -170,7 +173,7 @@ const NAMES: Partial<Record<OptionKey, string>> = {
   initialAdvertisePeerUrls: 'advertisePeerUrls',
   join: 'cluster.discover',
   voters: 'cluster.voters',
-  allowFounding: 'cluster.allowFounding',
+  allowBootstrap: 'cluster.allowBootstrap',
 };
 
 function nameOf(key: OptionKey): string {

@@ -30,7 +30,7 @@ const resolved: readonly (readonly [
 ])[] = [
   ['--voters=5 --join=localhost:1', ({ selfManagement }) => selfManagement?.voters, 5],
   [
-    '--allow-founding=false --join=localhost:1',
+    '--allow-bootstrap=false --join=localhost:1',
     ({ selfManagement }) => selfManagement?.allowsBootstrap,
     false,
   ],

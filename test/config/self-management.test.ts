@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/config.js';
 import { readPeerSecret } from '../../src/config/peer-secret.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
 
 const load = (flags: string) =>
   loadConfig({ args: flags.split(' '), environment: {}, stderrIsTerminal: false });
@@ -54,7 +57,7 @@ test('the option `cluster` of an embedded node has its own names in errors', () 
   const configOf = (cluster: object) =>
     nodeConfig({ dataDir: 'd', cluster: cluster as never }).config;
   const secret = 's'.repeat(32);
-  const config = configOf({ discover: async () => [], secret, voters: 5, allowFounding: false });
+  const config = configOf({ discover: async () => [], secret, voters: 5, allowBootstrap: false });
   assert.deepEqual(config.selfManagement, {
     voters: 5,
     allowsBootstrap: false,
@@ -65,4 +68,24 @@ test('the option `cluster` of an embedded node has its own names in errors', () 
   assert.throws(() => configOf({ discover: [] }), /cluster\.discover: expected host:port/);
   assert.throws(() => configOf({ discover: 'a:1', voter: 1 }), /did you mean voters/);
   assert.throws(() => configOf({ discover: 'a:1', voters: 0 }), /cluster\.voters: expected/);
+});
+
+test('the former name of allow-bootstrap is an error that names the new one', async (t) => {
+  const file = join(await temporaryDirectory(t), 'raftkv.yaml');
+  writeFileSync(file, 'allow-founding: false');
+  const sources = [
+    { args: ['--allow-founding=false'] },
+    { args: ['--allow-founding'] },
+    { args: [`--config-file=${file}`] },
+    { environment: { RAFTKV_ALLOW_FOUNDING: 'false' } },
+    { environment: { ETCD_ALLOW_FOUNDING: 'false' } },
+  ];
+  for (const source of sources) {
+    await assert.rejects(
+      loadConfig({ args: [], environment: {}, stderrIsTerminal: false, ...source }),
+      /allow.founding was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP/i,
+    );
+  }
+  const cluster = { discover: 'localhost:1', allowFounding: false };
+  assert.throws(() => nodeConfig({ cluster }), /was renamed: use cluster\.allowBootstrap/);
 });

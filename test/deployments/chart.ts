@@ -37,6 +37,7 @@ describe('values', () => {
 
   test('values that are misspelled or would stop the cluster are rejected', async () => {
     await assert.rejects(render('--set replica=5'), /replica.* not allowed/);
+    await assert.rejects(render('--set allowFounding=false'), /renamed: use allowBootstrap/);
     await assert.rejects(render('--set replicas=1'), /needs a replica for each voter/);
     await assert.rejects(render('--set replicas=1 --is-upgrade'), /keep their votes/);
     await assert.rejects(render('--set disruptionBudget.maxUnavailable=2'), /at most 1/);
@@ -205,7 +206,7 @@ describe('without storage', () => {
   test('a rolling update replaces every member', (t) =>
     counter.during(t, async () => {
       const earlier = await release.settled(3);
-      await release.upgrade('--set allowFounding=false');
+      await release.upgrade('--set allowBootstrap=false');
       assert.equal(replaced(earlier, await release.settled(3)).length, 3);
     }));
 

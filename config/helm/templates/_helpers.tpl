@@ -32,7 +32,7 @@ scaling restarts no pod.
 name: $(POD_NAME)
 join: {{ $peers }}:2380
 voters: {{ .Values.voters }}
-allow-founding: {{ .Values.allowFounding }}
+allow-bootstrap: {{ .Values.allowBootstrap }}
 leave-on-stop: {{ not .Values.storage.enabled }}
 peer-secret-file: /run/raftkv/peer/secret
 # A subdirectory, because the root of a volume may contain lost+found.
@@ -86,6 +86,9 @@ restore-from: {{ quote . }}
 
 {{/* Rejects values with which the cluster would not start, or would lose its majority. */}}
 {{- define "raftkv.checkValues" -}}
+{{- if hasKey .Values "allowFounding" }}
+  {{- fail "allowFounding was renamed: use allowBootstrap" }}
+{{- end }}
 {{- $replicas := int .Values.replicas }}
 {{- $voters := int .Values.voters }}
 {{- $both := printf "replicas is %d and voters is %d" $replicas $voters }}
