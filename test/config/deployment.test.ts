@@ -26,7 +26,7 @@ test('the Dockerfile copies every file that the build needs', () => {
 // test/deployments/systemd.ts runs the unit.
 test('the systemd unit overrides no option, and does not repeat a start that cannot succeed', () => {
   const unit = read('systemd/raftkv.service');
-  assert.doesNotMatch(unit, /^EnvironmentVariables=.*RAFTKV_/m);
+  assert.doesNotMatch(unit, /^Environment=.*RAFTKV_/m);
   assert.match(unit, /^RestartPreventExitStatus=2 3 /m);
   // RestartPreventExitStatus does not apply to it.
   assert.doesNotMatch(unit, /^ExecStartPre=/m);

@@ -94,7 +94,7 @@ class DnsServer {
     return new DnsServer(socket);
   }
 
-  /** EnvironmentVariables variables that make a Node process use this server. */
+  /** Environment variables that make a Node process use this server. */
   get environment(): Readonly<Record<string, string>> {
     const { port } = this.#socket.address();
     const servers = JSON.stringify([`127.0.0.1:${port}`]);
