@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { afterEach, test } from 'node:test';
+import type { Worker } from 'node:worker_threads';
+import { MemberLink } from '../../src/embed/member-link.js';
+import { nodeConfig } from '../../src/embed/node-options.js';
+import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
+import { startNode } from '../../src/index.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { until } from '../until.js';
+import { atEnd, cleanUp, freeUrl } from './support.js';
+
+afterEach(cleanUp);
+
+test('a node that takes the member over from a dead one keeps the temporary data', async () => {
+  const cluster = { discover: await freeUrl(), voters: 1 };
+  const options = { cluster, heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
+  // A second startNode would return the same node, so a link stands for the other process.
+  const dataDir = temporaryDirectory(nodeConfig(options).config);
+  const plan = { options: { ...options, dataDir, leaveOnStop: true }, isTemporary: true };
+  const started = once(process, 'worker') as Promise<[Worker]>;
+  const host = await MemberLink.open(plan, silentLogger, undefined);
+  atEnd(() => host.close(Infinity));
+  const guest = await startNode({ ...options, logger: silentLogger });
+  atEnd(() => guest.close());
+  const coordinator = guest.coordinator({ defaultTimeoutMs: 60_000 });
+  await coordinator.put('key', 'value');
+
+  const [thread] = await started;
+  await thread.terminate();
+  await until('the host has failed', () => host.isOver);
+  assert.equal((await coordinator.get('key'))?.value, 'value');
+});
