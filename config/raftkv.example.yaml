@@ -64,7 +64,7 @@
 # Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
-# Leave the cluster when stopping. For a data directory that does not last.
+# Leave the cluster when stopping. For a temporary data directory.
 # leave-on-stop: false
 
 # ---- Consensus ----

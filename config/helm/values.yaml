@@ -14,7 +14,7 @@ replicas: 3
 # Number of members that vote. Three survive one failure, five survive two. Further replicas are
 # learners: they serve clients, and take the vote of a member that fails.
 voters: 3
-# Whether pods without data may found a cluster if they find none. Set it to false after the
+# Whether pods without data may bootstrap a cluster if they find none. Set it to false after the
 # installation if you prefer an outage to an empty cluster when all data is lost.
 allowBootstrap: true
 

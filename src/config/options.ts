@@ -178,7 +178,7 @@ export const groups = {
       flag: 'leave-on-stop',
       kind: boolean,
       defaultText: 'false',
-      help: 'Leave the cluster when stopping. For a data directory that does not last.',
+      help: 'Leave the cluster when stopping. For a temporary data directory.',
     }),
   },
   Consensus: {

@@ -148,7 +148,7 @@ function below(context: Context, prefix: string): Context {
  * @typeParam T the type of the values. {@link Coordinator.namespace} selects another one
  */
 export class Coordinator<in out T = string> implements AsyncDisposable {
-  /** For calls that wait or begin something lasting. They end when closing begins. */
+  /** For calls that wait, or start work that continues. They end when closing begins. */
   readonly #context: Context;
   /** For reads and writes, which work can use while closing waits for it. */
   readonly #keys: Context;

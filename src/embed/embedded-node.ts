@@ -308,7 +308,7 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
 /**
  * Starts a member of a cluster in a worker thread. Resolves when the member runs, but it may not
  * have a leader yet: see {@link EmbeddedNode.ready}. With `cluster`, it first waits without a time
- * limit until the replica has joined or founded a cluster.
+ * limit until the replica has joined or bootstrapped a cluster.
  *
  * A data directory has one member. Processes that call `startNode` with the same directory share
  * that member, and one of them takes it over when its process ends. A second call in one process

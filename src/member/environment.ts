@@ -12,8 +12,8 @@ export interface Environment {
   readonly peerClient?: PeerClient;
   readonly logger: Logger;
   /**
-   * Called at each start of a member that may found a cluster. It neither votes nor campaigns until
-   * this resolves, and fails if it rejects.
+   * Called at each start of a member that may bootstrap a cluster. It neither votes nor campaigns
+   * until this resolves, and fails if it rejects.
    */
   readonly beforeBootstrap?: (isStopped: () => boolean) => Promise<void>;
   /** Called with the addresses of the peers at the start and after each change. */

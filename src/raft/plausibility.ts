@@ -14,7 +14,7 @@ import type { StateMachine } from './ports.js';
 
 /*
  * Raft trusts all members of the cluster. But a message that no correct member sends would stop its
- * receiver, or do lasting damage. These checks compare a message with the state of the receiver.
+ * receiver, or do permanent damage. These checks compare a message with the state of the receiver.
  * They run before the message changes anything, and throw MalformedMessageError: the sender then
  * loses its connection. The checks that need no state are in src/transport/messages.ts.
  */

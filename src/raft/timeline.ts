@@ -1,8 +1,8 @@
 /**
- * Identifies the sequence of entries that a cluster has committed since it was founded or restored.
- * The cluster id cannot do this: the same flags always give the same one. Two histories have
- * different entries with the same index and term, so their members must never exchange messages
- * (docs/decisions/0021).
+ * Identifies the sequence of entries that a cluster has committed since it was bootstrapped or
+ * restored. The cluster id cannot do this: the same flags always give the same one. Two histories
+ * have different entries with the same index and term, so their members must never exchange
+ * messages (docs/decisions/0021).
  */
 export interface Timeline {
   /** Random. 0 until the member has applied the entry that sets it. */

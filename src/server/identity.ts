@@ -24,7 +24,7 @@ export interface OwnIdentity {
   readonly initialMembers: readonly MemberRecord[];
   /** The members of the cluster that it joins. Otherwise empty. */
   readonly joinedMembers: readonly MemberRecord[];
-  /** For the founders of a self-managed cluster. */
+  /** For the initial members of a self-managed cluster. */
   readonly firstRevision?: number;
   /** The member has started before, and ignores the bootstrap options. */
   readonly hasData: boolean;
@@ -32,13 +32,13 @@ export interface OwnIdentity {
 
 export interface IdentityParts extends Omit<BootstrapParts, 'restorer'> {
   readonly disk: Disk;
-  /** In a self-managed cluster: joins or founds it. */
+  /** In a self-managed cluster: joins or bootstraps it. */
   readonly join: ((restorer: Restorer | null) => Promise<NewIdentity>) | undefined;
 }
 
 /**
- * Reads the identity from the data directory. A member without data founds a new cluster, perhaps
- * from the backup of --restore-from, or joins an existing one.
+ * Reads the identity from the data directory. A member without data bootstraps a new cluster,
+ * perhaps from the backup of --restore-from, or joins an existing one.
  * @throws DamageError, ConfigError, and the errors of joinCluster and requireNewCluster
  */
 export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {

@@ -23,7 +23,7 @@ const DESCRIBE_TIMEOUT_MS = 2_000;
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const RETRY_PAUSE_MS = 250;
-/** How long a founder waits for members that do not answer, in election timeouts. */
+/** How long a bootstrap waits for members that do not answer, in election timeouts. */
 const BOOTSTRAP_TIMEOUTS = 2;
 const BOOTSTRAP_PAUSE_MS = 50;
 
@@ -122,8 +122,8 @@ export function requireNewCluster(config: ServerConfig, answers: readonly Cluste
 
 /**
  * Waits until the other members in --initial-cluster have answered, or for BOOTSTRAP_TIMEOUTS. One
- * that has data of another cluster may be restarting just now. Founders answer each other only
- * after requireNewCluster, so that function cannot wait.
+ * that has data of another cluster may be restarting just now. Initial members answer each other
+ * only after requireNewCluster, so that function cannot wait.
  * @throws MemberError MEMBER_CANNOT_JOIN
  */
 export async function awaitInitialMembers(
@@ -145,7 +145,7 @@ export async function awaitInitialMembers(
 
 /**
  * For a member with data, whose --initial-cluster has been extended: checks that the additional
- * members have not founded a second cluster while they could not reach the first one.
+ * members have not bootstrapped a second cluster while they could not reach the first one.
  * @throws MemberError MEMBER_CANNOT_JOIN
  */
 export async function requireNoSecondCluster(
@@ -169,12 +169,12 @@ export async function requireNoSecondCluster(
   throw new MemberError(
     'MEMBER_CANNOT_JOIN',
     `--initial-cluster has more members than cluster ${formatPaddedId(clusterId)} of this data ` +
-      `directory, and they have founded a second cluster at ${second.url}. Stop them, ` +
+      `directory, and they have bootstrapped a second cluster at ${second.url}. Stop them, ` +
       'empty their data directories, start this member, and add them with `raftkv member add`',
   );
 }
 
-/** A late member of a cluster that runs founds nothing, so it ignores other clusters. */
+/** A late member of a cluster that runs bootstraps nothing, so it ignores other clusters. */
 function requireNoOtherCluster(answers: readonly ClusterAnswer[], clusterId: bigint): void {
   const other = answers.find(({ description }) => description.clusterId !== clusterId);
   if (other === undefined || isBootstrapped(answers, clusterId)) return;
@@ -182,7 +182,7 @@ function requireNoOtherCluster(answers: readonly ClusterAnswer[], clusterId: big
     'MEMBER_CANNOT_JOIN',
     'members in --initial-cluster already run in cluster ' +
       `${formatPaddedId(other.description.clusterId)}, such as ${other.url}, ` +
-      `and this member would found a second one; ${HOW_TO_JOIN} and an empty data directory. ` +
+      `and this member would bootstrap a second one; ${HOW_TO_JOIN} and an empty data directory. ` +
       'If that cluster is obsolete, stop its members',
   );
 }

@@ -92,7 +92,7 @@ export class Replica {
     return this.closeProbes();
   }
 
-  /** For a replica without data: waits until it has joined or founded a cluster. */
+  /** For a replica without data: waits until it has joined or bootstrapped a cluster. */
   readonly join = async (restorer: Restorer | null): Promise<NewIdentity> => {
     const { config, logger, peerTls, secret, voters, allowsBootstrap } = this.parts;
     const signal = this.#starting;

@@ -27,7 +27,8 @@ import { openWaitingListeners } from './listeners.js';
  * have no data, the one with the newest backup restores it, and the others join.
  *
  * The restored cluster gets a random id, and a data directory belongs to one cluster. So members
- * never mix their data, even if two of them restore, or others found an empty cluster meanwhile.
+ * never mix their data, even if two of them restore, or others bootstrap an empty cluster
+ * meanwhile.
  */
 
 const PAUSE_MS = 200;

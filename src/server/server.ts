@@ -144,7 +144,7 @@ class Resources {
 
 /**
  * Starts a member and its listeners. When it rejects, everything has been closed again. A replica
- * without data first waits until it can join or found a cluster.
+ * without data first waits until it can join or bootstrap a cluster.
  */
 export async function startServer(
   given: ServerConfig,

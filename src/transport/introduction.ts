@@ -34,7 +34,7 @@ export function introductionTo(
 }
 
 const OTHER_TIMELINE =
-  'history mismatch: the cluster was founded or restored again, and only one of the two members ' +
+  'history mismatch: the cluster was bootstrapped or restored again, and only one of the two members ' +
   'has its new data; see docs/how-to/runbooks.md, "Members of another history"';
 
 /** Why the introduction is not for this member. Null if it is. */

@@ -73,7 +73,10 @@ test('the settings of a member are a valid configuration without warnings', asyn
     const file = join(dir, 'n1.yaml');
     fs.writeFileSync(file, stdout);
     const checked = await command(['config', 'check', file, '--tls-dir', join(dir, 'n1')]);
-    assert.equal(checked.stderr + checked.stdout, 'ok: member n1 will join or found a cluster\n');
+    assert.equal(
+      checked.stderr + checked.stdout,
+      'ok: member n1 will join or bootstrap a cluster\n',
+    );
   }
 });
 

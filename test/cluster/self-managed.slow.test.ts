@@ -6,14 +6,14 @@ import { callOnce } from './harness.js';
 import { freePort } from './ports.js';
 import { Increments, loseVolume, type Replica, scenario, type Three } from './replicas.js';
 
-scenario('replicas with lasting directories need no manual step', [], async (replicas, t) => {
-  const founders = await replicas.add(3);
+scenario('replicas with persistent directories need no manual step', [], async (replicas, t) => {
+  const initialMembers = await replicas.add(3);
   const clients = await Increments.start(t, replicas);
 
   await clients.during('3 to 7', () => replicas.add(4));
   await replicas.hasVoters(3);
   for (const { peerUrl } of replicas.all.slice(3)) {
-    const lines = founders.flatMap(({ log }) => log.split('\n'));
+    const lines = initialMembers.flatMap(({ log }) => log.split('\n'));
     const warnings = lines.filter((line) => line.includes('failed to connect to peer'));
     assert.deepEqual(
       warnings.filter((line) => line.includes(peerUrl)),
@@ -21,7 +21,9 @@ scenario('replicas with lasting directories need no manual step', [], async (rep
     );
   }
   // All three voters are among those that stop.
-  await clients.during('7 to 3', () => replicas.remove([...founders, replicas.all[3] as Replica]));
+  await clients.during('7 to 3', () =>
+    replicas.remove([...initialMembers, replicas.all[3] as Replica]),
+  );
   await replicas.hasVoters(3);
 
   await clients.during('kill -9 of the leader, and a new replica', async () => {

@@ -6,7 +6,7 @@ import { raftkv } from '../cli/raftkv.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 
-/* Clusters that are founded or restored again with the same flags, or with a longer list. */
+/* Clusters that are bootstrapped or restored again with the same flags, or with a longer list. */
 
 const options = { timeout: TEST_TIMEOUT_MS };
 type Three = [MemberProcess, MemberProcess, MemberProcess];
@@ -110,7 +110,7 @@ test('two members that have lost their data never mix with the third', options, 
   await start(members);
   await put(third, 'old');
 
-  // While the third answers, they found nothing.
+  // While the third answers, they bootstrap nothing.
   await kill([first, second]);
   wipe([first, second]);
   for (const member of [first, second]) member.start();
@@ -144,21 +144,22 @@ test('a longer --initial-cluster does not make a second cluster', options, async
   await put(first, 'old');
 
   for (const member of added) member.start();
-  for (const member of added) await assertRefused(member, /would found a second one.*member add/);
+  for (const member of added)
+    await assertRefused(member, /would bootstrap a second one.*member add/);
 
   // All start at the same time, and the member with data is the slowest.
   await first.terminate();
   for (const member of added) member.start(['--election-timeout=30000']);
   for (const member of added) await member.logs(/campaigning|starting as member/);
   await start([first]);
-  for (const member of added) await assertRefused(member, /(would found a second[^]*){2}/);
+  for (const member of added) await assertRefused(member, /(would bootstrap a second[^]*){2}/);
   assert.equal(await localValue(first), 'old');
 
-  // The others could not reach it, and have founded a cluster.
+  // The others could not reach it, and have bootstrapped a cluster.
   await first.terminate();
   await start(added);
   first.start();
-  await assertRefused(first, /they have founded a second cluster/);
+  await assertRefused(first, /they have bootstrapped a second cluster/);
   await kill(added);
   await start([first]);
   assert.equal(await localValue(first), 'old');

@@ -78,10 +78,10 @@ scenario(
         `--peer-key-file=${key}`,
         `--peer-trusted-ca-file=${authority.ca}`,
       ]);
-    const [founder, joiner, impostor] = (await replicas.create(3)) as Three;
+    const [bootstrapper, joiner, impostor] = (await replicas.create(3)) as Three;
     const [withoutTls] = (await replicas.create(1)) as [Replica];
-    start(founder, 'localhost');
-    await founder.ready();
+    start(bootstrapper, 'localhost');
+    await bootstrapper.ready();
     start(joiner, 'localhost');
     start(impostor, '127.0.0.1');
     start(withoutTls, 'localhost', 'http');
@@ -90,7 +90,7 @@ scenario(
     await impostor.logs(/has not added this replica: .*DNS:localhost, expected 127\.0\.0\.1/);
     await withoutTls.logs(/has not added this replica|joining a cluster/);
     assert.match(withoutTls.log, /has not added this replica: .*without TLS/);
-    const { members } = await callOnce(founder.clientPort, methods.memberList, {});
+    const { members } = await callOnce(bootstrapper.clientPort, methods.memberList, {});
     assert.equal((members as unknown[]).length, 2);
   },
 );

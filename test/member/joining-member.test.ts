@@ -73,18 +73,18 @@ class Replicas {
   }
 }
 
-test('the first three of five replicas found one cluster together', async () => {
+test('the first three of five replicas bootstrap one cluster together', async () => {
   const replicas = new Replicas();
   replicas.start('edcba', 'abcde');
   await replicas.clock.run(2_000);
   assert.equal(replicas.started, 'abc');
-  const founder = replicas.identities.get('a') as NewIdentity;
-  assert.equal(founder.firstRevision, 1_700_000_000_000_000);
+  const bootstrapper = replicas.identities.get('a') as NewIdentity;
+  assert.equal(bootstrapper.firstRevision, 1_700_000_000_000_000);
   [...'abc'].forEach((url, place) => {
-    const memberId = founder.initialMembers[place]?.id;
-    assert.deepEqual(replicas.identities.get(url), { ...founder, memberId });
+    const memberId = bootstrapper.initialMembers[place]?.id;
+    assert.deepEqual(replicas.identities.get(url), { ...bootstrapper, memberId });
   });
-  assert.match(replicas.reasonOf('d'), /^cluster \w+ is being founded by a, b, c;/);
+  assert.match(replicas.reasonOf('d'), /^cluster \w+ is being bootstrapped by a, b, c;/);
 });
 
 test('replicas wait for a discovered address, however long it is silent', async () => {
@@ -98,7 +98,7 @@ test('replicas wait for a discovered address, however long it is silent', async 
   assert.equal(replicas.started, 'abc');
 });
 
-test('too few replicas found no cluster, nor do those that must not', async () => {
+test('too few replicas bootstrap no cluster, nor do those that must not', async () => {
   const replicas = new Replicas();
   replicas.start('ab', 'ab');
   replicas.start('cd', 'cde');
@@ -107,10 +107,10 @@ test('too few replicas found no cluster, nor do those that must not', async () =
   assert.equal(replicas.started, '');
   assert.match(replicas.reasonOf('a'), /needs 3 replicas, found 2 \(a, b\)/);
   assert.match(replicas.reasonOf('c'), /^e must agree/);
-  assert.match(replicas.reasonOf('e'), /founding is not allowed/);
+  assert.match(replicas.reasonOf('e'), /bootstrap is not allowed/);
 });
 
-test('two groups that share a replica found no cluster until they see the same', async () => {
+test('two groups that share a replica bootstrap no cluster until they see the same', async () => {
   const replicas = new Replicas();
   replicas.start('ab', 'abe');
   replicas.start('cd', 'cde');
@@ -122,7 +122,7 @@ test('two groups that share a replica found no cluster until they see the same',
   assert.equal(replicas.started, 'abc');
 });
 
-test('a founder that returns after a crash cannot count on those that have moved on', async () => {
+test('a bootstrapper that returns after a crash cannot count on those that have moved on', async () => {
   const replicas = new Replicas();
   replicas.crashesAtStart = 'a';
   replicas.start('abc', 'abc');
@@ -160,7 +160,7 @@ test('a replica joins neither of two clusters, also if only their histories diff
   for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
 });
 
-test('a new founder at the address of a crashed one gets other ids', async () => {
+test('a new bootstrapper at the address of a crashed one gets other ids', async () => {
   const replicas = new Replicas();
   const initialIds = () => replicas.identities.get('a')?.initialMembers.map(({ id }) => id) ?? [];
   replicas.crashesAtStart = 'a';
@@ -177,7 +177,7 @@ test('a new founder at the address of a crashed one gets other ids', async () =>
   assert.equal(new Set([...former, ...initialIds()]).size, 6);
 });
 
-test('the replica with the newest intact backup founds the cluster, and no other', async () => {
+test('the replica with the newest intact backup bootstraps the cluster, and no other', async () => {
   const replicas = new Replicas();
   const attempts: string[] = [];
   const offerOf = (revision: number) => {

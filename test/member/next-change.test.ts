@@ -5,7 +5,7 @@ import { MAX_MANAGED_LEARNERS } from '../../src/member/membership/reconfiguratio
 
 /**
  * Members from a text such as `a, b silent=5, c learner`. The first one leads. Without further
- * words, a member is a managed voter with a lasting directory that is ready.
+ * words, a member is a managed voter with a persistent directory that is ready.
  */
 function membersOf(text: string): MemberHealth[] {
   return text.split(', ').map((sketch, position) => {

@@ -70,11 +70,11 @@ async function endOf(
   return end;
 }
 
-test('a founder without entries gives up when the other founders have new ids', async () => {
+test('an initial member without entries gives up when the other initial members have new ids', async () => {
   assert.equal(await endOf(0, [empty(8n, 'b'), empty(9n, 'c')]), 'MEMBER_CANNOT_JOIN');
 });
 
-test('a founder stays while another one may still come', async () => {
+test('an initial member stays while another one may still come', async () => {
   assert.equal(await endOf(0, [empty(2n, 'b'), empty(9n, 'c')]), null);
   assert.equal(await endOf(0, [empty(9n, 'c')]), null);
 });
@@ -90,7 +90,7 @@ test('a member with entries never gives up', async () => {
   assert.equal(await endOf(1, [empty(8n, 'b'), empty(9n, 'c')]), null);
 });
 
-test('a founder that has only restored a backup gives up, unless an operator did it', async () => {
+test('an initial member that has only restored a backup gives up, unless an operator did it', async () => {
   const others = [empty(8n, 'b'), empty(9n, 'c')];
   const incarnations = { timeline: { id: 0n, origin: 3n, isOpen: false } };
   const members = () => [{ id: 1n, peerURLs: ['a'], management: {} }];
@@ -99,7 +99,7 @@ test('a founder that has only restored a backup gives up, unless an operator did
   assert.equal(await endOf(1, others, { incarnations }), null);
 });
 
-test('founders without data give up when the one with the backup has lost it', async () => {
+test('initial members without data give up when the one with the backup has lost it', async () => {
   const timeline = { id: 0n, origin: 0n, isOpen: true };
   const own = { incarnations: { timeline }, members: () => [] };
   const waiting = { ...leader(2n, 'b', 7n, timeline), leaderId: 0n };

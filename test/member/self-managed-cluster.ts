@@ -40,7 +40,7 @@ export class Deployment {
     for (const host of sim.members) host.selfManagement = options;
     await sim.electAny();
     await deployment.untilReady(sim.members);
-    // These founders begin as members that are managed by hand.
+    // These initial members begin as members that are managed by hand.
     const isAnnounced = ({ serving }: Host) => serving?.members().every((one) => one.management);
     if (options) await sim.until('announcements', () => sim.members.every(isAnnounced));
     await deployment.add(replicas - sim.members.length);

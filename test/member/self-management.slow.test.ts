@@ -51,7 +51,7 @@ test('admits a replica once, also at the address of a member', async () => {
   await assert.rejects(admit(), { code: 'MEMBER_NOT_FOUND' });
 });
 
-test('a rolling restart with lasting directories changes no member', async () => {
+test('a rolling restart with persistent directories changes no member', async () => {
   const deployment = await Deployment.start(PERSISTENT);
   const { voters } = deployment;
   for (const host of voters) {

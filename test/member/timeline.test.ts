@@ -37,7 +37,7 @@ const publish = (member: Member, id: bigint, commandVersion: number) =>
 test('which histories differ, and whose word can stop a member', () => {
   for (const [what, own, peer, isDifferent, isBelieved] of [
     ['the same', timeline(1n), timeline(1n), false, true],
-    ['founded twice', timeline(1n), timeline(2n), true, false],
+    ['bootstrapped twice', timeline(1n), timeline(2n), true, false],
     ['restored twice', timeline(1n, 7n), timeline(2n, 7n), true, false],
     ['an empty member', OPEN, timeline(1n, 7n), false, true],
     ['an empty peer', timeline(1n), OPEN, false, false],

@@ -86,7 +86,7 @@ export class Cluster {
   readonly links: Links;
   readonly invariants: Invariants;
   readonly #network: Network;
-  readonly #founders: Configuration;
+  readonly #initialMembers: Configuration;
   /** Positions in the network that no machine has. */
   readonly #freeIndexes = Array.from({ length: MAX_HOSTS }, (_, index) => index);
   readonly #hashes = new Map<LogIndex, string>();
@@ -106,7 +106,7 @@ export class Cluster {
       },
     });
     this.hosts = Array.from({ length: profile.members }, () => this.createHost() as Host);
-    this.#founders = { voters: this.hosts.map(({ id }) => id), learners: [] };
+    this.#initialMembers = { voters: this.hosts.map(({ id }) => id), learners: [] };
     scheduler.afterEvent = (host) => {
       if (!(host instanceof Host) || host.member === null) return;
       // Nobody knows the starts of a removed member. Real members reject its connections, but this
@@ -119,7 +119,7 @@ export class Cluster {
 
   /** The latest committed configuration. */
   get configuration(): Configuration {
-    return this.invariants.committedChanges.at(-1)?.configuration ?? this.#founders;
+    return this.invariants.committedChanges.at(-1)?.configuration ?? this.#initialMembers;
   }
 
   isConfigured({ id }: Host): boolean {
@@ -244,14 +244,14 @@ export class Cluster {
   #optionsOf(host: Host, tuning: MemberOptions['tuning']): MemberOptions {
     const { id, name, boot, selfManagement } = host;
     const { profile } = this.sim;
-    const isInitialMember = this.#founders.voters.includes(id);
+    const isInitialMember = this.#initialMembers.voters.includes(id);
     return {
       ...defaultMemberOptions,
       memberId: id,
       clusterId: CLUSTER_ID,
       name,
       clientURLs: [`http://${name}:2379`],
-      initialMembers: isInitialMember ? recordsOf(this.#founders) : [],
+      initialMembers: isInitialMember ? recordsOf(this.#initialMembers) : [],
       joinedMembers: recordsOf(this.configuration),
       ...(isInitialMember && { firstRevision: profile.firstRevision }),
       leastFreeBytes: LEAST_FREE_BYTES,

@@ -14,7 +14,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --seeds N        run N seeds (default: 1 with --seed, otherwise 300)
   --minutes N      run seeds for N minutes
   --trace          print every event
-  --self-managed   replicas that found a cluster, and come and go. Not with the next options
+  --self-managed   replicas that bootstrap a cluster, and come and go. Not with the next options
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}

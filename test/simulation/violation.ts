@@ -40,7 +40,7 @@ export type InvariantName =
   | 'live majority'
   // With a majority and enough replicas, the wanted number of voters runs, and all replicas serve.
   | 'all voters'
-  // A cluster that is founded anew begins above all revisions of the lost one.
+  // A cluster that is bootstrapped again begins above all revisions of the lost one.
   | 'rising revisions'
   // A member stops only if its disk fails or it was removed.
   | 'unexpected stop';

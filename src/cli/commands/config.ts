@@ -35,7 +35,7 @@ const check = defineCommand({
       await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
     } else {
       const lines = warnings.map((warning) => `warning: ${warning}\n`);
-      const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or found a cluster';
+      const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
       await writeOut([...lines, `ok: member ${config.name} ${place}\n`]);
     }
   },

@@ -71,22 +71,23 @@ export interface JoiningMemberParts {
 }
 
 /**
- * A replica without data. It joins the cluster that it discovers, or founds one with the others
+ * A replica without data. It joins the cluster that it discovers, or bootstraps one with the others
  * (docs/decisions/0022).
  *
- * A replica proposes a founding when all discovered replicas have answered that they have no
+ * A replica proposes a bootstrap when all discovered replicas have answered that they have no
  * cluster. When they all propose the same replicas, the first of these creates a cluster whose
  * voters are the first `voters` of them. The other voters find their ids in it, and start too.
  * If any replica has a backup to restore, the one with the newest is the first of the proposal.
  *
- * Invariant: an id belongs to one proposal and one founder. A replica that agrees to others draws a
- * new id, so a founder that is slow, or returns after a crash, cannot count on it any more. No
- * founder has a majority alone, unless one voter is wanted.
+ * Invariant: an id belongs to one proposal and one bootstrapper, the replica that creates the
+ * cluster. A replica that agrees to others draws a new id, so a bootstrapper that is slow, or
+ * returns after a crash, cannot count on it any more. No bootstrapper has a majority alone, unless
+ * one voter is wanted.
  */
 export class JoiningMember {
   readonly #report: WaitReport;
   #id: bigint;
-  /** The proposal and the founder to which the id belongs. */
+  /** The proposal and the bootstrapper to which the id belongs. */
   #promised: readonly string[] = [];
   #bootstrapperId = 0n;
   #isProposing = false;
@@ -147,7 +148,7 @@ export class JoiningMember {
     if (members.every(({ cluster }) => isBootstrapping(cluster))) {
       const initialMembers = first.members.map(urlOf).sort().join(', ');
       const id = formatId(first.clusterId);
-      return `cluster ${id} is being founded by ${initialMembers}; see the log there`;
+      return `cluster ${id} is being bootstrapped by ${initialMembers}; see the log there`;
     }
     const led = members.filter(({ leaderId }) => leaderId !== 0n);
     if (led.length === 0) return whyLeaderless(members);
@@ -171,7 +172,7 @@ export class JoiningMember {
     }
   }
 
-  /** @param firstRevision not 0 if the members are the founders, and so this replica is one */
+  /** @param firstRevision not 0 if `members` are the initial members, which include this replica */
   #enter({ clusterId, members }: ClusterDescription, firstRevision: number): NewIdentity {
     this.parts.logger.info({ clusterId: formatId(clusterId) }, 'joining a cluster');
     const ids = { memberId: this.#id, clusterId };
@@ -203,12 +204,12 @@ export class JoiningMember {
     );
     if (dissenters.length > 0) {
       return (
-        `${dissenters.map(urlOf).sort().join(', ')} must agree to found a cluster with ` +
+        `${dissenters.map(urlOf).sort().join(', ')} must agree to bootstrap a cluster with ` +
         `${proposal.join(', ')}; see the log there`
       );
     }
     if (restoring === null) {
-      return bootstrapper ? `${first} is about to found the cluster` : this.#create(answers);
+      return bootstrapper ? `${first} is about to bootstrap the cluster` : this.#create(answers);
     }
     const { location } = restoring.backup;
     const reason = `${first} restores ${location}`;
@@ -222,14 +223,14 @@ export class JoiningMember {
     return reason;
   }
 
-  /** Null if the backup cannot be read. The other founders join, and receive a snapshot. */
+  /** Null if the backup cannot be read. The other initial members join, and receive a snapshot. */
   async #restore(others: readonly ReplicaAnswer[]): Promise<NewIdentity | null> {
     const { memberId, clusterId, initialMembers: members } = this.#create(others);
     const isRestored = await this.parts.restorer?.restore({ memberId, clusterId, members });
     return isRestored ? { memberId, clusterId, initialMembers: [], joinedMembers: [] } : null;
   }
 
-  /** @param founder undefined: this replica */
+  /** @param bootstrapper undefined: this replica */
   #promise(proposal: readonly string[], bootstrapper: ReplicaAnswer | undefined): void {
     const isKept =
       proposal.join() === this.#promised.join() &&
@@ -241,7 +242,8 @@ export class JoiningMember {
 
   #obstacleTo(proposal: readonly string[]): string | null {
     const { voters, allowsBootstrap } = this.parts;
-    if (!allowsBootstrap) return 'no discovered replica has a cluster, and founding is not allowed';
+    if (!allowsBootstrap)
+      return 'no discovered replica has a cluster, and bootstrap is not allowed';
     const shared = proposal.find((url, place) => url === proposal[place + 1]);
     if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
     if (proposal.length >= voters) return null;
@@ -258,7 +260,7 @@ export class JoiningMember {
     const clusterId = randomId(random);
     logger.info(
       { clusterId: formatId(clusterId), initialMembers: initialMembers.map(urlOf) },
-      'founding a cluster',
+      'bootstrapping a cluster',
     );
     return {
       memberId: this.#id,
@@ -287,8 +289,8 @@ function isListed(id: bigint, { members }: ClusterDescription): boolean {
 }
 
 /**
- * All founders must begin with the same records. A founder publishes the rest when it starts. If it
- * never does, the autopilot must be able to replace it.
+ * All initial members must begin with the same records. Each publishes the rest when it starts. If
+ * it never does, the autopilot must be able to replace it.
  */
 function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {

@@ -12,7 +12,7 @@ const NEXT_REPORT_TIMEOUTS = 60;
 export const LOST_MAJORITY_REMEDY =
   'Start the missing voters, or repair the network. If their data are lost for good, stop all ' +
   'members, and start the one with the highest index once with --force-new-cluster. That needs ' +
-  'a lasting data directory, and can lose the latest writes: ' +
+  'a persistent data directory, and can lose the latest writes: ' +
   'first read docs/how-to/self-managed.md, "When the majority is lost".';
 
 export interface MajorityCheckParts {

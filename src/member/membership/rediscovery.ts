@@ -161,7 +161,7 @@ async function recordAddress(
 
 /**
  * For a member without a leader. If it has never received an entry, it has nothing to lose: it
- * gives up a cluster whose voters are gone, as after a crash in the middle of a founding. A member
+ * gives up a cluster whose voters are gone, as after a crash in the middle of a bootstrap. A member
  * with entries always stays.
  */
 function checkCluster(
@@ -176,7 +176,7 @@ function checkCluster(
   const present = answers.filter((answer) => !isForeign(answer));
   const presentIds = new Set([member.memberId, ...present.map(({ id }) => id)]);
   const presentVoters = voters.filter(({ id }) => presentIds.has(id));
-  // After a restore, one founder alone has the data at first.
+  // After a restore, only the member that restored has the data at first.
   const canElect = [describeMember(member, []), ...present].some(hasData);
   if (canElect && presentVoters.length >= majorityOf(voters.length)) return;
   const led = answers.filter(({ leaderId }) => leaderId !== 0n);

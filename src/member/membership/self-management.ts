@@ -13,8 +13,8 @@ import type { SelfManagementOptions } from '../options.js';
 import { nextChange } from './next-change.js';
 
 /**
- * A member with a lasting directory stops without a hand-over when a leader has changed nothing for
- * so many election timeouts. Others wait on, because their vote and their data end with them.
+ * A member with a persistent directory stops without a hand-over when a leader has changed nothing
+ * for so many election timeouts. Others wait on, because their vote and their data end with them.
  */
 const HAND_OVER_TIMEOUTS = 5;
 /** A member stops after this time in any case: platforms kill a process after about 30 s. */

@@ -19,13 +19,13 @@ const UNNOTICED_TIMEOUTS = 1.5;
 /** What discovery has shown to a replica: the others, each with the member that it had then. */
 type Sight = ReadonlyMap<Replica, MemberProcess | null>;
 
-/** A cluster that a replica has founded. Until it commits an entry, it is only an attempt. */
+/** A cluster that a replica has bootstrapped. Until it commits an entry, it is only an attempt. */
 export class Cluster {
   readonly invariants: Invariants;
   readonly oracle: Oracle;
   readonly processes = new Map<bigint, MemberProcess>();
   /** Those that have started as one of its first voters, with their last sight before that. */
-  readonly founders = new Map<Replica, Sight>();
+  readonly initialMembers = new Map<Replica, Sight>();
   readonly #first: Configuration;
   readonly firstRevision: number;
   checkedChanges = 0;
@@ -63,7 +63,10 @@ export class Cluster {
   }
 }
 
-/** All clusters that the replicas have founded, and the invariants of founding and of changes. */
+/**
+ * All clusters that the replicas have bootstrapped, and the invariants of bootstraps and of
+ * changes.
+ */
 export class Clusters {
   /** Those that have committed an entry, in this order. */
   readonly established: Cluster[] = [];
@@ -84,12 +87,12 @@ export class Clusters {
     this.#sights.set(replica, new Map(seen.map((other) => [other, other.process])));
   }
 
-  /** Called when a replica has founded or joined a cluster. */
+  /** Called when a replica has bootstrapped or joined a cluster. */
   enter(replica: Replica, identity: NewIdentity): Cluster {
     const cluster = this.#all.get(identity.clusterId) ?? new Cluster(this.world, identity);
     this.#all.set(identity.clusterId, cluster);
     if (identity.initialMembers.length > 0) {
-      cluster.founders.set(replica, this.#sights.get(replica) ?? new Map());
+      cluster.initialMembers.set(replica, this.#sights.get(replica) ?? new Map());
     }
     return cluster;
   }
@@ -118,7 +121,9 @@ export class Clusters {
     if (highestCommit === 0 || this.established.includes(cluster)) return;
     for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
     this.established.push(cluster);
-    this.world.count(this.established.length === 1 ? 'cluster: founded' : 'cluster: founded anew');
+    this.world.count(
+      this.established.length === 1 ? 'cluster: bootstrapped' : 'cluster: bootstrapped again',
+    );
   }
 
   /** A change of the voters must leave a majority that runs. */
@@ -142,20 +147,22 @@ export class Clusters {
   }
 
   /**
-   * A second cluster is right only if discovery has hidden the first one from its founders, or if
-   * all data of the first one are gone.
+   * A second cluster is right only if discovery has hidden the first one from its initialMembers,
+   * or if all data of the first one are gone.
    */
   #checkBootstrap(cluster: Cluster, earlier: Cluster): void {
     const { remaining } = earlier;
-    for (const [founder, sight] of cluster.founders) {
+    for (const [initial, sight] of cluster.initialMembers) {
       for (const [other, processThen] of sight) {
         const wasMember = processThen !== null && remaining.includes(processThen);
-        const isRival = other !== founder && earlier.founders.get(other)?.has(founder) === true;
+        const isRival =
+          other !== initial && earlier.initialMembers.get(other)?.has(initial) === true;
         const isStillMember = other.process?.cluster === earlier;
         assertInvariant(
-          !wasMember && !(isRival && isStillMember && !earlier.founders.has(founder)),
+          !wasMember && !(isRival && isStillMember && !earlier.initialMembers.has(initial)),
           'one cluster',
-          () => `${founder.name} has founded a cluster, although it has discovered ${other.name}`,
+          () =>
+            `${initial.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
         );
       }
     }

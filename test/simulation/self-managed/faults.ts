@@ -68,7 +68,7 @@ export const FAULTS = {
 
 /** The steps after which a fault does most harm, by their log messages. */
 const CRITICAL_STEPS = new Set([
-  'log: founding a cluster',
+  'log: bootstrapping a cluster',
   'log: joining a cluster',
   'log: receiving snapshot',
   'log: transferring the leadership',

@@ -22,7 +22,7 @@ const MAX_SEEDS = 30;
 
 const mutations: readonly Mutation[] = [
   {
-    name: 'a founding although a discovered address does not answer',
+    name: 'a bootstrap although a discovered address does not answer',
     violates: 'one cluster',
     profile: { voters: 1, faults: { isolation: 300 } },
     mutateJoiningMember(parts) {
@@ -38,13 +38,13 @@ const mutations: readonly Mutation[] = [
     },
   },
   {
-    name: 'a founding beside a cluster that has lost its majority',
+    name: 'a bootstrap beside a cluster that has lost its majority',
     violates: 'one cluster',
     profile: { voters: 1, faults: { 'lost disk': 2_000 }, isReckless: true },
     mutateJoiningMember: ignoreLeaderless,
   },
   {
-    name: 'a founding at a revision that does not come from the clock',
+    name: 'a bootstrap at a revision that does not come from the clock',
     violates: 'rising revisions',
     profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },
     mutateJoiningMember: (parts) => ({ ...parts, wallClock: () => 1 }),

@@ -23,7 +23,7 @@ export interface Profile {
   readonly readyWithinMs: number;
   /** Mean time between two faults of a kind, in milliseconds. */
   readonly faults: Partial<Record<keyof typeof FAULTS, number>>;
-  /** Probability that one of these faults follows a step of a founding or of a change at once. */
+  /** Probability that one of these faults follows a step of a bootstrap or of a change at once. */
   readonly ambush: number;
   /** Faults destroy data even if the majority is lost with them. */
   readonly isReckless: boolean;
@@ -82,7 +82,7 @@ export function drawProfile(random: SeededRandom): Profile {
   };
 }
 
-/** Three replicas with lasting directories, and neither deploys nor faults. */
+/** Three replicas with persistent directories, and neither deploys nor faults. */
 export const calm: Profile = {
   voters: 3,
   replicas: 3,
