@@ -106,7 +106,7 @@ export class ScheduledBackups {
   async #backUpIfDue(): Promise<number> {
     const { clock, wallClock, logger, openStore } = this.ports;
     try {
-      // Before its publication, a member may not know its history, which is part of the names.
+      // Before its publication, a member may not know its timeline, which is part of the names.
       while (!this.member.isPublished) {
         await this.#requireCurrentData();
         await clock.sleep(PUBLICATION_POLL_MS);

@@ -226,7 +226,7 @@ export function verdict(views: readonly MemberView[]): Verdict {
   const quorum = Math.floor(voters.length / 2) + 1;
   const reachable = voters.filter(({ status }) => status !== null);
   const led = reachable.filter(({ status }) => status?.leader !== 0n);
-  // Beside a majority with a leader, a member without one is cut off, or of another history.
+  // Beside a majority with a leader, a member without one is cut off, or of another timeline.
   const answering = led.length >= quorum ? led : reachable;
   const spare = answering.length - quorum;
   const hasMajority = spare >= 0;

@@ -27,7 +27,7 @@ export const CommandKind = {
   alarm: 33,
   /** Adds, promotes, updates or removes a member. Request: MemberChange. */
   changeMember: 34,
-  /** Sets the id of the history, unless it has one. Request: SetTimeline. */
+  /** Sets the id of the timeline, unless it has one. Request: SetTimeline. */
   setTimeline: 35,
 } as const;
 
@@ -49,7 +49,7 @@ export const LEASE_CHECKPOINT_VERSION = 4;
 
 /**
  * The version that has introduced `setTimeline`. The kind is not in INTRODUCED_IN, because a member
- * that never starts must not keep the cluster from having a history id.
+ * that never starts must not keep the cluster from having a timeline id.
  */
 export const TIMELINE_VERSION = 4;
 

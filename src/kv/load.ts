@@ -24,7 +24,7 @@ export const FRESH_STATE: StateRecord = {
 
 /**
  * The state of an empty store that begins at `revision`. All earlier revisions count as compacted,
- * so a client that continues a watch of another history gets an error, and reads its keys again.
+ * so a client that continues a watch of another timeline gets an error, and reads its keys again.
  */
 export function emptyStateAt(revision: number): StateRecord {
   return { ...FRESH_STATE, revision, compactRevision: revision, finishedCompactRevision: revision };

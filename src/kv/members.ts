@@ -101,7 +101,7 @@ export const SELF_MANAGEMENT_VERSION = 4;
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
-/** The replicated part of History in src/raft/timeline.ts. */
+/** The replicated part of Timeline in src/raft/timeline.ts. */
 export interface TimelineRecord {
   readonly id: bigint;
   readonly origin: bigint;

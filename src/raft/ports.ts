@@ -199,7 +199,7 @@ export interface Incarnation {
 }
 
 /**
- * Compares the histories and starts of two members when a connection between them opens:
+ * Compares the timelines and starts of two members when a connection between them opens:
  * src/member/membership/member-incarnations.ts.
  */
 export interface IncarnationCheck {
@@ -210,7 +210,7 @@ export interface IncarnationCheck {
   latestOf(peer: MemberId): Incarnation | undefined;
   /**
    * Called with what the peer has introduced itself with: its start, the latest start of this
-   * member that it knows of, and its history. This member may stop if a later start of it exists.
+   * member that it knows of, and its timeline. This member may stop if a later start of it exists.
    *
    * @returns whether the connection may be used
    */

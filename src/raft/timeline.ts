@@ -1,6 +1,6 @@
 /**
  * Identifies the sequence of entries that a cluster has committed since it was bootstrapped or
- * restored. The cluster id cannot do this: the same flags always give the same one. Two histories
+ * restored. The cluster id cannot do this: the same flags always give the same one. Two timelines
  * have different entries with the same index and term, so their members must never exchange
  * messages (docs/decisions/0021).
  */
@@ -9,14 +9,14 @@ export interface Timeline {
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from. 0: it was not restored. */
   readonly origin: bigint;
-  /** The member has neither, and has never published a start. It can still take any history. */
+  /** The member has neither, and has never published a start. It can still take any timeline. */
   readonly isOpen: boolean;
 }
 
-/** The history of a member whose version of raftkv does not know histories. */
+/** The timeline of a member whose version of raftkv does not know timelines. */
 export const UNNAMED_TIMELINE: Timeline = { id: 0n, origin: 0n, isOpen: false };
 
-/** Whether two members certainly belong to different histories. */
+/** Whether two members certainly belong to different timelines. */
 export function areDifferent(one: Timeline, other: Timeline): boolean {
   if (one.isOpen || other.isOpen) return false;
   return one.id !== 0n && other.id !== 0n ? one.id !== other.id : one.origin !== other.origin;

@@ -201,7 +201,7 @@ const HOW_TO_JOIN =
 
 /**
  * Gets the latest description of a cluster from the members at `urls`. Null when none of them
- * answers for this cluster and history.
+ * answers for this cluster and timeline.
  */
 export async function latestDescription(
   urls: readonly string[],
@@ -285,7 +285,7 @@ function findOwnCluster(
         'the members in --initial-cluster belong to different clusters',
       );
     } else if (joined?.own.name !== '' || joined.own.id === found.id) {
-      // Otherwise this answer has a former member with the same URLs, perhaps of another history.
+      // Otherwise this answer has a former member with the same URLs, perhaps of another timeline.
       joined = { ...description, own: found };
     }
   }

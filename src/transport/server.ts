@@ -71,7 +71,7 @@ const QUIET_MS = 600_000;
 /** Callers that are not members must not cause more requests to the peers than one in this time. */
 const ASK_INTERVAL_MS = 1_000;
 
-const REMOVED_IN_SOME_TIMELINE = 'the member was removed, but perhaps in another history';
+const REMOVED_IN_SOME_TIMELINE = 'the member was removed, but perhaps in another timeline';
 
 const CERTIFICATE_REMEDY =
   'give it a server certificate for the host of its peer URL, ' +
@@ -197,7 +197,7 @@ function streamHandler(
         return transport.peerOf(fromId).accept(stream, introduction);
       }
       onRejected(peerAddress, rejection.message);
-      // The caller would stop, and does not learn the history of this member.
+      // The caller would stop, and does not learn the timeline of this member.
       const isDoubtful =
         rejection.message === REMOVED &&
         !canBelieve(timeline, transport.options.incarnations.timeline);

@@ -138,7 +138,7 @@ test('a backup from the future neither stops nor hurries the schedule', async (t
   assert.deepEqual([...members.shared].map(parseBackupName)[0]?.time, NOON + 10 * MINUTE_MS);
 });
 
-test('pruning keeps higher revisions, other histories and other files', async (t) => {
+test('pruning keeps higher revisions, other timelines and other files', async (t) => {
   const members = new Members(t);
   const others = [nameOf(-99, 1, 8n), nameOf(-99, 1, 0n), `${nameOf(-99, 1)}.gz`, 'backup.db'];
   const own = [100, 200, 300].map((revision, place) => nameOf(place - 90, revision));

@@ -60,7 +60,7 @@ async function restore(backup: string, members: readonly MemberProcess[]): Promi
 /** `old` runs and refuses the others, which serve their own data. */
 async function assertApart([first, second, old]: Three, oldValue: string): Promise<void> {
   await put(first, `after ${oldValue}`);
-  await old.logs(/history mismatch/);
+  await old.logs(/timeline mismatch/);
   await old.logs(/no leader, serving only/);
   assert.equal(await localValue(old), oldValue);
   assert.deepEqual([first.isRunning, second.isRunning], [true, true]);

@@ -139,7 +139,7 @@ test('a bootstrapper that returns after a crash cannot count on those that have 
   }
 });
 
-test('a replica joins neither of two clusters, also if only their histories differ', async () => {
+test('a replica joins neither of two clusters, also if only their timelines differ', async () => {
   const replicas = new Replicas();
   const lead = (url: string, id: bigint, clusterId: bigint, timelineId: bigint) => {
     const timeline = { id: timelineId, origin: 0n, isOpen: false };

@@ -79,7 +79,7 @@ test('an initial member stays while another one may still come', async () => {
   assert.equal(await endOf(0, [empty(9n, 'c')]), null);
 });
 
-test('a voter that leads another cluster or history is gone, although it has its id', async () => {
+test('a voter that leads another cluster or timeline is gone, although it has its id', async () => {
   assert.equal(await endOf(0, [leader(2n, 'b', 7n)]), null);
   assert.equal(await endOf(0, [leader(2n, 'b', 6n)]), 'MEMBER_CANNOT_JOIN');
   const restored = leader(2n, 'b', 7n, { ...TIMELINE, id: 9n });

@@ -34,7 +34,7 @@ const setTimeline = (id: bigint): Buffer =>
 const publish = (member: Member, id: bigint, commandVersion: number) =>
   write(member, CommandKind.publishMember, MemberMessage.encode({ id, commandVersion }));
 
-test('which histories differ, and whose word can stop a member', () => {
+test('which timelines differ, and whose word can stop a member', () => {
   for (const [what, own, peer, isDifferent, isBelieved] of [
     ['the same', timeline(1n), timeline(1n), false, true],
     ['bootstrapped twice', timeline(1n), timeline(2n), true, false],
@@ -102,7 +102,7 @@ test('a cluster of an older version gets its id when the last member is upgraded
   await until('the cluster has an id', () => last.timelineId !== 0n);
 });
 
-test('data of an older version accept a history only if it knows their start', async (t) => {
+test('data of an older version accept a timeline only if it knows their start', async (t) => {
   const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
   await old.stop();
   const { member } = await home.start(agreeingPeers);
@@ -115,7 +115,7 @@ test('data of an older version accept a history only if it knows their start', a
   assert.equal(member.timelineId, 22n);
 });
 
-test('no peer stops a member that has a leader, and none of another history', async (t) => {
+test('no peer stops a member that has a leader, and none of another timeline', async (t) => {
   const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
   const own = member.incarnations.timeline;
   assert.equal(member.incarnations.onIntroduction(2n, PEER, LATER, own), false);

@@ -126,14 +126,14 @@ test('a removed member learns of its removal, on an open connection and on a new
   assert.ok(notices > 1);
 });
 
-test('a member hears of no removal from a history that may not be its own', async (t) => {
+test('a member hears of no removal from a timeline that may not be its own', async (t) => {
   const incarnationsOf = (id: bigint) => ({
     ...ANY_INCARNATION,
     timeline: { id, origin: 7n, isOpen: false },
   });
   for (const [id, reason] of [
-    [2n, /^history mismatch/],
-    [0n, /perhaps in another history/],
+    [2n, /^timeline mismatch/],
+    [0n, /perhaps in another timeline/],
   ] as const) {
     let notices = 0;
     const me = new TestMember(t, ME, {

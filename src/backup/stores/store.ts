@@ -44,7 +44,7 @@ export interface BackupName {
 export interface ScheduledBackup extends BackupName, StoredFile {}
 
 /**
- * Names the backups of one history of one cluster. Only their revisions can be compared.
+ * Names the backups of one timeline of one cluster. Only their revisions can be compared.
  *
  * @param timelineId 0 while the cluster has none
  */

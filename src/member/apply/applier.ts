@@ -65,7 +65,7 @@ export interface ApplierEvents {
    * snapshot was installed.
    */
   onMembers(command: Command | null): void;
-  /** Called after each command that may have set the id of the history. */
+  /** Called after each command that may have set the id of the timeline. */
   onTimeline(): void;
   /** Called when the command version of the cluster has increased. */
   onCommandVersion(version: number): void;

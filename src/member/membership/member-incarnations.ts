@@ -136,7 +136,7 @@ export class MemberIncarnations implements IncarnationCheck {
     };
     if (consensus.isStopped) return false;
     if (this.#isOfOtherTimeline(timeline, knownIncarnation)) {
-      return refuse('refused a member of another history');
+      return refuse('refused a member of another timeline');
     }
     if (isSuperseded(this.own, knownIncarnation)) {
       this.#onLaterIncarnationClaimed(timeline);
@@ -150,7 +150,7 @@ export class MemberIncarnations implements IncarnationCheck {
   }
 
   /**
-   * Only data of an older version have a published start and no history id. If their cluster has
+   * Only data of an older version have a published start and no timeline id. If their cluster has
    * got an id since, every member with that id knows this start.
    */
   #isOfOtherTimeline(peer: Timeline, knownIncarnation: Incarnation | undefined): boolean {

@@ -18,7 +18,7 @@ export interface MemberTimelineParts {
 }
 
 /**
- * The history that this member belongs to. Each member of a cluster without a history id proposes
+ * The timeline that this member belongs to. Each member of a cluster without a timeline id proposes
  * one (runPublisher), and the first that is committed counts.
  *
  * Invariant: the id comes only from an applied entry or a snapshot, because an entry that is not
@@ -41,11 +41,11 @@ export class MemberTimeline {
     const { store, kv, logger, fail } = this.parts;
     const { timeline } = kv();
     if (store.timeline.id !== 0n || timeline.id === 0n) return;
-    logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a history id');
+    logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a timeline id');
     store.saveTimeline(timeline).catch(fail);
   }
 
-  /** Called with the history of each peer whose connection is accepted. */
+  /** Called with the timeline of each peer whose connection is accepted. */
   onPeer({ id }: Timeline): void {
     this.#peerId ||= id;
   }

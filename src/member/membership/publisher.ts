@@ -35,8 +35,8 @@ export interface PublisherParts {
  * Before that it waits until this member has applied everything that is committed. So a member with
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  *
- * It also sets the id of the history if there is none. That comes first, so that a data directory
- * that has recorded a start knows its history. In an upgrade it comes last: the publication of the
+ * It also sets the id of the timeline if there is none. That comes first, so that a data directory
+ * that has recorded a start knows its timeline. In an upgrade it comes last: the publication of the
  * last member shows that all understand the command.
  */
 export async function runPublisher(parts: PublisherParts): Promise<void> {
