@@ -24,16 +24,16 @@ export interface MemberRecord {
    * publishes it.
    */
   readonly commandVersion?: number;
-  /** The latest start that the member has published. */
+  /** The latest incarnation that the member has published. */
   readonly incarnation?: Incarnation | undefined;
   /** Present if the autopilot manages the member. */
   readonly management?: Management | undefined;
 }
 
 /**
- * Whether a member has started again since `start`, according to the latest of its starts that is
- * known. If the process with `start` still runs, or starts later, its data directory was emptied,
- * copied, or put back from an older copy. Numbers of two copies can be equal.
+ * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. If the
+ * process with `incarnation` still runs, or starts later, its data directory was emptied, copied,
+ * or put back from an older copy. Numbers of two copies can be equal.
  */
 export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
   return (
@@ -304,8 +304,8 @@ export class MemberTable {
 
   /**
    * Does nothing if the member is not in the table, for example because it was removed, or if it
-   * has published a later start. This decides between two copies of a data directory, even if they
-   * never reach the same member: the one that publishes first stays.
+   * has published a later incarnation. This decides between two copies of a data directory, even if
+   * they never reach the same member: the one that publishes first stays.
    */
   publish({
     id,

@@ -66,7 +66,7 @@ export class Member implements MemberApi {
   readonly auth: AuthApi;
   readonly maintenance: MaintenanceApi;
   readonly membership: MembershipApi;
-  /** For the transport, which compares the starts when two members connect. */
+  /** For the transport, which compares the incarnations when two members connect. */
   readonly incarnations: IncarnationCheck;
   /** Answers the requests of peers. */
   readonly peerHandler: PeerHandler & PeerCallHandler;
@@ -180,7 +180,7 @@ export class Member implements MemberApi {
     return this.#parts.applier.isDamaged;
   }
 
-  /** Whether the cluster knows this start of the member, with its name and client URLs. */
+  /** Whether the cluster knows this incarnation of the member, with its name and client URLs. */
   get isPublished(): boolean {
     return this.#parts.incarnations.isPublished;
   }

@@ -190,27 +190,28 @@ export interface PeerCallHandler {
   callPeer(request: PeerRequest): Promise<PeerResponse | null>;
 }
 
-/** One start of a member on its data directory. */
+/** One run of a member on its data directory, from its start until it stops. */
 export interface Incarnation {
-  /** 1 for the first start of a data directory. */
+  /** 1 for the first incarnation of a data directory. */
   readonly number: number;
   /** Drawn at random. */
   readonly id: bigint;
 }
 
 /**
- * Compares the timelines and starts of two members when a connection between them opens:
+ * Compares the timelines and incarnations of two members when a connection between them opens:
  * src/member/membership/member-incarnations.ts.
  */
 export interface IncarnationCheck {
-  /** The start of this process. */
+  /** The incarnation of this process. */
   readonly own: Incarnation;
   readonly timeline: Timeline;
-  /** The latest start of `peer` that this member knows of. */
+  /** The latest incarnation of `peer` that this member knows of. */
   latestOf(peer: MemberId): Incarnation | undefined;
   /**
-   * Called with what the peer has introduced itself with: its start, the latest start of this
-   * member that it knows of, and its timeline. This member may stop if a later start of it exists.
+   * Called with what the peer has introduced itself with: its incarnation, the latest incarnation
+   * of this member that it knows of, and its timeline. This member may stop if a later incarnation
+   * of it exists.
    *
    * @returns whether the connection may be used
    */

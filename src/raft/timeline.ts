@@ -9,7 +9,9 @@ export interface Timeline {
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from. 0: it was not restored. */
   readonly origin: bigint;
-  /** The member has neither, and has never published a start. It can still take any timeline. */
+  /**
+   * The member has neither, and has never published an incarnation. It can still take any timeline.
+   */
   readonly isOpen: boolean;
 }
 

@@ -47,11 +47,11 @@ const MAX_STATE_BYTES = 1024;
 /** Entries of one write. Limits how long the first of them waits for the last. */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
-/** What a data directory records of the starts of its member. */
+/** What a data directory records of the incarnations of its member. */
 export interface IncarnationRecord {
-  /** The number of the last start that the cluster may know of. 0: none. */
+  /** The number of the last incarnation that the cluster may know of. 0: none. */
   readonly published: number;
-  /** The cluster knew a later start of the member than this data directory. */
+  /** The cluster knew a later incarnation of the member than this data directory. */
   readonly isRefused: boolean;
 }
 

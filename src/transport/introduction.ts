@@ -63,8 +63,8 @@ export function mismatchOf(
 }
 
 /**
- * Compares the starts of both members. Call this only for a member of the cluster: this member
- * may stop if a later start of it exists.
+ * Compares the incarnations of both members. Call this only for a member of the cluster: this
+ * member may stop if a later incarnation of it exists.
  */
 export function staleIncarnationOf(
   { fromId, incarnation, knownIncarnation, timeline = UNNAMED_TIMELINE }: Introduction,
@@ -74,6 +74,6 @@ export function staleIncarnationOf(
     return null;
   return {
     code: Status.PERMISSION_DENIED,
-    message: 'a later start of one of the members is known',
+    message: 'a later incarnation of one of the members is known',
   };
 }

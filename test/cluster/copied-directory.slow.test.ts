@@ -51,7 +51,10 @@ test('a copy of a data directory that is in use stops without voting', options, 
 
   copy.start();
   assert.equal(await copy.ended(), RUNS_NO_MORE);
-  assert.match(copy.log, /MEMBER_DATA_COPIED.*the cluster knows a later start of this member/);
+  assert.match(
+    copy.log,
+    /MEMBER_DATA_COPIED.*the cluster knows a later incarnation of this member/,
+  );
   assert.equal(
     (await callOnce(leader.clientPort, methods.status, {}))['raftTerm'],
     before['raftTerm'],
@@ -89,7 +92,7 @@ test(
 );
 
 test(
-  'a member with an older copy of its data elects no leader with a peer that knows its later start',
+  'a member with an older copy of its data elects no leader with a peer that knows its later incarnation',
   options,
   async () => {
     cluster = await Cluster.start({ program: 'raftkv', members: 3 });
@@ -125,7 +128,7 @@ test(
     });
     assert.equal(await restored.ended(), RUNS_NO_MORE);
     assert.match(restored.log, /MEMBER_DATA_COPIED/);
-    await witness.logs(/refused a member, because a later start of it is known/);
+    await witness.logs(/refused a member, because a later incarnation of it is known/);
 
     leader.start();
     await cluster.memberReady(witness);

@@ -352,7 +352,7 @@ export class MemberProcess {
     return this.#child !== null;
   }
 
-  /** The last output of the member on stdout and stderr, over all its starts. */
+  /** The last output of the member on stdout and stderr, over all its incarnations. */
   get log(): string {
     return this.#log;
   }

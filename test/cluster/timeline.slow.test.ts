@@ -25,7 +25,7 @@ function wipe(members: readonly MemberProcess[]): void {
   for (const { dataDir } of members) rmSync(dataDir, { recursive: true, force: true });
 }
 
-/** Starts members, and waits until each has published its start. */
+/** Starts members, and waits until each has published its incarnation. */
 async function start(members: readonly MemberProcess[], args: readonly string[] = []) {
   const readyCount = ({ log }: MemberProcess) => log.split('ready to serve').length;
   const counts = members.map(readyCount);
@@ -95,7 +95,7 @@ test('restored members ignore a member with data from before the restore', optio
   await restore(backup, [first, second]);
   third.start();
   first.start();
-  await first.logs(/refused a member that knows a later start of this one/);
+  await first.logs(/refused a member that knows a later incarnation of this one/);
   await start([second]);
   await cluster.memberReady(first);
   assert.equal(await localValue(first), 'saved');
@@ -119,7 +119,7 @@ test('two members that have lost their data never mix with the third', options, 
     assert.match(member.log, /MEMBER_DATA_LOST/);
   }
 
-  // After a restart, their starts are later than those that the third knows.
+  // After a restart, their incarnations are later than those that the third knows.
   await third.terminate();
   await start([first, second]);
   await kill([first, second]);

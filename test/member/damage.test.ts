@@ -36,7 +36,7 @@ async function restarted(t: TestContext, ids: bigint[]) {
       isRecorded: existsSync(join(database, 'DAMAGED')),
     });
   const member = (await home.start(agreeingPeers, {}, { onFailure })).member;
-  await until('the start is published', () => member.isPublished);
+  await until('the incarnation is published', () => member.isPublished);
   const stopsAtDamage = async () => {
     await until('the member has stopped', () => failures.length > 0);
     await member.stop();

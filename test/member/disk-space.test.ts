@@ -48,7 +48,9 @@ async function startCluster(t: TestContext): Promise<readonly Started[]> {
     members.set(memberId, one.member);
     started.push(one);
   }
-  await until('the start is published', () => started.every(({ member }) => member.isPublished));
+  await until('the incarnation is published', () =>
+    started.every(({ member }) => member.isPublished),
+  );
   return started;
 }
 

@@ -145,7 +145,7 @@ test('continues with data that the old cluster has refused', async () => {
     await refused.close();
     await forceNewCluster(disk, ask());
     const opened = await openMemberDisk(options(NEW), disk);
-    // The log may contain the publications of later starts.
+    // The log may contain the publications of later incarnations.
     assert.deepEqual(opened.raftStore.incarnations, { published: 3 + 2 ** 32, isRefused: false });
     await opened.close();
   });

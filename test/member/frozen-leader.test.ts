@@ -75,7 +75,7 @@ for (const [name, request] of Object.entries(REQUESTS)) {
     ).start(transport, LONG_ELECTION_TIMEOUT);
     await lead(member, FROZEN, 1, 1);
     await until(
-      'the member has asked for a read index, to publish its start',
+      'the member has asked for a read index, to publish its incarnation',
       () => unanswered === 1,
     );
 

@@ -44,7 +44,7 @@ class Directory {
 
 /**
  * One member with the data directories that an operator may give it, and the cluster's record of
- * its starts. Publications may be lost, and arrive late and repeatedly.
+ * its incarnations. Publications may be lost, and arrive late and repeatedly.
  */
 class Model {
   readonly #cluster = new MemberTable([], 0);
@@ -62,7 +62,7 @@ class Model {
   }
 
   #start(): MemberIncarnations {
-    // Numbering and recording a start need no other parts.
+    // Numbering and recording an incarnation need no other parts.
     const parts: Partial<MemberIncarnationsParts> = {
       store: this.directory,
       random: { below: () => ++this.#ids },
@@ -113,7 +113,7 @@ test('the only data directory of a member is never refused, wherever it crashes'
   );
 });
 
-test('a data directory is refused after a later start was published, however often it starts', () => {
+test('a data directory is refused after a later incarnation was published, however often it starts', () => {
   fc.assert(
     fc.property(steps, steps, fc.boolean(), fc.nat(5), (before, after, isEmptied, restarts) => {
       const model = new Model();
@@ -131,12 +131,12 @@ test('a data directory is refused after a later start was published, however oft
   );
 });
 
-test('numbers only the starts that were published', async (t) => {
+test('numbers only the incarnations that were published', async (t) => {
   const home = await memberHome(t, [1n]);
   for (const number of [1, 2]) {
     const { member } = await home.start();
     assert.equal(member.incarnations.own.number, number);
-    await until('the start is published', () => member.isPublished);
+    await until('the incarnation is published', () => member.isPublished);
     await member.stop();
   }
   const cutOff = await memberHome(t, [1n, 2n, 3n]);
@@ -147,7 +147,7 @@ test('numbers only the starts that were published', async (t) => {
   }
 });
 
-test('a member that learns of a later start from a peer stops, but can start again', async (t) => {
+test('a member that learns of a later incarnation from a peer stops, but can start again', async (t) => {
   const home = await memberHome(t, [1n, 2n, 3n]);
   const { member, failures } = await home.start();
   assert.equal(
@@ -186,7 +186,7 @@ test('a member that learns of a later start from a peer stops, but can start aga
   assert.equal((await home.start()).member.isStopped, false);
 });
 
-test('a member stops when a copy of its data directory has published a later start', async (t) => {
+test('a member stops when a copy of its data directory has published a later incarnation', async (t) => {
   const { member, failures, home } = await startLeader(t);
   const incarnation = { number: 2, id: 99n };
   member.propose(
@@ -257,14 +257,14 @@ test('flushes applied entries that change no key', async (t) => {
   assert.equal(Member.inspect(member).applier.kv.appliedIndex, appliedIndex);
 });
 
-test('knows the start of a peer that is only in its log, also after a crash', async (t) => {
+test('knows the incarnation of a peer that is only in its log, also after a crash', async (t) => {
   let transport = agreeingPeers;
   const home = await memberHome(t, THREE);
   const started = await home.start(
     peers({ ...agreeingPeers, appendEntries: (...args) => transport.appendEntries(...args) }),
   );
   const { member } = started;
-  await until('the start is published', () => member.isPublished);
+  await until('the incarnation is published', () => member.isPublished);
   transport = peers();
   const { log } = member.consensus;
   const index = log.lastIndex + 1;
@@ -276,7 +276,7 @@ test('knows the start of a peer that is only in its log, also after a crash', as
   assertKnowsLaterStart(await home.start());
 });
 
-test('knows the start of a peer after the loss of its key space', async (t) => {
+test('knows the incarnation of a peer after the loss of its key space', async (t) => {
   const raft = { ...defaultMemberOptions.raft, snapshotCount: 1, snapshotCatchupEntries: 0 };
   const { member, home } = await startLeader(t, { raft }, {}, THREE);
   await write(member, CommandKind.publishMember, PUBLICATION);
@@ -287,7 +287,7 @@ test('knows the start of a peer after the loss of its key space', async (t) => {
   assertKnowsLaterStart(await home.start());
 });
 
-test('a member publishes its start only after its data directory has recorded it', async (t) => {
+test('a member publishes its incarnation only after its data directory has recorded it', async (t) => {
   let published = 0;
   let confirmRead = (): void => {};
   const mayRead = new Promise<void>((resolve) => (confirmRead = resolve));
@@ -311,5 +311,5 @@ test('a member publishes its start only after its data directory has recorded it
   const publishedEarly = published;
   disk.writes = 'succeed';
   assert.equal(publishedEarly, 0);
-  await until('the start is sent to the leader', () => published === 1);
+  await until('the incarnation is sent to the leader', () => published === 1);
 });

@@ -127,7 +127,7 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
   });
   if (role === 'leader') {
     campaign(Member.inspect(member).node);
-    await until('the start is published', () => member.isPublished);
+    await until('the incarnation is published', () => member.isPublished);
   }
   const url = server.addresses[0] as string;
   const connect = (id: bigint, isForEntries = false) =>

@@ -190,7 +190,7 @@ export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
   };
 }
 
-/** Starts member 1 of `ids`, and waits until it leads and has published its start. */
+/** Starts member 1 of `ids`, and waits until it leads and has published its incarnation. */
 export async function startLeader(
   t: TestContext,
   options: Partial<MemberOptions> = {},
@@ -199,7 +199,7 @@ export async function startLeader(
 ) {
   const home = await memberHome(t, ids);
   const started = await home.start(ids.length > 1 ? agreeingPeers : peers(), options, ports);
-  await until('the start is published', () => started.member.isPublished);
+  await until('the incarnation is published', () => started.member.isPublished);
   return { ...started, home };
 }
 

@@ -90,19 +90,19 @@ test('a cluster of an older version gets its id when the last member is upgraded
   await publish(old, 2n, TIMELINE_VERSION - 1);
   await old.stop();
   const { member: early } = await home.start(agreeingPeers);
-  await until('the start is published', () => early.isPublished);
+  await until('the incarnation is published', () => early.isPublished);
   assert.equal(early.timelineId, 0n);
   await early.stop();
 
   const { member: downgraded } = await home.start(agreeingPeers, OLDER_VERSION);
-  await until('the start is published', () => downgraded.isPublished);
+  await until('the incarnation is published', () => downgraded.isPublished);
   await publish(downgraded, 2n, TIMELINE_VERSION);
   await downgraded.stop();
   const { member: last } = await home.start(agreeingPeers);
   await until('the cluster has an id', () => last.timelineId !== 0n);
 });
 
-test('data of an older version accept a timeline only if it knows their start', async (t) => {
+test('data of an older version accept a timeline only if it knows their incarnation', async (t) => {
   const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
   await old.stop();
   const { member } = await home.start(agreeingPeers);

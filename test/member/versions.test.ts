@@ -22,7 +22,7 @@ test('members ignore a committed command that they do not know, and log it', asy
   const home = await memberHome(t, [1n]);
   const lines: LogLine[] = [];
   const { member, failures } = await home.start(undefined, {}, { logger: recordingLogger(lines) });
-  await until('the start is published', () => member.isPublished);
+  await until('the incarnation is published', () => member.isPublished);
   const unknown = Buffer.alloc(COMMAND_HEADER_BYTES);
   unknown[0] = LATER_KIND;
   for (const payload of [unknown, Buffer.from('no command')]) {
@@ -64,7 +64,7 @@ test('a new kind of command is refused until all members understand it', async (
   await member.stop();
 
   const upgraded = await home.start(undefined, { tuning: { commandVersion: 2 } });
-  await until('the start is published', () => upgraded.member.isPublished);
+  await until('the incarnation is published', () => upgraded.member.isPublished);
   assert.equal(upgraded.member.commandVersion, 2);
   assert.equal(upgraded.member.status().clusterVersion, '3.7.0');
   await upgraded.member.compact(compaction);

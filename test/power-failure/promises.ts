@@ -20,7 +20,7 @@ export type Mark =
   | { readonly type: 'received'; readonly entries: readonly EntryId[] }
   /** The next message of the member acknowledges these entries, to a leader or to a client. */
   | { readonly type: 'stored'; readonly entries: readonly EntryId[] }
-  /** The member is about to publish its start with this number. */
+  /** The member is about to publish its incarnation with this number. */
   | { readonly type: 'publishing'; readonly incarnation: number }
   /** A small file of the data directory is about to be replaced. */
   | { readonly type: 'replacing'; readonly file: string; readonly content: Buffer }
@@ -97,7 +97,7 @@ export class Promises {
   ): string | null {
     const { currentTerm, votedFor } = hardState;
     if (published < this.#incarnation) {
-      return `it would publish start ${published + 1} after start ${this.#incarnation}`;
+      return `it would publish incarnation ${published + 1} after incarnation ${this.#incarnation}`;
     }
     if (currentTerm < this.#term) {
       return `it is back in term ${currentTerm} and was in term ${this.#term}`;

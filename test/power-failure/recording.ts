@@ -20,7 +20,7 @@ export function whyNoRecording(): string | false {
   return status !== 0 && `strace does not work here: ${stderr.toString().trim()}`;
 }
 
-/** The changes of one member to its disk, over all its starts. */
+/** The changes of one member to its disk, over all its incarnations. */
 export interface Recording {
   readonly member: string;
   /** Contains the member's directories. Exists and is synced. */

@@ -109,8 +109,8 @@ export class Cluster {
     this.#initialMembers = { voters: this.hosts.map(({ id }) => id), learners: [] };
     scheduler.afterEvent = (host) => {
       if (!(host instanceof Host) || host.member === null) return;
-      // Nobody knows the starts of a removed member. Real members reject its connections, but this
-      // network delivers its messages.
+      // Nobody knows the incarnations of a removed member. Real members reject its connections, but
+      // this network delivers its messages.
       if (!host.isRetired || this.isConfigured(host)) {
         this.invariants.check(host, raftOf(host.member));
       }
@@ -168,8 +168,8 @@ export class Cluster {
   }
 
   /**
-   * Whether the disks of all other members know a later start of `host`. Whichever it then reaches
-   * with older data, or none, refuses it.
+   * Whether the disks of all other members know a later incarnation of `host`. Whichever it then
+   * reaches with older data, or none, refuses it.
    */
   knowIncarnationAfter(number: number, host: Host): boolean {
     const key = tableKey('member', encodeMemberKey(host.id));
@@ -301,8 +301,8 @@ export class Cluster {
         if (applier.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
         this.invariants.onApply(host, raftOf(member), applier.lastApplied, entries);
         this.sim.oracle.apply(entries);
-        // The cluster forgets the starts of a removed member. From then on src/transport refuses
-        // it, which this network does not.
+        // The cluster forgets the incarnations of a removed member. From then on src/transport
+        // refuses it, which this network does not.
         for (const lost of this.hosts) {
           if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
         }

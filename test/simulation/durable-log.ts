@@ -13,7 +13,7 @@ const CHUNK_PREFIX = 'e';
  */
 export class DurableLog implements VolumeObserver, SyncedLog {
   hardState: HardState = { currentTerm: 0, votedFor: null };
-  /** The number of the last start that the member may have published. */
+  /** The number of the last incarnation that the member may have published. */
   publishedIncarnation = 0;
   lastIndex: LogIndex = 0;
   /** The log begins after this index. Earlier entries are in the state machine's store. */

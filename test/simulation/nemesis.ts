@@ -225,8 +225,8 @@ function flipBit({ target, random }: Strike, database: string): void {
 }
 
 /**
- * Waits until all other members know a later start. Before that, the cluster could lose writes:
- * docs/explanation/guarantees.md, "Conditions".
+ * Waits until all other members know a later incarnation. Before that, the cluster could lose
+ * writes: docs/explanation/guarantees.md, "Conditions".
  */
 async function putCopyBack(strike: Strike): Promise<void> {
   const { sim, cluster, target } = strike;

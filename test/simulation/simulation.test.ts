@@ -7,7 +7,7 @@ import { Simulation } from './simulation.js';
 
 const { electionTimeoutMs } = calm.raft;
 
-/** Three members that have published their starts. */
+/** Three members that have published their incarnations. */
 async function start(profile: Partial<Profile> = {}) {
   const sim = Simulation.scripted({ seed: 1, profile });
   const leader = await sim.electAny();

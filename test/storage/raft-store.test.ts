@@ -165,7 +165,7 @@ test('detects a lost write, also if older entries with the same indexes fill the
 
 const promises: Record<string, (store: RaftStoreOnDisk) => Promise<void>> = {
   'a vote': (store) => store.save({ hardState: { currentTerm: 9, votedFor: 2n } }),
-  'a start': (store) => store.saveIncarnations({ published: 1, isRefused: false }),
+  'an incarnation': (store) => store.saveIncarnations({ published: 1, isRefused: false }),
   'a snapshot': (store) => store.install(marker(5, 9), false),
 };
 

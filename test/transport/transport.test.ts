@@ -148,7 +148,7 @@ test('a member hears of no removal from a timeline that may not be its own', asy
   }
 });
 
-test('members exchange their starts when a connection opens, and each can refuse it', async (t) => {
+test('members exchange their incarnations when a connection opens, and each can refuse it', async (t) => {
   const seen: [string, bigint, Incarnation, Incarnation | undefined][] = [];
   const incarnationsOf = (
     name: string,

@@ -15,8 +15,8 @@ import { MemberError } from '../errors.js';
 import { openMemberDisk } from '../member-disk.js';
 
 /**
- * Added to the number of the last start. The log may hold later starts, if this directory is an
- * older copy.
+ * Added to the number of the last incarnation. The log may hold later incarnations, if this
+ * directory is an older copy.
  */
 const SKIPPED_INCARNATIONS = 2 ** 32;
 

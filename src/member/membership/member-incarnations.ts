@@ -43,16 +43,16 @@ export interface MemberIncarnationsParts {
  * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
  * and entries that it has acknowledged. With a copy of a directory that is in use, the same member
  * votes twice. Invariant: such a member takes no part in consensus with a peer that knows a later
- * start of it.
+ * incarnation of it.
  *
- * Therefore each start of a member has a number and a random id, which the member publishes to the
- * cluster (runPublisher). When two members connect, each names its start, and the latest start of
- * the other one that it knows of. A member that learns of a later start of itself stops. A peer
- * can be wrong, so only the member's own log stops it for good.
+ * Therefore each incarnation of a member has a number and a random id, which the member publishes
+ * to the cluster (runPublisher). When two members connect, each names its incarnation, and the
+ * latest incarnation of the other one that it knows of. A member that learns of a later incarnation
+ * of itself stops. A peer can be wrong, so only the member's own log stops it for good.
  *
- * The data directory records a number just before it is published. So the next start of this
- * directory has a higher number than the cluster knows, and is accepted. A start that was not
- * published does not count: an old directory does not reach the published number by restarts.
+ * The data directory records a number just before it is published. So the next incarnation of this
+ * directory has a higher number than the cluster knows, and is accepted. An incarnation that was
+ * not published does not count: an old directory does not reach the published number by restarts.
  */
 export class MemberIncarnations implements IncarnationCheck {
   readonly own: Incarnation;
@@ -73,15 +73,15 @@ export class MemberIncarnations implements IncarnationCheck {
     return isLate || store.incarnations.isRefused ? refusalOf(store.incarnations) : null;
   }
 
-  /** Whether this start is in the applied list of members. */
+  /** Whether this incarnation is in the applied list of members. */
   get isPublished(): boolean {
     const { memberId, members } = this.parts;
     return members().find(({ id }) => id === memberId)?.incarnation?.id === this.own.id;
   }
 
   /**
-   * Connects to the peers, which then compare the starts. The member takes part in consensus when
-   * all have answered or cannot be reached. This does not delay its first election.
+   * Connects to the peers, which then compare the incarnations. The member takes part in consensus
+   * when all have answered or cannot be reached. This does not delay its first election.
    */
   introduce(
     peerClient: PeerClient,
@@ -103,7 +103,7 @@ export class MemberIncarnations implements IncarnationCheck {
   /**
    * Entries that are not applied count too: after a crash, those that the key space has not stored
    * are applied again only when there is a leader, and this check decides who may elect it. They
-   * need not be committed, because the directory of a member records a start before it is
+   * need not be committed, because the directory of a member records an incarnation before it is
    * published.
    */
   latestOf(peer: bigint): Incarnation | undefined {
@@ -140,18 +140,18 @@ export class MemberIncarnations implements IncarnationCheck {
     }
     if (isSuperseded(this.own, knownIncarnation)) {
       this.#onLaterIncarnationClaimed(timeline);
-      return refuse('refused a member that knows a later start of this one');
+      return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestOf(peer))) {
-      return refuse('refused a member, because a later start of it is known');
+      return refuse('refused a member, because a later incarnation of it is known');
     }
     this.parts.timeline.onPeer(timeline);
     return true;
   }
 
   /**
-   * Only data of an older version have a published start and no timeline id. If their cluster has
-   * got an id since, every member with that id knows this start.
+   * Only data of an older version have a published incarnation and no timeline id. If their cluster
+   * has got an id since, every member with that id knows this incarnation.
    */
   #isOfOtherTimeline(peer: Timeline, knownIncarnation: Incarnation | undefined): boolean {
     const { memberId, knownMembers } = this.parts;
@@ -162,8 +162,8 @@ export class MemberIncarnations implements IncarnationCheck {
   }
 
   /**
-   * Stops the member, but records nothing. If the cluster has accepted this start and works, the
-   * log will show whether the peer is right. The peer repeats its claim with each connection.
+   * Stops the member, but records nothing. If the cluster has accepted this incarnation and works,
+   * the log will show whether the peer is right. The peer repeats its claim with each connection.
    */
   #onLaterIncarnationClaimed(peer: Timeline): void {
     const { clock, heartbeatIntervalMs, node, consensus, store, leave } = this.parts;
@@ -174,12 +174,12 @@ export class MemberIncarnations implements IncarnationCheck {
     void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.incarnations)));
   }
 
-  /** Called when the cluster may know of another start of this member. */
+  /** Called when the cluster may know of another incarnation of this member. */
   onMembers(): void {
     if (this.refusal !== null) this.#stop();
   }
 
-  /** Called before this start is published. */
+  /** Called before this incarnation is published. */
   async record(): Promise<void> {
     const { store } = this.parts;
     const { incarnations } = store;
@@ -189,7 +189,7 @@ export class MemberIncarnations implements IncarnationCheck {
   }
 
   /**
-   * The directory records the refusal: its next start may have a higher number than the other
+   * The directory records the refusal: its next incarnation may have a higher number than the other
    * one.
    */
   #stop(): void {
@@ -213,13 +213,13 @@ export class MemberIncarnations implements IncarnationCheck {
 function refusalOf({ published }: IncarnationRecord): MemberError {
   if (published > 0) {
     const text =
-      'the cluster knows a later start of this member: this data directory is a copy, ' +
+      'the cluster knows a later incarnation of this member: this data directory is a copy, ' +
       'or was put back from an older one. Keep the copy ' +
       'that is in use; if none is, see docs/how-to/runbooks.md, "A copy of a data directory"';
     return new MemberError('MEMBER_DATA_COPIED', text);
   }
   const text =
-    'the cluster knows an earlier start of this member with another data directory. ' +
+    'the cluster knows an earlier incarnation of this member with another data directory. ' +
     'This one lacks the votes and entries that the member has ' +
     'acknowledged. Restore the other data directory, ' +
     'or remove this member from the cluster and add a new one';

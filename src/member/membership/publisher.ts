@@ -30,14 +30,15 @@ export interface PublisherParts {
 }
 
 /**
- * Publishes this start to the cluster, with the member's name, client URLs and command version.
+ * Publishes this incarnation to the cluster, with the member's name, client URLs and command
+ * version.
  *
  * Before that it waits until this member has applied everything that is committed. So a member with
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  *
  * It also sets the id of the timeline if there is none. That comes first, so that a data directory
- * that has recorded a start knows its timeline. In an upgrade it comes last: the publication of the
- * last member shows that all understand the command.
+ * that has recorded an incarnation knows its timeline. In an upgrade it comes last: the publication
+ * of the last member shows that all understand the command.
  */
 export async function runPublisher(parts: PublisherParts): Promise<void> {
   const { self, clock, logger, consensus, incarnations, timeline, members } = parts;

@@ -122,7 +122,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
 
 /**
  * For a member without a leader. Two processes with the same id take each other's connections, so
- * the cluster may never learn of the later start. The one that has a leader stays.
+ * the cluster may never learn of the later incarnation. The one that has a leader stays.
  */
 function findCopyError(
   { member, peerURLs }: RediscoveryParts,

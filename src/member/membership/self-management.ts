@@ -66,7 +66,7 @@ export class SelfManagement {
 
   /**
    * Keeps the announcement up to date. Call this when the member has caught up. A member that is
-   * managed by hand only withdraws the announcement of an earlier start.
+   * managed by hand only withdraws the announcement of an earlier incarnation.
    */
   async run(): Promise<void> {
     const { options, clock, consensus, heartbeatIntervalMs } = this.parts;

@@ -64,7 +64,7 @@ interface Call<N extends RpcName> {
 export class Network {
   readonly #options: NetworkOptions;
   readonly #endpoints = new Map<MemberId, Endpoint>();
-  /** The processes that compare their starts with those of their peers. */
+  /** The processes that compare their incarnations with those of their peers. */
   readonly #incarnations = new Map<
     Machine,
     { readonly id: MemberId; readonly check: IncarnationCheck }
@@ -85,7 +85,10 @@ export class Network {
     else this.#endpoints.set(id, { machine, handler });
   }
 
-  /** Sets how the process that runs on `machine` now compares its start with those of its peers. */
+  /**
+   * Sets how the process that runs on `machine` now compares its incarnation with those of its
+   * peers.
+   */
   identify(id: MemberId, machine: Machine, check: IncarnationCheck): void {
     this.#incarnations.set(machine, { id, check });
   }
@@ -199,8 +202,8 @@ export class Network {
   }
 
   /**
-   * Whether both processes accept the connection. They compare their starts when it opens, as in
-   * src/transport.
+   * Whether both processes accept the connection. They compare their incarnations when it opens, as
+   * in src/transport.
    */
   #connect(from: Machine, boot: number, to: Machine): boolean {
     const connection = connectionOf(from, boot, to);

@@ -7,8 +7,8 @@ import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
 /**
- * One member id, over all its starts. A replica runs several of them, one after the other. For the
- * scheduler and the network each is a machine, which crashes and pauses with its replica.
+ * One member id, over all its incarnations. A replica runs several of them, one after the other.
+ * For the scheduler and the network each is a machine, which crashes and pauses with its replica.
  */
 export class MemberProcess extends Machine {
   readonly disk = new DurableLog(() => this.replica.files);
@@ -19,7 +19,7 @@ export class MemberProcess extends Machine {
   /** As in PeerNetwork: from the list of members, and from discovery. */
   listed: readonly PeerAddress[] = [];
   found: readonly PeerAddress[] = [];
-  /** The peers with which it has a connection, and the starts of both at that time. */
+  /** The peers with which it has a connection, and the incarnations of both at that time. */
   readonly #connections = new Map<MemberProcess, string>();
 
   constructor(
