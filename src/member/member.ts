@@ -189,9 +189,7 @@ export class Member implements MemberApi {
     return this.#parts.selfManagement.isAwaitingVote;
   }
 
-  /**
-   * Differs between clusters that were bootstrapped or restored with the same flags. 0: none yet.
-   */
+  /** Differs between clusters bootstrapped or restored with the same flags. 0: none yet. */
   get timelineId(): bigint {
     return this.incarnations.timeline.id;
   }

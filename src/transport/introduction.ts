@@ -34,8 +34,8 @@ export function introductionTo(
 }
 
 const OTHER_TIMELINE =
-  'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two members ' +
-  'has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
+  'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
+  'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
 
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(

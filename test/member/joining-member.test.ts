@@ -98,7 +98,7 @@ test('replicas wait for a discovered address, however long it is silent', async 
   assert.equal(replicas.started, 'abc');
 });
 
-test('too few replicas bootstrap no cluster, nor do those that must not', async () => {
+test('replicas do not bootstrap a cluster if they are too few, or not allowed to', async () => {
   const replicas = new Replicas();
   replicas.start('ab', 'ab');
   replicas.start('cd', 'cde');

@@ -242,8 +242,9 @@ export class JoiningMember {
 
   #obstacleTo(proposal: readonly string[]): string | null {
     const { voters, allowsBootstrap } = this.parts;
-    if (!allowsBootstrap)
+    if (!allowsBootstrap) {
       return 'no discovered replica has a cluster, and bootstrap is not allowed';
+    }
     const shared = proposal.find((url, place) => url === proposal[place + 1]);
     if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
     if (proposal.length >= voters) return null;

@@ -147,22 +147,22 @@ export class Clusters {
   }
 
   /**
-   * A second cluster is right only if discovery has hidden the first one from its initialMembers,
+   * A second cluster is right only if discovery has hidden the first one from its initial members,
    * or if all data of the first one are gone.
    */
   #checkBootstrap(cluster: Cluster, earlier: Cluster): void {
     const { remaining } = earlier;
-    for (const [initial, sight] of cluster.initialMembers) {
+    for (const [replica, sight] of cluster.initialMembers) {
       for (const [other, processThen] of sight) {
         const wasMember = processThen !== null && remaining.includes(processThen);
         const isRival =
-          other !== initial && earlier.initialMembers.get(other)?.has(initial) === true;
+          other !== replica && earlier.initialMembers.get(other)?.has(replica) === true;
         const isStillMember = other.process?.cluster === earlier;
         assertInvariant(
-          !wasMember && !(isRival && isStillMember && !earlier.initialMembers.has(initial)),
+          !wasMember && !(isRival && isStillMember && !earlier.initialMembers.has(replica)),
           'one cluster',
           () =>
-            `${initial.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
+            `${replica.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
         );
       }
     }
