@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import { gatherOptions, resolveOptions } from '../config/config.js';
-import { isExposed, prepareDataDir } from '../config/directories.js';
+import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
@@ -69,7 +69,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
     const { dataDir, walDir } = loaded.config;
     prepareDataDir(dataDir);
     if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
-    const exposed = [dataDir, ...(walDir === null ? [] : [walDir])]
+    const exposed = directoriesOf(loaded.config)
       .filter(isExposed)
       .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
     const { openLogger } = await import('./logging.js');

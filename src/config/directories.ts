@@ -2,6 +2,16 @@ import { accessSync, chmodSync, constants, statSync } from 'node:fs';
 import { makeDirectory } from '../lib/files.js';
 import { ConfigError } from './errors.js';
 
+/** `--data-dir` and `--wal-dir`. */
+export interface Directories {
+  readonly dataDir: string;
+  readonly walDir: string | null;
+}
+
+export function directoriesOf({ dataDir, walDir }: Directories): string[] {
+  return walDir === null ? [dataDir] : [dataDir, walDir];
+}
+
 /** Creates the data directory if necessary, and checks that it is writable. @throws ConfigError */
 export function prepareDataDir(path: string, option = '--data-dir'): void {
   try {

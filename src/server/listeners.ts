@@ -4,15 +4,22 @@ import { listenForClients, listenForHttp, type OpenListener } from '../api/http/
 import { httpRoutes, metricsRoutes, servedElsewhere, waitingRoutes } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { BackupCounts } from '../backup/schedule.js';
+import { ConfigError } from '../config/errors.js';
+import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, withPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
-import type { ConnectionLimits } from '../net/descriptors.js';
+import {
+  type ConnectionLimits,
+  connectionLimitsOfProcess,
+  descriptorLimit,
+  MIN_DESCRIPTORS,
+} from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';
@@ -58,25 +65,12 @@ export interface ClientListeners {
  */
 export async function openClientListeners(
   config: ServerConfig,
-  {
-    member,
-    tables,
-    clientRequests,
-    logins,
-    disk,
-    backups,
-    peers,
-    tls,
-    certificates,
-    logger,
-    limits,
-    budget,
-    serving,
-  }: ListenerParts,
+  parts: ListenerParts,
   onOpened: (close: () => Promise<unknown>) => void,
 ): Promise<ClientListeners> {
   const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  if (listenClientUrls.length + listenMetricsUrls.length + listenClientHttpUrls.length === 0) {
+  const { member, tables, backups, tls, logger, limits, budget, serving } = parts;
+  if (clientSideUrls(config).length === 0) {
     return { clientUrls: [], httpUrls: [], disconnectClients: () => Promise.resolve() };
   }
 
@@ -89,17 +83,11 @@ export async function openClientListeners(
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
   const metrics = metricsPage({
-    member,
-    disk,
+    ...parts,
     backups: backups &&
       config.backups && { counts: backups, intervalMs: config.backups.intervalMs },
-    certificates,
-    peers,
     calls,
-    clientRequests,
-    logins,
     connections,
-    budget,
     health,
   });
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
@@ -170,10 +158,8 @@ export function openWaitingListeners(
   { tls, logger, limits }: Pick<ListenerParts, 'tls' | 'logger' | 'limits'>,
   reason: () => string,
 ): Promise<OpenListener> {
-  const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const urls = [...listenClientUrls, ...listenMetricsUrls, ...listenClientHttpUrls];
   return listenForHttp({
-    listenUrls: urls.map(({ url }) => url),
+    listenUrls: clientSideUrls(config).map(({ url }) => url),
     http: waitingRoutes({ logger, version: VERSION, access: httpAccess(config) }, reason),
     tls,
     connections: new ConnectionBudget(limits.clients),
@@ -181,14 +167,13 @@ export function openWaitingListeners(
   });
 }
 
+/** All URLs to listen on, except those for peers. */
+export function clientSideUrls(config: ServerConfig): HostPort[] {
+  return [...config.listenClientUrls, ...config.listenMetricsUrls, ...config.listenClientHttpUrls];
+}
+
 function httpAccess(config: ServerConfig): HttpAccess {
-  const { advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
-  const ownUrls = [
-    ...advertiseClientUrls,
-    ...listenClientUrls,
-    ...listenClientHttpUrls,
-    ...listenMetricsUrls,
-  ];
+  const ownUrls = [...config.advertiseClientUrls, ...clientSideUrls(config)];
   return {
     origins: new Set(config.cors),
     hosts: config.hostWhitelist && new Set(config.hostWhitelist.map((host) => host.toLowerCase())),
@@ -198,13 +183,7 @@ function httpAccess(config: ServerConfig): HttpAccess {
 
 /** @throws ListenError when a port to listen on is in use */
 export async function requireFreePorts(config: ServerConfig): Promise<void> {
-  const { listenPeerUrls, listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  for (const { url } of [
-    ...listenPeerUrls,
-    ...listenClientUrls,
-    ...listenMetricsUrls,
-    ...listenClientHttpUrls,
-  ]) {
+  for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {
     await assertCanListen(url);
   }
 }
@@ -250,4 +229,19 @@ async function withFreePorts(urls: readonly HostPort[]): Promise<readonly HostPo
 
 async function freePort(url: string): Promise<number> {
   return Number(new URL(await assertCanListen(url)).port);
+}
+
+export function requireDescriptors(): void {
+  const limit = descriptorLimit();
+  if (limit >= MIN_DESCRIPTORS) return;
+  throw new ConfigError(
+    `this process may open ${limit} files, and a member needs at least ${MIN_DESCRIPTORS}; ` +
+      'raise the limit with ulimit -n, or with LimitNOFILE= in systemd',
+  );
+}
+
+/** Limits connections by file descriptors, and by the heap: an idle one is not in the budget. */
+export function connectionLimits(): ConnectionLimits {
+  const limits = connectionLimitsOfProcess();
+  return { ...limits, clients: Math.min(limits.clients, heapLimits().connections) };
 }

@@ -4,6 +4,7 @@ import type { Logger } from '../lib/logger.js';
 import type { CertificateInUse } from '../tls/certificate-files.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import { openTls, type PortTls } from '../tls/port-tls.js';
+import { clientSideUrls } from './listeners.js';
 
 /**
  * TLS for the client, metrics and HTTP URLs. Null when none of them is secure.
@@ -11,8 +12,8 @@ import { openTls, type PortTls } from '../tls/port-tls.js';
  * @throws TlsFileError
  */
 export async function openClientTls(config: ServerConfig, logger: Logger): Promise<PortTls | null> {
-  const { clientTls, dataDir, listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const hosts = secureHosts([...listenClientUrls, ...listenMetricsUrls, ...listenClientHttpUrls]);
+  const { clientTls, dataDir } = config;
+  const hosts = secureHosts(clientSideUrls(config));
   return hosts.length === 0 ? null : openTls(clientTls, { dataDir, port: 'client', hosts }, logger);
 }
 

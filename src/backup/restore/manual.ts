@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { readdir, rmdir } from 'node:fs/promises';
 import { dirname, join, relative, resolve, sep } from 'node:path';
-import { prepareDataDir, restrictToOwner } from '../../config/directories.js';
+import { directoriesOf, prepareDataDir, restrictToOwner } from '../../config/directories.js';
 import { ConfigError } from '../../config/errors.js';
 import {
   identifyCluster,
@@ -53,7 +53,7 @@ export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null } = restore;
   checkWalDir(dataDir, walDir, flagOf);
   const options = newMemberOf(restore);
-  const paths = (walDir === null ? [dataDir] : [dataDir, walDir]).map((path) => resolve(path));
+  const paths = directoriesOf({ dataDir, walDir }).map((path) => resolve(path));
   const missing = new Set(paths.flatMap(missingDirectories));
   try {
     prepareDataDir(dataDir);

@@ -1,8 +1,7 @@
 import { access, constants, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { parseS3Url } from '../../config/backups.js';
-import { restrictToOwner } from '../../config/directories.js';
-import type { ServerConfig } from '../../config/server-config.js';
+import { type Directories, directoriesOf, restrictToOwner } from '../../config/directories.js';
 import { asError } from '../../lib/errors.js';
 import { PARTIAL } from '../../lib/files.js';
 import type { Logger } from '../../lib/logger.js';
@@ -31,7 +30,7 @@ interface Found extends RestoreOffer_Backup {
 }
 
 export interface RestoreSourceParts {
-  readonly config: Pick<ServerConfig, 'dataDir' | 'walDir'>;
+  readonly config: Directories;
   /** Without data. */
   readonly disk: Disk;
   readonly logger: Logger;
@@ -111,8 +110,7 @@ export class RestoreSource implements Restorer {
 
   async #restoreFile(path: string, found: Found, cluster: RestoredCluster): Promise<void> {
     const { config, disk, logger, signal } = this.parts;
-    restrictToOwner(config.dataDir);
-    if (config.walDir !== null) restrictToOwner(config.walDir);
+    for (const directory of directoriesOf(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {
       const bumpRevision = this.#bumpOf(backup.revision);
       const onProgress = (): void => signal.throwIfAborted();

@@ -1,0 +1,169 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { TokenScheme } from '../api/auth/simple-tokens.js';
+import type { AuditLog } from '../api/interceptors/audit-log.js';
+import type { Tracing } from '../api/interceptors/tracing.js';
+import { type ClientServices, clientServices } from '../api/services.js';
+import { ScheduledBackups } from '../backup/schedule.js';
+import { openBackupStore } from '../backup/stores/location.js';
+import type { JwtKeys } from '../config/auth-token.js';
+import type { ServerConfig } from '../config/server-config.js';
+import { SystemClock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import type { Logger } from '../lib/logger.js';
+import { onAbort } from '../lib/on-abort.js';
+import type { Member } from '../member/member.js';
+import { connectionLimits, openClientListeners } from './listeners.js';
+import type { Running } from './start-member.js';
+import { API, type Data, type Keys, type Startup } from './startup.js';
+import { certificatesInUse } from './tls.js';
+
+/** Interval at which a starting member checks whether it is ready. */
+const READY_POLL_MS = 10;
+/** Without a leader, a member with data serves clients after this time. */
+const MAX_READY_WAIT_MS = 5_000;
+
+/**
+ * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
+ * member fails.
+ */
+export async function serveClients(
+  startup: Startup,
+  { clientTls, peerTls, jwtKeys }: Keys,
+  data: Data,
+  running: Running,
+) {
+  const { config, logger, resources } = startup;
+  const { member, peers, budget, failed } = running;
+  const services = await openServices(startup, member, data.audit, jwtKeys);
+  const backups = scheduledBackups(config, member, logger);
+  const caughtUp = untilCaughtUp(member);
+  const ready = caughtUp.then(() => untilVoteIsSettled(member));
+  const parts = {
+    ...services,
+    serving: untilServing(member, caughtUp, logger),
+    member,
+    backups: backups?.counts ?? null,
+    disk: data.directory.meters,
+    peers: peers.meters,
+    tls: clientTls?.server ?? null,
+    certificates: () => certificatesInUse([clientTls, peerTls]),
+    logger: logger.child(API),
+    limits: connectionLimits(),
+    budget,
+  };
+  await startup.replica?.closeProbes();
+  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
+    resources.add(close),
+  );
+  resources.add(() => backups?.stop());
+  backups?.start();
+  onAbort(failed, () => {
+    services.health.setServing(false);
+    disconnectClients().catch((error: unknown) =>
+      logger.error({ err: asError(error) }, 'failed to disconnect clients'),
+    );
+  });
+  return { services, ready, urls };
+}
+
+/** The services for clients. */
+async function openServices(
+  startup: Startup,
+  member: Member,
+  audit: AuditLog | null,
+  jwtKeys: JwtKeys | null,
+): Promise<ClientServices> {
+  const { config } = startup;
+  const logger = startup.logger.child(API);
+  const tracing = await openTracing(startup, logger);
+  return clientServices(member, logger, {
+    maxTxnOps: config.maxTxnOps,
+    maxRequestBytes: config.maxRequestBytes,
+    watchProgressIntervalMs: config.watchProgressNotifyIntervalMs,
+    passwordCost: config.passwordCost,
+    slowRequestMs: config.warningUnaryRequestDurationMs,
+    usesCertificates: config.clientCertAuth,
+    tracing,
+    ...(audit === null ? {} : { audit: { sink: audit.record, level: config.auditLogLevel } }),
+    ...(jwtKeys === null ? {} : { tokens: await jwtTokens(member, jwtKeys, logger) }),
+  });
+}
+
+function scheduledBackups(
+  { backups, name }: ServerConfig,
+  member: Member,
+  logger: Logger,
+): ScheduledBackups | null {
+  if (backups === null) return null;
+  return new ScheduledBackups(member, name, backups, {
+    clock: new SystemClock(),
+    wallClock: Date.now,
+    logger,
+    openStore: (signal) => openBackupStore(backups.directory, signal),
+  });
+}
+
+/** The module is loaded only when it is used. */
+async function jwtTokens(member: Member, keys: JwtKeys, logger: Logger): Promise<TokenScheme> {
+  const { JwtTokens } = await import('../api/auth/jwt-tokens.js');
+  return new JwtTokens(member, keys, logger);
+}
+
+/** The modules are loaded only when they are used. */
+async function openTracing(
+  { config, resources }: Startup,
+  logger: Logger,
+): Promise<Tracing | undefined> {
+  if (!config.enableDistributedTracing) return undefined;
+  const [{ Tracing }, { TraceExporter }] = await Promise.all([
+    import('../api/interceptors/tracing.js'),
+    import('../api/interceptors/trace-exporter.js'),
+  ]);
+  const { distributedTracingServiceName: name, distributedTracingInstanceId: id } = config;
+  const resource = { 'service.name': name, ...(id === '' ? {} : { 'service.instance.id': id }) };
+  const exporter = new TraceExporter(config.distributedTracingAddress, resource, logger);
+  resources.add(() => exporter.close());
+  return new Tracing(exporter.add, config.distributedTracingSamplingRate);
+}
+
+/**
+ * Resolves when clients can be served: when the member is ready, or when it has data but no leader
+ * for some time. Never resolves after `stop`.
+ */
+async function untilServing(member: Member, ready: Promise<void>, logger: Logger): Promise<void> {
+  let isReady = false;
+  void ready.then(() => (isReady = true));
+  const lateAt = performance.now() + MAX_READY_WAIT_MS;
+  while (!isReady) {
+    if (member.isStopped) return ready;
+    const isLeaderless = member.status().leaderId === null && member.members().length > 0;
+    if (isLeaderless && performance.now() >= lateAt) {
+      logger.warn({}, 'no leader, serving only status and serializable reads');
+      return;
+    }
+    await sleep(READY_POLL_MS);
+  }
+}
+
+async function untilCaughtUp(member: Member): Promise<void> {
+  while (!member.isStopped) {
+    if (member.isPublished && (await canRead(member))) return;
+    await sleep(READY_POLL_MS);
+  }
+  return new Promise(() => undefined);
+}
+
+async function untilVoteIsSettled(member: Member): Promise<void> {
+  while (!member.isStopped) {
+    if (!member.isAwaitingVote) return;
+    await sleep(READY_POLL_MS);
+  }
+  return new Promise(() => undefined);
+}
+
+function canRead(member: Member): Promise<boolean> {
+  return member.linearizableRead().then(
+    () => true,
+    () => false,
+  );
+}

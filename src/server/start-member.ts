@@ -1,0 +1,145 @@
+import { heapLimits } from '../config/heap.js';
+import type { ServerConfig } from '../config/server-config.js';
+import { TICK_MS, TickClock } from '../lib/clock.js';
+import type { Logger } from '../lib/logger.js';
+import { SystemRandom } from '../lib/random.js';
+import { Member } from '../member/member.js';
+import type { MemberOptions } from '../member/options.js';
+import { connectionLimitsOfProcess } from '../net/descriptors.js';
+import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
+import { defaultRaftOptions } from '../raft/options.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import { logIgnoredOptions, otherClusterError, type OwnIdentity } from './identity.js';
+import { awaitInitialMembers, requireNoSecondCluster } from './join-cluster.js';
+import { PeerNetwork } from './peers.js';
+import { API, type Data, type Keys, type Startup, TRANSPORT } from './startup.js';
+
+/** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */
+const MIN_FREE_BYTES = 128 * 1024 * 1024;
+const MIN_LARGEST_REQUESTS = 16;
+
+export interface Running {
+  readonly member: Member;
+  readonly peers: PeerNetwork;
+  readonly budget: MemoryBudget;
+  readonly peerUrls: readonly string[];
+  /** Aborted when the member fails. */
+  readonly failed: AbortSignal;
+}
+
+/** Starts the member and connects it to its peers. */
+export async function startMember(
+  startup: Startup,
+  { peerTls, secret }: Keys,
+  { directory, identity }: Data,
+): Promise<Running> {
+  const { config, logger, resources, signal, replica } = startup;
+  const failed = new AbortController();
+  // A peer can report the removal while the member is still starting.
+  const onRemoved = (): void =>
+    void starting.then(
+      (started) => started.onRemoved(),
+      () => undefined,
+    );
+  const peers = new PeerNetwork(
+    config,
+    identity,
+    peerTls,
+    secret,
+    onRemoved,
+    logger.child(TRANSPORT),
+  );
+  const { transport } = peers;
+  resources.add(() => transport.close());
+  const starting = Member.start(memberOptions(config, identity), {
+    clock: new TickClock(),
+    random: new SystemRandom(),
+    disk: directory.disk,
+    transport,
+    peerClient: transport,
+    logger,
+    onPeers: peers.setPeers,
+    onMembershipChange: startup.onMembershipChange,
+    onFailure: (error) => {
+      failed.abort();
+      startup.onFailure(error);
+    },
+    beforeBootstrap: (isStopped) =>
+      awaitInitialMembers(config, identity.clusterId, peers.security, isStopped),
+    beforeStart: async (loaded) => {
+      await peers.connect(loaded);
+      await requireNoSecondCluster(config, loaded.clusterId, loaded.members(), peers.security);
+      if (config.initialCorruptCheck && !loaded.isDamaged) {
+        await loaded.compareWithPeers();
+      }
+    },
+  });
+  const member = await starting;
+  resources.add(() => member.stop());
+  signal?.throwIfAborted();
+  if (identity.hasData && !replica) {
+    logIgnoredOptions(config, identity, member.members(), logger);
+    void otherClusterError(config, member, peers.security).then(
+      (error) => error && member.leave(error),
+    );
+  }
+  const budget = clientBudget(config, member, logger.child(API));
+  const peerServer = await peers.listen(
+    member,
+    connectionLimitsOfProcess().peers,
+    budget,
+    replica?.handlerOf(member),
+  );
+  resources.add(() => peerServer.close());
+  replica?.keepConnected(member, peers.setFound);
+  return { member, peers, budget, peerUrls: peerServer.addresses, failed: failed.signal };
+}
+
+/** Clients get a part of the heap, and always room for some requests of the largest size. */
+function clientBudget(config: ServerConfig, member: Member, logger: Logger): MemoryBudget {
+  const minBytes = MIN_LARGEST_REQUESTS * new ReceiveLimit(config.maxRequestBytes).bytes;
+  return new MemoryBudget({
+    limitBytes: Math.max(minBytes, Math.min(heapLimits().clientBytes, MAX_BUDGET_BYTES)),
+    isAuthEnabled: () => member.auth.view.isEnabled,
+    logger,
+  });
+}
+
+function memberOptions(
+  config: ServerConfig,
+  { memberId, clusterId, initialMembers, joinedMembers, firstRevision }: OwnIdentity,
+): MemberOptions {
+  return {
+    memberId,
+    clusterId,
+    name: config.name,
+    clientURLs: config.advertiseClientUrls.map(({ url }) => url),
+    initialMembers,
+    joinedMembers,
+    ...(firstRevision === undefined ? {} : { firstRevision }),
+    ...(config.selfManagement === null ? {} : { selfManagement: config.selfManagement }),
+    strictReconfigCheck: config.strictReconfigCheck,
+    maxLearners: config.maxLearners,
+    maxRequestBytes: config.maxRequestBytes,
+    tokenTtlMs: config.authTokenTtlSeconds * 1000,
+    slowApplyMs: config.warningApplyDurationMs,
+    ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),
+    ...(config.autoCompaction === null ? {} : { autoCompaction: config.autoCompaction }),
+    comparison: config.comparison,
+    leastFreeBytes: MIN_FREE_BYTES,
+    maxMemoryBytes: heapLimits().keyBytes,
+    raft: {
+      ...defaultRaftOptions,
+      heartbeatIntervalMs: config.heartbeatIntervalMs,
+      // As seldom as possible, because each check wakes up an idle process.
+      pollIntervalMs: Math.min(
+        TICK_MS,
+        Math.max(defaultRaftOptions.pollIntervalMs, config.heartbeatIntervalMs),
+      ),
+      electionTimeoutMs: config.electionTimeoutMs,
+      preVote: config.preVote,
+      snapshotCount: config.snapshotCount,
+      snapshotCatchupEntries: config.snapshotCatchupEntries,
+    },
+  };
+}
