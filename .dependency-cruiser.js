@@ -102,6 +102,12 @@ export default {
       to: { path: `^node_modules/${name}/` },
     })),
     {
+      name: 'data-only-in-the-exact-leveldb',
+      comment: 'Import classic-level: `level` loads any 3.x that the application has.',
+      from: { pathNot: '/directory-lock\\.ts$' },
+      to: { path: '^node_modules/level/' },
+    },
+    {
       name: 'only-ports-of-raft',
       from: { path: inFolders(['storage', 'transport']) },
       to: { path: '^src/raft/', pathNot: '/(ports|messages|timeline|entry-codec|errors)\\.ts$' },

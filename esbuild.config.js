@@ -25,15 +25,15 @@ rmSync(FOLDER, { recursive: true, force: true });
 mkdirSync(FOLDER, { recursive: true });
 const commands = await buildPrograms({
   entryPoints: { main: 'src/cli/main.ts' },
-  // The first contains native code. grpc-js needs the second only for a service that raftkv does
+  // The first two load native code. grpc-js needs the third only for a service that raftkv does
   // not offer.
-  external: ['level', '@grpc/proto-loader'],
+  external: ['classic-level', 'level', '@grpc/proto-loader'],
 });
 // The source of a program stays in memory. So a member's program omits the other commands, and
 // the packages that few members use.
 const members = await buildPrograms({
   entryPoints: { server: 'src/cli/server.ts', 'member-thread': 'src/embed/thread/main.ts' },
-  external: ['level', '@grpc/grpc-js', 'yaml'],
+  external: ['classic-level', 'level', '@grpc/grpc-js', 'yaml'],
 });
 await build({
   ...PROGRAM,

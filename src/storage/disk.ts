@@ -24,6 +24,7 @@ export function kvDatabase(generation: number): string {
 }
 
 export const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
+export const DATABASES = [...KV_DATABASES, ...RAFT_DATABASES];
 
 /** See Database.compact. */
 export const PART_BYTES = 16 * 1024 * 1024;

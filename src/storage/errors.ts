@@ -67,6 +67,13 @@ export class NewerFormatError extends RaftkvError {
   readonly code = 'STORAGE_NEWER_FORMAT';
 }
 
+export function earlierFormat(dataDir: string): NewerFormatError {
+  return new NewerFormatError(
+    `a build before release 0.2.0 wrote data directory ${dataDir}; ` +
+      'save a backup with that build, and restore it to an empty directory',
+  );
+}
+
 /** A snapshot or backup is damaged. */
 export class SnapshotStreamError extends RaftkvError {
   readonly code = 'STORAGE_SNAPSHOT_STREAM';

@@ -1,4 +1,4 @@
-import { rm, stat, statfs } from 'node:fs/promises';
+import { readdir, rm, stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { syncFile } from '../lib/files.js';
@@ -6,6 +6,11 @@ import type { Logger } from '../lib/logger.js';
 
 export async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(nullIfMissing)) !== null;
+}
+
+/** The names in a directory. None if it does not exist. */
+export async function namesIn(directory: string): Promise<string[]> {
+  return (await readdir(directory).catch(nullIfMissing)) ?? [];
 }
 
 /** Removes a file or a directory with all in it, durably. */

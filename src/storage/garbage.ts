@@ -1,8 +1,6 @@
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import type { Logger } from '../lib/logger.js';
 import { StorageError } from '../raft/errors.js';
-import { KV_DATABASES, kvDatabase, RAFT_DATABASES } from './disk.js';
+import { DATABASES, KV_DATABASES, kvDatabase, RAFT_DATABASES } from './disk.js';
 import { LevelDisk, openDataDirectory } from './leveldb/level-disk.js';
 import { removeObsoleteFiles } from './leveldb/manifest.js';
 import { RaftStoreOnDisk } from './raft-store.js';
@@ -21,19 +19,16 @@ export async function removeGarbage(
   logger: Logger,
 ): Promise<boolean> {
   const disk = new LevelDisk(path, logDir ?? path);
-  const locations = [...RAFT_DATABASES, ...KV_DATABASES].map((name) => disk.locationOf(name));
   const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
   let directory = await lock();
   if (directory === null) {
-    // The lock needs a few blocks. These files contain only messages of LevelDB.
-    for (const location of locations) {
-      for (const name of ['LOG', 'LOG.old']) await rm(join(location, name), { force: true });
-    }
+    // The lock needs a few blocks.
+    for (const name of DATABASES) await disk.removeMessages(name);
     directory = await lock();
   }
   if (directory === null) return false;
   try {
-    for (const location of locations) await removeObsoleteFiles(location);
+    for (const name of DATABASES) await removeObsoleteFiles(disk.locationOf(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;
     // The log removes its unused database, and only the log knows which key space is in use.

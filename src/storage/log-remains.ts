@@ -4,7 +4,7 @@ import type { LogState } from '../rpc/generated/raftkv.store.js';
 import { type Database, type Disk } from './disk.js';
 import { DamageError } from './errors.js';
 import { chunksAfter } from './raft-chunks.js';
-import { assertOwnLog, decodeState, readCheckpoint, STATE_KEY } from './raft-store.js';
+import { readCheckpoint, readState } from './raft-store.js';
 
 /**
  * Reads what is readable of a log that may be damaged. Opening it discards the rest, so use a copy.
@@ -23,15 +23,10 @@ export class LogRemains {
    */
   static async open(disk: Disk): Promise<LogRemains> {
     const checkpoint = await readCheckpoint(disk);
-    const path = disk.locationOf(checkpoint.database);
     const hasUnreadableEnd = (await disk.unreadableEnds(checkpoint.database)).length > 0;
     const database = await disk.open(checkpoint.database, { create: false });
     try {
-      const state = decodeState(database.get(STATE_KEY) ?? Buffer.alloc(0));
-      if (state === null) {
-        throw new DamageError(path, 'the record of term and vote is missing or damaged');
-      }
-      assertOwnLog(disk, state, checkpoint);
+      const state = readState(disk, database, checkpoint);
       return new LogRemains(database, state, hasUnreadableEnd || state.writes < checkpoint.writes);
     } catch (thrown) {
       await database.close();

@@ -2,8 +2,8 @@ import type { KvStore } from '../kv/ports.js';
 import { VERSION } from '../lib/version.js';
 import type { SnapshotMarker } from '../raft/messages.js';
 import { readJsonFile, writeJsonFile } from './checksums.js';
-import { type Disk, KV_DATABASES, kvDatabase, RAFT_DATABASES } from './disk.js';
-import { DamageError, IncompleteRestoreError, NewerFormatError } from './errors.js';
+import { DATABASES, type Disk, kvDatabase, RAFT_DATABASES } from './disk.js';
+import { DamageError, earlierFormat, IncompleteRestoreError, NewerFormatError } from './errors.js';
 import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 
@@ -55,16 +55,18 @@ export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
 
 async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
-  if (content === null) return null;
+  if (content === null) {
+    // Under its former name, the file must not make the directory look empty.
+    if (await disk.readFile('member.json')) throw earlierFormat(disk.path);
+    return null;
+  }
   const { format, ...marker } = content;
   if (format === FORMAT) return marker;
-  const remedy =
-    format > FORMAT
-      ? 'a later version wrote it; start that version again, or restore a backup'
-      : 'a build before release 0.2.0 wrote it; start that build again';
+  if (format < FORMAT) throw earlierFormat(disk.path);
   throw new NewerFormatError(
     `data directory ${disk.path} has format ${format}, raftkv ${VERSION} reads format ${FORMAT} ` +
-      `and has changed nothing: ${remedy}`,
+      'and has changed nothing: a later version wrote it; start that version again, or restore a ' +
+      'backup',
   );
 }
 
@@ -113,7 +115,7 @@ export async function assertNoData(disk: Disk): Promise<void> {
   if ((await readAnyMarker(disk))?.created === false && !(await RaftStoreOnDisk.isUsed(disk))) {
     return;
   }
-  for (const name of [...KV_DATABASES, ...RAFT_DATABASES]) {
+  for (const name of DATABASES) {
     if (!(await disk.exists(name))) continue;
     throw new DamageError(
       `${disk.path}/${MEMBER_FILE}`,

@@ -59,19 +59,11 @@ export class RaftChunks {
   /** Reads all chunks. Called before all changes. @throws CorruptRecordError */
   async load(): Promise<LogEntry[]> {
     const all: LogEntry[] = [];
-    const view = this.#database.snapshot();
-    try {
-      for await (const page of view.pages(CHUNK_RANGE)) {
-        for (const [key, records] of page) {
-          const entries = decodeChunk(key, records);
-          this.#add(entries);
-          for (const entry of entries) all.push(entry);
-        }
-      }
-      return all;
-    } finally {
-      await view.close();
+    for await (const entries of chunksAfter(this.#database, 0)) {
+      this.#add(entries);
+      for (const entry of entries) all.push(entry);
     }
+    return all;
   }
 
   /** Replaces the log from the first of these entries on. */

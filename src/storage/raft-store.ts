@@ -3,9 +3,9 @@ import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
-import type { Timeline } from '../raft/timeline.js';
 import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
+import type { Timeline } from '../raft/timeline.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
@@ -18,7 +18,7 @@ import {
   type RaftDatabase,
   type UnreadableEnd,
 } from './disk.js';
-import { DamageError, LogElsewhereError } from './errors.js';
+import { DamageError, earlierFormat, LogElsewhereError } from './errors.js';
 import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
 
@@ -177,23 +177,17 @@ export class RaftStoreOnDisk implements RaftStore {
       );
     }
     const database = await disk.open(name, { create: false });
-    const read = (key: Buffer, what: string): Buffer => {
-      const record = unseal(database.get(key) ?? Buffer.alloc(0));
-      if (record === null) {
-        throw new DamageError(path, `the record of ${what} is missing or damaged`);
-      }
-      return record;
-    };
     try {
-      const state = LogState.decode(read(STATE_KEY, 'term and vote'));
-      assertOwnLog(disk, state, checkpoint);
+      const state = readState(disk, database, checkpoint);
       if (state.writes < checkpoint.writes) {
         throw new DamageError(
           path,
           `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`,
         );
       }
-      const { members } = KnownMembers.decode(read(MEMBERS_KEY, 'the members'));
+      const { members } = KnownMembers.decode(
+        readRecord(path, database, MEMBERS_KEY, 'the members'),
+      );
       // A crash during a compaction leaves the old database, or the new one before it was used.
       await disk.remove(otherRaftDatabase(name));
       return new RaftStoreOnDisk(disk, name, database, minFreedBytes, state, members);
@@ -441,22 +435,32 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 }
 
-/** @throws DamageError */
+/** @throws DamageError, NewerFormatError */
 export async function readCheckpoint(disk: Disk): Promise<Checkpoint> {
-  const checkpoint = await readJsonFile<Omit<Checkpoint, 'database'>>(disk, CHECKPOINT_FILE);
+  const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
   if (checkpoint === null) {
     throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
   }
-  // Builds before release 0.2.0 did not name it.
-  return { database: FIRST_RAFT_DATABASE, ...checkpoint };
+  if (checkpoint.database === undefined) throw earlierFormat(disk.path);
+  return checkpoint;
 }
 
-export function assertOwnLog(disk: Disk, state: LogState, checkpoint: Checkpoint): void {
-  if (state.serial === checkpoint.serial) return;
-  throw new LogElsewhereError(
-    disk.path,
-    `${disk.locationOf(checkpoint.database)} is that of another one`,
-  );
+/**
+ * Reads the state from the database that `checkpoint` names.
+ *
+ * @throws DamageError, LogElsewhereError
+ */
+export function readState(disk: Disk, database: Database, checkpoint: Checkpoint): LogState {
+  const path = disk.locationOf(checkpoint.database);
+  const state = LogState.decode(readRecord(path, database, STATE_KEY, 'term and vote'));
+  if (state.serial === checkpoint.serial) return state;
+  throw new LogElsewhereError(disk.path, `${path} is that of another one`);
+}
+
+function readRecord(path: string, database: Database, key: Buffer, what: string): Buffer {
+  const record = unseal(database.get(key) ?? Buffer.alloc(0));
+  if (record === null) throw new DamageError(path, `the record of ${what} is missing or damaged`);
+  return record;
 }
 
 /**

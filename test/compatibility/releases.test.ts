@@ -1,7 +1,7 @@
 // This build reads what each release has written. If a test here fails, change the code and not the
 // fixtures: see docs/decisions/0026.
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
@@ -170,18 +170,31 @@ for (const release of readdirSync(RELEASES)) {
   });
 }
 
+/** The files of a data directory, except for its lock. */
+const filesIn = (path: string) =>
+  readdirSync(path, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && !entry.parentPath.includes(LOCK_NAME))
+    .map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name))]);
+
+async function assertRefused(path: string, message: RegExp): Promise<void> {
+  const before = filesIn(path);
+  await assert.rejects(start(path), { code: 'STORAGE_NEWER_FORMAT', message });
+  assert.deepEqual(filesIn(path), before);
+}
+
 test('a data directory of a later format is refused, and stays as it is', async (t) => {
   const disk = new LevelDisk(await copyOf(t, filesOf(VERSION).data));
   await writeJsonFile(disk, MEMBER_FILE, { format: 1000, unknown: true });
-  const contents = () =>
-    readdirSync(disk.path, { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile() && !entry.parentPath.includes(LOCK_NAME))
-      .map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name))]);
-  const before = contents();
-  await assert.rejects(start(disk.path), {
-    code: 'STORAGE_NEWER_FORMAT',
-    message:
-      /has format 1000, raftkv \S+ reads format \d+ and has changed nothing: a later version/,
-  });
-  assert.deepEqual(contents(), before);
+  await assertRefused(
+    disk.path,
+    /has format 1000, raftkv \S+ reads format \d+ and has changed nothing: a later version/,
+  );
+});
+
+test('a data directory of a build before 0.2.0 is refused, and stays as it is', async (t) => {
+  const path = await copyOf(t, filesOf('0.2.0').data);
+  for (const name of ['member', 'log']) {
+    renameSync(join(path, `${name}.meta`), join(path, `${name}.json`));
+  }
+  await assertRefused(path, /a build before release 0.2.0 wrote .*; save a backup with that build/);
 });

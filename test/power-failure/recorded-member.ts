@@ -1,7 +1,7 @@
 // The recording starts this file as `recorded-member.js server --name=...`. It runs the daemon, and
 // writes each promise into $MARKS_FILE right before the message with the promise is sent.
 import { openSync, writeSync } from 'node:fs';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { main } from '../../src/cli/main.js';
 import { Member } from '../../src/member/member.js';
 import type { AppendEntriesArgs } from '../../src/raft/messages.js';
@@ -13,11 +13,11 @@ const marks = openSync(process.env['MARKS_FILE'] ?? '', 'a');
 const mark = (made: Mark): void => void writeSync(marks, encodeMark(made));
 
 /** With small buffers LevelDB creates new logs and tables often, not every 16 MiB. */
-const openLevel = Reflect.get(Level.prototype, '_open') as (
-  this: Level,
+const openLevel = Reflect.get(ClassicLevel.prototype, '_open') as (
+  this: ClassicLevel,
   options: object,
 ) => Promise<void>;
-Reflect.set(Level.prototype, '_open', function open(this: Level, options: object) {
+Reflect.set(ClassicLevel.prototype, '_open', function open(this: ClassicLevel, options: object) {
   return openLevel.call(this, { ...options, writeBufferSize: 64 * 1024, maxFileSize: 1024 * 1024 });
 });
 

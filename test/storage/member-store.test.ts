@@ -44,6 +44,16 @@ const refusals: readonly (readonly [string, (disk: Disk) => Promise<void>, RegEx
     /has format 17/,
   ],
   [
+    'of an earlier format',
+    (disk) => writeJsonFile(disk, 'member.meta', { format: 3 }),
+    /a build before release 0.2.0 wrote/,
+  ],
+  [
+    'whose log.meta names no database',
+    (disk) => writeJsonFile(disk, 'log.meta', { serial: 1, writes: 0 }),
+    /a build before release 0.2.0 wrote/,
+  ],
+  [
     'of another member',
     (disk) => writeMemberMarker(disk, { ...IDS, memberId: 2n, created: true }),
     /to member 0+2 /,

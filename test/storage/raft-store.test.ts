@@ -233,6 +233,18 @@ test('changes during the move are kept, also those that replace moved entries', 
   assert.deepEqual((await reloaded(disk)).entries, [...log(9, 1, 1), ...log(10, 3, 1)]);
 });
 
+test('log.meta names the new database only when the log is copied to it', async (t) => {
+  const disk = await temporaryDisk(t);
+  const store = await replacingStore(disk);
+  // The write to the old database succeeds, and the copy fails.
+  disk.refuseAfter = disk.batches.length + 1;
+  const writes = t.mock.method(disk, 'writeFile').mock;
+  await assert.rejects(store.compact(marker(8, 1)), /EIO/);
+  assert.equal(writes.callCount(), 0);
+  await store.close();
+  assert.deepEqual((await reloaded(disk)).entries, log(9, 1, 2));
+});
+
 test('the move reads a chunk only when the database takes it, which can be a later turn', async (t) => {
   const disk = await temporaryDisk(t);
   const database = await disk.open('some', { create: true });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { silentLogger } from '../../src/lib/logger.js';
 import { RaftNode } from '../../src/raft/node.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
@@ -56,8 +56,8 @@ test('a follower begins to write new entries before it applies committed ones', 
 
   const steps: string[] = [];
   stateMachine.onApply = ({ index }) => steps.push(`apply ${index}`);
-  const makeBatch = Reflect.get(Level.prototype, 'batch') as (this: Level) => unknown;
-  t.mock.method(Level.prototype, 'batch', function (this: Level) {
+  const makeBatch = Reflect.get(ClassicLevel.prototype, 'batch') as (this: ClassicLevel) => unknown;
+  t.mock.method(ClassicLevel.prototype, 'batch', function (this: ClassicLevel) {
     steps.push('write');
     return makeBatch.call(this);
   });

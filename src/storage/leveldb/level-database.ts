@@ -1,5 +1,5 @@
 import { statSync } from 'node:fs';
-import type { Level } from 'level';
+import type { ClassicLevel } from 'classic-level';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { syncFile } from '../../lib/files.js';
 import { Histogram } from '../../lib/histogram.js';
@@ -9,18 +9,7 @@ import { DamageError, DirectoryLockedError } from '../errors.js';
 import { errorCode } from '../files.js';
 import type { Preallocation } from './preallocation.js';
 
-/** Keys and values are buffers. */
-export type BufferLevel = Level<Buffer, Buffer>;
-/**
- * Methods of `level` that exist everywhere except in browsers, and are therefore missing in its
- * types.
- */
-interface Compactable {
-  compactRange(start: Buffer, end: Buffer): Promise<void>;
-  approximateSize(start: Buffer, end: Buffer): Promise<number>;
-  getProperty(name: string): string;
-}
-type LevelSnapshot = ReturnType<BufferLevel['snapshot']>;
+export type BufferLevel = ClassicLevel<Buffer, Buffer>;
 
 const MIB = 1024 * 1024;
 
@@ -51,7 +40,6 @@ const CLOCK_TICK_MS = 20;
  * (docs/decisions/0001).
  */
 export class LevelDatabase implements Database {
-  readonly #level: BufferLevel;
   readonly #location: string;
   /** Settles when all writes have ended. Null: none is under way. */
   #lastWrite: Promise<void> | null = null;
@@ -64,29 +52,35 @@ export class LevelDatabase implements Database {
    *   crash of the process cannot
    */
   constructor(
-    level: BufferLevel,
+    private readonly level: BufferLevel,
     private readonly syncSeconds = new Histogram([]),
     private readonly isSynced = true,
     private readonly preallocation: Preallocation | null = null,
   ) {
-    this.#level = level;
     this.#location = level.location;
   }
 
   get(key: Buffer): Buffer | undefined {
     try {
-      return this.#level.getSync(key);
+      return this.level.getSync(key);
     } catch (thrown) {
       throw storageFailure(this.#location, 'read', thrown);
     }
   }
 
   write(operations: Iterable<BatchOperation>): Promise<void> {
-    return this.#inTurn(() => operations);
+    const write =
+      this.#lastWrite?.then(() => this.#perform(operations)) ?? this.#perform(operations);
+    const end = (): void => {
+      if (this.#lastWrite === ended) this.#lastWrite = null;
+    };
+    const ended = write.then(end, end); // the caller has the error; the next write meets #failure
+    this.#lastWrite = ended;
+    return write;
   }
 
   snapshot(): DatabaseView {
-    return new LevelView(this.#level, this.#level.snapshot());
+    return new LevelView(this.level, this.level.snapshot());
   }
 
   async writeTables(): Promise<void> {
@@ -97,7 +91,7 @@ export class LevelDatabase implements Database {
 
   async sizeOf({ gte, lt }: ScanRange): Promise<number> {
     try {
-      return await (this.#level as BufferLevel & Compactable).approximateSize(gte, lt);
+      return await this.level.approximateSize(gte, lt);
     } catch (thrown) {
       throw storageFailure(this.#location, 'read', thrown);
     }
@@ -126,7 +120,7 @@ export class LevelDatabase implements Database {
    * complete, and a read that runs at that moment keeps them until the end of the next merge.
    */
   bytesToCompact(): number {
-    const level = this.#level as BufferLevel & Compactable;
+    const { level } = this;
     let topBytes = Number(level.getProperty('leveldb.approximate-memory-usage'));
     for (const [, mib] of level.getProperty('leveldb.stats').matchAll(TOP_LEVELS)) {
       topBytes += Number(mib) * MIB;
@@ -136,7 +130,7 @@ export class LevelDatabase implements Database {
 
   async #compactRange(first: Buffer, last: Buffer): Promise<void> {
     try {
-      await (this.#level as BufferLevel & Compactable).compactRange(first, last);
+      await this.level.compactRange(first, last);
     } catch (thrown) {
       throw storageFailure(this.#location, 'compacted', thrown);
     }
@@ -144,23 +138,11 @@ export class LevelDatabase implements Database {
 
   async close(): Promise<void> {
     await this.#lastWrite;
-    await this.#level.close();
+    await this.level.close();
   }
 
-  /** Writes the result of `make` after all earlier writes, or at once if there are none. */
-  #inTurn(make: () => Iterable<BatchOperation>): Promise<void> {
-    const write = this.#lastWrite?.then(() => this.#perform(make)) ?? this.#perform(make);
-    const end = (): void => {
-      if (this.#lastWrite === ended) this.#lastWrite = null;
-    };
-    const ended = write.then(end, end); // the caller has the error; the next write meets #failure
-    this.#lastWrite = ended;
-    return write;
-  }
-
-  async #perform(make: () => Iterable<BatchOperation>): Promise<void> {
+  async #perform(operations: Iterable<BatchOperation>): Promise<void> {
     if (this.#failure) throw this.#failure;
-    const operations = make();
     const begunAt = performance.now();
     try {
       await this.#writeBatch(operations);
@@ -177,7 +159,7 @@ export class LevelDatabase implements Database {
   }
 
   async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
-    const batch = this.#level.batch();
+    const batch = this.level.batch();
     let turnBytes = 0;
     let batchBytes = 0;
     for (const { key, value } of operations) {
@@ -204,19 +186,16 @@ export class LevelDatabase implements Database {
 }
 
 class LevelView implements DatabaseView {
-  readonly #level: BufferLevel;
-  readonly #snapshot: LevelSnapshot;
-
-  constructor(level: BufferLevel, snapshot: LevelSnapshot) {
-    this.#level = level;
-    this.#snapshot = snapshot;
-  }
+  constructor(
+    private readonly level: BufferLevel,
+    private readonly snapshot: ReturnType<BufferLevel['snapshot']>,
+  ) {}
 
   get(key: Buffer): Buffer | undefined {
     try {
-      return this.#level.getSync(key, { snapshot: this.#snapshot });
+      return this.level.getSync(key, { snapshot: this.snapshot });
     } catch (thrown) {
-      throw storageFailure(this.#level.location, 'read', thrown);
+      throw storageFailure(this.level.location, 'read', thrown);
     }
   }
 
@@ -237,19 +216,19 @@ class LevelView implements DatabaseView {
     range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer },
   ): Promise<[Buffer, Buffer][]> {
     try {
-      const iterator = this.#level.iterator({
+      const iterator = this.level.iterator({
         ...range,
-        snapshot: this.#snapshot,
+        snapshot: this.snapshot,
         highWaterMarkBytes: PAGE_BYTES,
       });
       return await iterator.nextv(PAGE_PAIRS).finally(() => iterator.close());
     } catch (thrown) {
-      throw storageFailure(this.#level.location, 'read', thrown);
+      throw storageFailure(this.level.location, 'read', thrown);
     }
   }
 
   async close(): Promise<void> {
-    await this.#snapshot.close();
+    await this.snapshot.close();
   }
 }
 

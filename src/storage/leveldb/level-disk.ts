@@ -1,31 +1,14 @@
 import { randomInt } from 'node:crypto';
-import {
-  mkdir,
-  open as openFile,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  writeFile,
-} from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { Level } from 'level';
-import { asError } from '../../lib/errors.js';
+import { ClassicLevel } from 'classic-level';
 import { makeDirectory, replaceFile, syncFile } from '../../lib/files.js';
 import { exponentialBounds, Histogram } from '../../lib/histogram.js';
-import {
-  type Database,
-  type Disk,
-  FIRST_RAFT_DATABASE,
-  isRaftDatabase,
-  type UnreadableEnd,
-} from '../disk.js';
-import { DamageError } from '../errors.js';
-import { errorCode, exists, freeBytesAt, nullIfMissing } from '../files.js';
+import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
+import { exists, freeBytesAt, namesIn, nullIfMissing } from '../files.js';
 import { lockDirectory } from './directory-lock.js';
-import { isWellFormedTable, usedFiles } from './formats.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
+import { withNewestManifest } from './manifest.js';
 import { Preallocation } from './preallocation.js';
 import { isWriteAheadLog, unreadableEndOf } from './write-ahead-log.js';
 
@@ -115,22 +98,10 @@ export async function openDataDirectory(
     // A process that was killed may have replaced a file without a sync. If a power failure brought
     // the earlier log.meta back, that could name a database which this process has removed.
     await syncFile(path);
-    if (await disk.exists(FIRST_RAFT_DATABASE)) await renameJsonFiles(path);
     return { disk, meters: disk.meters, close };
   } catch (thrown) {
     await close();
     throw thrown;
-  }
-}
-
-/**
- * Earlier builds gave these files the extension `.json`, and nodemon restarts an application
- * whenever such a file changes. A rename that a power failure undoes is repeated at the next start.
- */
-async function renameJsonFiles(path: string): Promise<void> {
-  for (const name of ['member', 'log']) {
-    const [earlier, current] = [join(path, `${name}.json`), join(path, `${name}.meta`)];
-    if ((await exists(earlier)) && !(await exists(current))) await rename(earlier, current);
   }
 }
 
@@ -153,7 +124,7 @@ export class LevelDisk implements Disk {
     const isLog = isRaftDatabase(name);
     const open = async (): Promise<BufferLevel> => {
       const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
-      const level = new Level<Buffer, Buffer>(location, {
+      const level = new ClassicLevel<Buffer, Buffer>(location, {
         ...COMMON,
         ...tuning,
         writeBufferSize: isLog ? tuning.writeBufferSize : varied(tuning.writeBufferSize),
@@ -203,6 +174,13 @@ export class LevelDisk implements Disk {
     return rm(this.locationOf(name), { recursive: true, force: true });
   }
 
+  /** Frees a few blocks: removes the files in which LevelDB writes its messages. */
+  async removeMessages(name: string): Promise<void> {
+    for (const file of ['LOG', 'LOG.old']) {
+      await rm(join(this.locationOf(name), file), { force: true });
+    }
+  }
+
   readFile(name: string): Promise<Buffer | null> {
     return readFile(this.locationOf(name)).catch(nullIfMissing);
   }
@@ -213,9 +191,8 @@ export class LevelDisk implements Disk {
 
   async sizeOf(name: string): Promise<number> {
     const location = this.locationOf(name);
-    const files = (await readdir(location).catch(nullIfMissing)) ?? [];
     let bytes = 0;
-    for (const file of files) {
+    for (const file of await namesIn(location)) {
       bytes += (await stat(join(location, file)).catch(nullIfMissing))?.size ?? 0;
     }
     return bytes;
@@ -224,56 +201,5 @@ export class LevelDisk implements Disk {
   async freeBytes(): Promise<number> {
     const paths = new Set([this.path, this.logDir]);
     return Math.min(...(await Promise.all(Array.from(paths, freeBytesAt))));
-  }
-}
-
-/**
- * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old
- * files, without a sync before the removals. After a power failure CURRENT can name the old
- * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. So this ignores
- * CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
- */
-async function withNewestManifest(
-  location: string,
-  open: () => Promise<BufferLevel>,
-): Promise<BufferLevel> {
-  const names = (await readdir(location).catch(nullIfMissing)) ?? [];
-  const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
-  let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
-  for (const manifest of names.filter(numberOf).sort((a, b) => numberOf(b) - numberOf(a))) {
-    await assertWellFormedTables(location, manifest, names);
-    await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
-    try {
-      return await open();
-    } catch (thrown) {
-      failure = thrown;
-      // After another error the MANIFEST may be complete. LevelDB would replace it if it opened an
-      // older one.
-      if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
-    }
-  }
-  throw failure;
-}
-
-/** Checks the tables that a MANIFEST lists. Others can be incomplete. @throws DamageError */
-async function assertWellFormedTables(
-  location: string,
-  manifest: string,
-  names: readonly string[],
-): Promise<void> {
-  const tables = usedFiles(await readFile(join(location, manifest)))?.tables;
-  // One buffer for all tables, so that the check adds little to the memory of the member.
-  let buffer = Buffer.alloc(0);
-  for (const name of names) {
-    const bounds = name.endsWith('.ldb') && tables?.get(parseInt(name, 10));
-    if (!bounds) continue;
-    const path = join(location, name);
-    const { size } = await stat(path);
-    if (size > buffer.length) buffer = Buffer.allocUnsafeSlow(size);
-    const file = await openFile(path);
-    const { bytesRead } = await file.read(buffer, 0, size, 0).finally(() => file.close());
-    if (!isWellFormedTable(buffer.subarray(0, bytesRead), bounds)) {
-      throw new DamageError(location, `the table ${name} is malformed`);
-    }
   }
 }

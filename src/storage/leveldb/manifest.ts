@@ -1,20 +1,66 @@
-import { readdir, readFile, rm } from 'node:fs/promises';
+import { open as openFile, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { asError } from '../../lib/errors.js';
 import { syncFile } from '../../lib/files.js';
-import { nullIfMissing } from '../files.js';
-import { usedFiles } from './formats.js';
+import { DamageError } from '../errors.js';
+import { errorCode, namesIn } from '../files.js';
+import { isWellFormedTable, usedFiles } from './formats.js';
 
-/*
- * LevelDB removes obsolete files when it opens a database, but writes new ones first. On a full
- * disk it never gets that far. So this reads the MANIFEST, which lists the files that are in use.
+/**
+ * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old
+ * files, without a sync before the removals. After a power failure CURRENT can name the old
+ * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. So this ignores
+ * CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
  */
+export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
+  const names = await namesIn(location);
+  const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
+  let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
+  for (const manifest of names.filter(numberOf).sort((a, b) => numberOf(b) - numberOf(a))) {
+    await assertWellFormedTables(location, manifest, names);
+    await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
+    try {
+      return await open();
+    } catch (thrown) {
+      failure = thrown;
+      // After another error the MANIFEST may be complete. LevelDB would replace it if it opened an
+      // older one.
+      if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
+    }
+  }
+  throw failure;
+}
+
+/** Checks the tables that a MANIFEST lists. Others can be incomplete. @throws DamageError */
+async function assertWellFormedTables(
+  location: string,
+  manifest: string,
+  names: readonly string[],
+): Promise<void> {
+  const tables = usedFiles(await readFile(join(location, manifest)))?.tables;
+  // One buffer for all tables, so that the check adds little to the memory of the member.
+  let buffer = Buffer.alloc(0);
+  for (const name of names) {
+    const bounds = name.endsWith('.ldb') && tables?.get(parseInt(name, 10));
+    if (!bounds) continue;
+    const path = join(location, name);
+    const { size } = await stat(path);
+    if (size > buffer.length) buffer = Buffer.allocUnsafeSlow(size);
+    const file = await openFile(path);
+    const { bytesRead } = await file.read(buffer, 0, size, 0).finally(() => file.close());
+    if (!isWellFormedTable(buffer.subarray(0, bytesRead), bounds)) {
+      throw new DamageError(location, `the table ${name} is malformed`);
+    }
+  }
+}
 
 /**
  * Removes the tables and write-ahead logs that a closed database does not use. Needs no free space.
- * Removes nothing if there is any doubt about the MANIFEST.
+ * LevelDB does the same when it opens a database, but writes new files first, and so fails on a
+ * full disk. Removes nothing if there is any doubt about the MANIFEST.
  */
 export async function removeObsoleteFiles(location: string): Promise<void> {
-  const names = (await readdir(location).catch(nullIfMissing)) ?? [];
+  const names = await namesIn(location);
   const manifests = names
     .filter((name) => name.startsWith('MANIFEST-'))
     .map((name) => join(location, name));

@@ -45,18 +45,6 @@ test('the event loop does not wait while the name of a new database is synced', 
   assert.deepEqual(synced, [(await stat(path)).ino]);
 });
 
-test('renames the .json files of an earlier build', async (t) => {
-  const path = await temporaryDirectory(t);
-  await mkdir(join(path, 'raft'));
-  for (const name of ['member', 'log']) await writeFile(join(path, `${name}.json`), name);
-  const directory = await openDataDirectory(path);
-  for (const name of ['member', 'log']) {
-    assert.equal(String(await directory.disk.readFile(`${name}.meta`)), name);
-    assert.equal(await directory.disk.readFile(`${name}.json`), null);
-  }
-  await directory.close();
-});
-
 test('only one member of a process gets a directory, by any path', async (t) => {
   const path = await temporaryDirectory(t);
   await symlink(path, join(path, 'link'));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import type { KvWrite } from '../../../src/kv/ports.js';
 import { encodeRevision } from '../../../src/kv/revision-chunks.js';
 import { StorageError } from '../../../src/raft/errors.js';
@@ -17,7 +17,7 @@ const MIB = 1024 * 1024;
 async function newLevel(t: TestContext) {
   const path = await temporaryDirectory(t);
   const options = { keyEncoding: 'buffer', valueEncoding: 'buffer', writeBufferSize: MIB } as const;
-  const level = new Level<Buffer, Buffer>(path, options);
+  const level = new ClassicLevel<Buffer, Buffer>(path, options);
   await level.open();
   t.after(() => level.close());
   return { path, level };
@@ -80,7 +80,7 @@ test('syncs the name of a new file, also if the directory has the same time as a
   );
 });
 
-test('space is given back within the estimated free space, also during reads, and nothing else is lost', async (t) => {
+test('20. space is given back within the estimated free space, also during reads, and nothing else is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   t.after(() => directory.close());
   const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
