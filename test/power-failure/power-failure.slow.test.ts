@@ -6,7 +6,14 @@ import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { everythingWritten } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
-import { cutAllAtOnce, cutAnywhere, damageWithout, Replay } from './replay.js';
+import {
+  cutAllAtOnce,
+  cutAnywhere,
+  damageWithout,
+  NEEDLESS,
+  Replay,
+  syncPlacesIn,
+} from './replay.js';
 
 /*
  * Power cuts, and whether members keep their promises after them.
@@ -20,12 +27,12 @@ import { cutAllAtOnce, cutAnywhere, damageWithout, Replay } from './replay.js';
  * of the product opens the result, which is compared with the promises (replay.ts). One recording
  * serves thousands of power cuts.
  *
- * To prove that this finds errors, the recording is also replayed without the syncs of one place in
- * the program. Then a promise must break. `npm run power-failure -- --syncs` tries every place.
+ * To prove that this finds errors, the recording is also replayed without the syncs of each place
+ * in the program. Each time a promise must break.
  */
 
 /** `npm run power-failure` makes more. */
-const CUTS_PER_MEMBER = 50;
+const CUTS_PER_MEMBER = 100;
 
 const skip = whyNoRecording();
 const options = { skip, timeout: 300_000 };
@@ -78,8 +85,14 @@ test(
   },
 );
 
-test('without the syncs of small files, a power cut breaks a promise', options, async () => {
-  assert.notEqual(await damageWithout('raftkv: content of *.meta.part', life.recordings), null);
+test('without the syncs of any one place, a power cut breaks a promise', options, async (t) => {
+  const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));
+  assert.ok(places.includes('raftkv: content of *.meta.part'), places.join('\n'));
+  for (const place of places) {
+    await t.test(place, async () => {
+      assert.notEqual(await damageWithout(place, life.recordings), null, 'nothing needs them');
+    });
+  }
 });
 
 test('a power cut of all members loses no acknowledged write', options, async () => {
