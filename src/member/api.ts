@@ -67,28 +67,28 @@ export interface MemberApi {
   propose(
     kind: CommandKind,
     request: Uint8Array,
-    call: CallContext,
+    call: RequestContext,
     done: Done<KvResult>,
     decoded?: PutRequest | DeleteRangeRequest,
   ): void;
   /** Executes a range. Linearizable unless the request is serializable. */
-  range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void;
+  range(request: RangeRequest, call: RequestContext, done: Done<KvResult>): void;
   /**
    * Reads the first part of a range in key order, about 1 MiB. Linearizable unless the request is
    * serializable. The caller reads the next part from `nextKey` on, at the same revision.
    */
-  rangePart(request: RangeRequest, call: CallContext): Promise<RangePart>;
+  rangePart(request: RangeRequest, call: RequestContext): Promise<RangePart>;
   /**
    * Executes a transaction: as a read if it has no writes, else through the log.
    *
    * @param encoded the same request, for the log
    */
-  txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void;
+  txn(request: TxnRequest, encoded: Uint8Array, call: RequestContext, done: Done<KvResult>): void;
   /**
    * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the
    * history is also removed from this member's store.
    */
-  compact(request: Uint8Array, call?: CallContext): Promise<KvResult>;
+  compact(request: Uint8Array, call?: RequestContext): Promise<KvResult>;
   /** Resolves when this member has applied everything that was committed before the call. */
   linearizableRead(): Promise<void>;
   /**
@@ -110,17 +110,17 @@ export interface MemberApi {
    *
    * @param id 0n: the member chooses one
    */
-  leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted>;
+  leaseGrant(ttlSeconds: number, id: LeaseId, call?: RequestContext): Promise<LeaseGranted>;
   /** Removes the lease and its keys in one revision. Fails with KV_LEASE_NOT_FOUND. */
-  leaseRevoke(id: LeaseId, call?: CallContext): Promise<KvResult>;
+  leaseRevoke(id: LeaseId, call?: RequestContext): Promise<KvResult>;
   /**
    * Renews the lease at the leader. The caller needs write permission for the keys of the lease.
    */
-  leaseKeepAlive(id: LeaseId, call?: CallContext): Promise<LeaseRenewed>;
+  leaseKeepAlive(id: LeaseId, call?: RequestContext): Promise<LeaseRenewed>;
   /** `withKeys` needs read permission for the keys of the lease. */
-  leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: CallContext): Promise<LeaseTimeToLive>;
+  leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: RequestContext): Promise<LeaseTimeToLive>;
   /** The leases that this member knows, in no particular order, as a LeaseLeasesResponse. */
-  leases(call?: CallContext): Promise<KvResult>;
+  leases(call?: RequestContext): Promise<KvResult>;
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
@@ -149,7 +149,7 @@ export interface MemberApi {
  * Who makes a call, and how long the caller waits. The contexts of the gRPC server satisfy this
  * interface.
  */
-export interface CallContext extends RequestProgress {
+export interface RequestContext extends RequestProgress {
   /** The authenticated user; null or absent: not authenticated. */
   readonly caller?: Credentials | null;
   /**
@@ -199,7 +199,7 @@ export type Done<T> = (error: Error | null, result?: T) => void;
 export type Propose = (
   kind: CommandKind,
   request: Uint8Array,
-  call: CallContext,
+  call: RequestContext,
   done: Done<KvResult>,
 ) => void;
 
@@ -342,7 +342,7 @@ export interface MembershipApi {
    * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
    * does.
    */
-  change(change: MemberChange, call?: CallContext): Promise<readonly MemberRecord[]>;
+  change(change: MemberChange, call?: RequestContext): Promise<readonly MemberRecord[]>;
   /**
    * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
    * while a voter is down, and with the URLs of another member. Can be repeated. Rejects with
@@ -366,7 +366,7 @@ export interface MaintenanceApi {
    */
   alarms(type?: number): readonly Alarm[];
   /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
-  setAlarm(request: AlarmRequest, call?: CallContext): Promise<KvResult>;
+  setAlarm(request: AlarmRequest, call?: RequestContext): Promise<KvResult>;
   /**
    * Rejects with KV_NO_SPACE if the disk has too little free space for it. Callers during a
    * defragmentation wait for the same one.

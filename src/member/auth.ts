@@ -1,16 +1,13 @@
 import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js';
 import type { Credentials } from '../kv/auth/permissions.js';
-import type { KvStateMachine } from '../kv/state-machine.js';
 import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
+import type { KvReader } from './context.js';
 
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
-export function authOf(
-  kv: () => Pick<KvStateMachine, 'auth' | 'permissionsOf'>,
-  tokens: Tokens,
-): AuthApi {
+export function authOf(kv: () => KvReader, tokens: Tokens): AuthApi {
   return {
     get view() {
       return kv().auth;
@@ -55,7 +52,7 @@ export class Tokens implements AuthListener {
   readonly #listeners = new Set<() => void>();
 
   constructor(
-    private readonly clock: Pick<Clock, 'now'>,
+    private readonly clock: Clock,
     private readonly ttlMs: number,
   ) {}
 

@@ -1,14 +1,5 @@
 import { COMMAND_VERSION } from '../kv/commands.js';
 import { MemberError } from './errors.js';
-import type { MemberOptions } from './options.js';
-
-/**
- * The version of the commands that a member understands. Tests let a member act as an older or
- * newer build.
- */
-export function commandVersionOf({ tuning }: Pick<MemberOptions, 'tuning'>): number {
-  return tuning?.commandVersion ?? COMMAND_VERSION;
-}
 
 /**
  * A member that does not understand all commands of its cluster could apply them differently from

@@ -15,7 +15,7 @@ import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js'
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
-  type CallContext,
+  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseId,
@@ -31,12 +31,13 @@ import {
   type WatchListener,
   type WatchRequest,
 } from './api.js';
-import { commandVersionOf, requireUpToDate } from './command-version.js';
+import { requireUpToDate } from './command-version.js';
+import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
 import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
 import { REMOVED_TEXT } from './membership/membership.js';
-import { type MemberOptions, requestTimeoutMs } from './options.js';
+import type { MemberOptions } from './options.js';
 import { stagesOf } from './requests/stages.js';
 import type { MemberMeters } from './status/meters.js';
 import { wire, type Wiring } from './wiring.js';
@@ -79,7 +80,7 @@ export class Member implements MemberApi {
   #tasks: Promise<unknown> = Promise.resolve();
   #stopping: Promise<void> | null = null;
 
-  private constructor(options: MemberOptions, ports: MemberPorts, disk: MemberDisk) {
+  private constructor(options: LocalContext, ports: MemberPorts, disk: MemberDisk) {
     const parts = wire(options, ports, disk, {
       onFailure: (error) => this.#onFailure(error),
       leave: (reason) => this.leave(reason),
@@ -120,8 +121,9 @@ export class Member implements MemberApi {
       if (disk.keySpace.kv.removedMembers.has(options.memberId)) {
         throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
       }
-      requireUpToDate(disk.keySpace.kv.commandVersion, commandVersionOf(options));
-      const member = new Member(options, ports, disk);
+      const context = localContext(options, ports);
+      requireUpToDate(disk.keySpace.kv.commandVersion, context.commandVersion);
+      const member = new Member(context, ports, disk);
       const { refusal } = member.#parts.incarnations;
       if (refusal) throw refusal;
       await ports.beforeStart?.(member);
@@ -221,7 +223,7 @@ export class Member implements MemberApi {
     return this.#parts.reporter.status();
   }
 
-  stagesOf(call: CallContext, begunAt: number, endedAt: number): RequestStages {
+  stagesOf(call: RequestContext, begunAt: number, endedAt: number): RequestStages {
     return stagesOf(call, this.consensus.entryTimes, begunAt, endedAt);
   }
 
@@ -239,32 +241,32 @@ export class Member implements MemberApi {
   propose(
     kind: CommandKind,
     request: Uint8Array,
-    call: CallContext,
+    call: RequestContext,
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
     this.#parts.proposer.propose(kind, request, call, done, decoded);
   }
 
-  range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void {
+  range(request: RangeRequest, call: RequestContext, done: Done<KvResult>): void {
     this.#parts.queries.range(request, call, done);
   }
 
-  rangePart(request: RangeRequest, call: CallContext): Promise<RangePart> {
+  rangePart(request: RangeRequest, call: RequestContext): Promise<RangePart> {
     return promised((done) => this.#parts.queries.rangePart(request, call, done));
   }
 
-  txn(request: TxnRequest, encoded: Uint8Array, call: CallContext, done: Done<KvResult>): void {
+  txn(request: TxnRequest, encoded: Uint8Array, call: RequestContext, done: Done<KvResult>): void {
     if (isReadOnlyTxn(request)) this.#parts.queries.txn(request, call, done);
     else this.#parts.proposer.propose(CommandKind.txn, encoded, call, done, request);
   }
 
-  compact(request: Uint8Array, call?: CallContext): Promise<KvResult> {
+  compact(request: Uint8Array, call?: RequestContext): Promise<KvResult> {
     return this.#parts.maintenance.compact(request, call);
   }
 
   linearizableRead(): Promise<void> {
-    return this.#parts.linearizableRead();
+    return this.#parts.barrier.passed();
   }
 
   watch(request: WatchRequest, listener: WatchListener): Watch {
@@ -282,23 +284,23 @@ export class Member implements MemberApi {
 
   // Leases
 
-  leaseGrant(ttlSeconds: number, id: LeaseId, call?: CallContext): Promise<LeaseGranted> {
+  leaseGrant(ttlSeconds: number, id: LeaseId, call?: RequestContext): Promise<LeaseGranted> {
     return this.#parts.leases.grant(ttlSeconds, id, call);
   }
 
-  leaseRevoke(id: LeaseId, call?: CallContext): Promise<KvResult> {
+  leaseRevoke(id: LeaseId, call?: RequestContext): Promise<KvResult> {
     return this.#parts.leases.revoke(id, call);
   }
 
-  leaseKeepAlive(id: LeaseId, call?: CallContext): Promise<LeaseRenewed> {
+  leaseKeepAlive(id: LeaseId, call?: RequestContext): Promise<LeaseRenewed> {
     return this.#parts.leases.keepAlive(id, call);
   }
 
-  leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: CallContext): Promise<LeaseTimeToLive> {
+  leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: RequestContext): Promise<LeaseTimeToLive> {
     return this.#parts.leases.timeToLive(id, withKeys, call);
   }
 
-  leases(call?: CallContext): Promise<KvResult> {
+  leases(call?: RequestContext): Promise<KvResult> {
     return this.#parts.leases.list(call);
   }
 
@@ -371,7 +373,7 @@ export class Member implements MemberApi {
     if (damageRecorded) {
       void Promise.race([
         damageRecorded,
-        this.#ports.clock.sleep(requestTimeoutMs(this.options)),
+        this.#ports.clock.sleep(this.#parts.context.requestTimeoutMs),
       ]).then(report);
     } else {
       report();

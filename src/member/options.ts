@@ -33,7 +33,7 @@ export interface Tuning {
   readonly watchTurnChanges?: number;
   /** See SCAN_INTERVAL_MS. */
   readonly checkpointScanMs?: number;
-  /** See COMMAND_VERSION. */
+  /** Lets a member act as an older or newer build. See COMMAND_VERSION. */
   readonly commandVersion?: number;
 }
 
@@ -88,8 +88,11 @@ export interface MemberOptions {
   readonly maxLearners?: number;
   /** Default: the members change only by hand. */
   readonly selfManagement?: SelfManagementOptions;
-  /** Minimum free space on the disk (disk-space.ts). Default: the free space is not checked. */
-  readonly leastFreeBytes?: number;
+  /**
+   * Free disk space for the log, for elections, and for requests that delete data (disk-space.ts).
+   * Default: 0, which disables the check.
+   */
+  readonly reserveBytes?: number;
   /** Logs a warning if a command takes longer to apply. Default: DEFAULT_SLOW_APPLY_MS. */
   readonly slowApplyMs?: number;
   /** Automatic compaction. Default: none. */

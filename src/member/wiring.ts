@@ -1,3 +1,4 @@
+import type { LocalContext, MemberContext } from './context.js';
 import type { Command } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
 import type { RaftkvError } from '../lib/errors.js';
@@ -9,7 +10,7 @@ import { promised, type Propose } from './api.js';
 import { Applier } from './apply/applier.js';
 import { Flusher } from './apply/flusher.js';
 import { authOf, Tokens } from './auth.js';
-import { commandVersionOf, requireUpToDate } from './command-version.js';
+import { requireUpToDate } from './command-version.js';
 import type { Environment } from './environment.js';
 import { Checkpoints } from './leases/checkpoints.js';
 import { Leases } from './leases/leases.js';
@@ -30,18 +31,11 @@ import { PeerAddresses } from './membership/peer-addresses.js';
 import { runPublisher } from './membership/publisher.js';
 import { ReconfigurationQueue } from './membership/reconfiguration.js';
 import { SelfManagement } from './membership/self-management.js';
-import {
-  DEFAULT_MAX_LEARNERS,
-  DEFAULT_TOKEN_TTL_MS,
-  type MemberOptions,
-  requestTimeoutMs,
-} from './options.js';
 import { PendingProposals } from './requests/proposals.js';
 import { Proposer } from './requests/proposer.js';
 import { Queries, ReadBarrier, runHash } from './requests/reads.js';
 import { RequestDurations } from './requests/request-durations.js';
 import { runRequestTimeouts } from './requests/timeouts.js';
-import { WriteCosts } from './requests/write-costs.js';
 import { DiskSpace } from './space/disk-space.js';
 import { DiskUsage } from './space/disk-usage.js';
 import { NoSpaceAlarm } from './space/no-space-alarm.js';
@@ -69,331 +63,126 @@ export type Wiring = ReturnType<typeof wire>;
  * called before this function has returned.
  */
 export function wire(
-  options: MemberOptions,
+  local: LocalContext,
   environment: Environment,
   { keySpace, raftStore, loaded }: MemberDisk,
   { onFailure, leave }: Lifecycle,
 ) {
-  const { clock, random, logger, peerClient = null, onPeers = () => undefined } = environment;
-  const { memberId, clusterId, quotaBytes, maxMemoryBytes, tuning = {} } = options;
-  const { electionTimeoutMs, heartbeatIntervalMs } = options.raft;
-  const timeoutMs = requestTimeoutMs(options);
-  const commandVersion = commandVersionOf(options);
-
-  // A snapshot replaces the state machine, so the parts ask for it each time.
+  const { memberId, clock, random, logger, peerClient, tuning } = local;
+  const { transport, onPeers = () => undefined } = environment;
   const kv = () => keySpace.kv;
-  const members = () => keySpace.kv.members();
-  const lastApplied = () => applier.lastApplied;
+  const fail = (error: unknown): void => node.fail(error);
   const propose: Propose = (kind, request, call, done) =>
     proposer.propose(kind, request, call, done);
-  const linearizableRead = (): Promise<void> => promised((done) => barrier.pass(done));
   const hashKV = (revision: number): Promise<KeySpaceHash> =>
     promised((done) => applier.read((current) => runHash(current, clock, revision, done)));
 
   // Consensus, and what it applies
 
   const pending = new PendingProposals(random.below(2 ** 48 - 1));
-  const watches = new WatchHub(keySpace.kv, {
-    random,
-    clock,
-    turnChanges: tuning.watchTurnChanges,
+  const watches = new WatchHub(kv(), { random, clock, turnChanges: tuning.watchTurnChanges });
+  const tokens = new Tokens(clock, local.tokenTtlMs);
+  kv().auth.listener = tokens;
+  const applier = new Applier(local, keySpace, pending, watches, {
+    onMembers,
+    onTimeline: () => timeline.save(),
+    onCommandVersion,
   });
-  const tokens = new Tokens(clock, options.tokenTtlMs ?? DEFAULT_TOKEN_TTL_MS);
-  keySpace.kv.auth.listener = tokens;
-  const applier = new Applier({
-    clock,
-    logger,
-    tuning,
-    slowApplyMs: options.slowApplyMs,
-    keySpace,
-    pending,
-    watches,
-    events: { onMembers, onTimeline: () => timeline.save(), onCommandVersion },
-  });
-  const node: RaftNode = new RaftNode(memberId, loaded, options.raft, {
+  const node: RaftNode = new RaftNode(memberId, loaded, local.raft, {
     clock,
     random,
     store: raftStore,
-    transport: environment.transport,
+    transport,
     stateMachine: applier,
     onForwardedRequest: answerForwarded,
     onConfiguration: () => peerAddresses.refresh(),
     logger: logger.child({ component: 'raft' }),
     onFailure,
   });
-  const consensus = node.status;
-  const { log } = consensus;
+  const context: MemberContext = {
+    ...local,
+    consensus: node.status,
+    kv,
+    members: () => kv().members(),
+    lastApplied: () => applier.lastApplied,
+  };
 
   // Space
 
-  const reserveBytes = options.leastFreeBytes ?? 0;
-  const reclaimer = new SpaceReclaimer({
-    consensus,
-    keySpace,
-    measureFreeBytes: () => environment.disk.freeBytes(),
-  });
-  const usage = new DiskUsage({
-    sizeBytes: () => keySpace.sizeBytes(),
-    freeBytes: () => reclaimer.freeBytes(),
-    kv,
-  });
-  const diskSpace = new DiskSpace({
-    memberId,
-    clock,
-    logger,
-    electionTimeoutMs,
-    reserveBytes,
-    consensus,
-    node,
-    peerClient,
-    usage,
-    updateAlarm: () => noSpaceAlarm.update(),
-    leave,
-  });
-  const noSpaceAlarm: NoSpaceAlarm = new NoSpaceAlarm({
-    memberId,
-    clock,
-    logger,
-    electionTimeoutMs,
-    quotaBytes,
-    maxMemoryBytes,
-    reserveBytes,
-    consensus,
-    diskSpace,
-    usage,
-    kv,
-    propose,
-  });
+  const reclaimer = new SpaceReclaimer(context, keySpace, () => environment.disk.freeBytes());
+  const usage = new DiskUsage(context, keySpace, () => reclaimer.freeBytes());
+  const diskSpace = new DiskSpace(context, node, usage, () => noSpaceAlarm.update(), leave);
+  const noSpaceAlarm: NoSpaceAlarm = new NoSpaceAlarm(context, diskSpace, usage, propose);
 
   // Writes and reads
 
   const durations = new RequestDurations(clock);
-  const costs = new WriteCosts(consensus);
-  const proposer = new Proposer({
-    clock,
-    timeoutMs,
-    maxRequestBytes: options.maxRequestBytes,
-    consensus,
-    node,
-    pending,
-    costs,
-    noSpaceAlarm,
-    durations,
-    kv,
-  });
-  const barrier = new ReadBarrier({
-    clock,
-    timeoutMs,
-    consensus,
-    node,
-    applier,
-    waiters: applier.waiters,
-  });
-  const queries = new Queries({ clock, applier, barrier, durations });
+  const proposer = new Proposer(context, node, pending, noSpaceAlarm, durations);
+  const barrier = new ReadBarrier(context, node, applier.waiters);
+  const queries = new Queries(context, applier, barrier, durations);
 
   // Leases
 
-  const checkpoints = new Checkpoints({ clock, logger, tuning, kv, propose });
-  const lessor = new Lessor({
-    clock,
-    logger,
-    electionTimeoutMs,
-    consensus,
-    barrier,
-    checkpoints,
-    leaseTable: () => keySpace.kv.leases,
-    appliedTerm: () => keySpace.kv.appliedTerm,
-    propose,
-  });
-  keySpace.kv.leases.onGranted = (lease) => lessor.start(lease);
-  const leases = new Leases({
-    clock,
-    random,
-    electionTimeoutMs,
-    timeoutMs,
-    consensus,
-    node,
-    lessor,
-    queries,
-    kv,
-    propose,
-    linearizableRead,
-  });
+  const checkpoints = new Checkpoints(context, propose);
+  const lessor = new Lessor(context, barrier, checkpoints, propose);
+  kv().leases.onGranted = (lease) => lessor.start(lease);
+  const leases = new Leases(context, node, lessor, barrier, queries, propose);
 
   // Membership
 
-  const { strictReconfigCheck: isStrict = true, maxLearners = DEFAULT_MAX_LEARNERS } = options;
-  const knownMembers = new KnownMembers({
-    members,
-    store: raftStore,
-    fail: (error) => node.fail(error),
-  });
-  const peerAddresses = new PeerAddresses({
-    memberId,
-    clock,
-    electionTimeoutMs,
-    log,
-    knownMembers,
-    lastApplied,
-    onChange: onPeers,
-  });
-  const queue = new ReconfigurationQueue({
-    memberId,
-    clock,
-    electionTimeoutMs,
-    policy: { isStrict, maxLearners },
-    consensus,
+  const knownMembers = new KnownMembers(context, raftStore, fail);
+  const peerAddresses = new PeerAddresses(context, knownMembers, onPeers);
+  const queue = new ReconfigurationQueue(context, node, applier);
+  const membership = new Membership(context, node, pending, barrier, queue, leave);
+  const timeline = new MemberTimeline(context, raftStore, fail);
+  const incarnations = new MemberIncarnations(
+    context,
+    raftStore,
     node,
-    applier,
-    kv,
-  });
-  const membership = new Membership({
-    memberId,
-    clock,
-    electionTimeoutMs,
-    timeoutMs,
-    isStrict,
-    consensus,
-    node,
-    pending,
-    barrier,
-    queue,
-    kv,
-    leave,
-  });
-  const timeline = new MemberTimeline({
-    commandVersion,
-    logger,
-    random,
-    store: raftStore,
-    kv,
-    fail: (error) => node.fail(error),
-  });
-  const incarnations = new MemberIncarnations({
-    memberId,
-    clock,
-    logger,
-    random,
-    heartbeatIntervalMs,
-    store: raftStore,
-    consensus,
-    node,
-    log,
     knownMembers,
     timeline,
-    members,
-    lastApplied,
     leave,
-  });
+  );
   const autopilot =
-    options.selfManagement &&
-    new Autopilot({
-      memberId,
-      bootId: random.below(2 ** 48 - 1),
-      voters: options.selfManagement.voters,
-      clock,
-      logger,
-      electionTimeoutMs,
-      heartbeatIntervalMs,
-      consensus,
-      node,
-      queue,
-      members,
-    });
-  const selfManagement = new SelfManagement({
-    memberId,
-    options: options.selfManagement,
-    clock,
-    logger,
-    electionTimeoutMs,
-    heartbeatIntervalMs,
-    consensus,
-    node,
-    transport: environment.transport,
-    membership,
-    kv,
-    statusOf: (peer): Promise<MemberStatus | undefined> => reporter.ask(peer),
-  });
-  const changes = new ChangeReporter({
-    logger,
-    members,
-    onChange: environment.onMembershipChange,
-  });
+    local.selfManagement && new Autopilot(context, local.selfManagement.voters, node, queue);
+  const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
+  const selfManagement = new SelfManagement(context, node, transport, membership, statusOf);
+  const changes = new ChangeReporter(context, environment.onMembershipChange);
 
   // Maintenance
 
   const maintenanceMeters = new MaintenanceMeters();
-  const flusher = new Flusher({
-    clock,
-    tuning,
-    consensus,
-    applier,
-    usage,
-    kv,
-    onCompactionStep: (...step) => maintenanceMeters.onCompactionStep(...step),
-  });
-  const maintenance = new Maintenance({
-    clock,
-    quotaBytes,
-    maxMemoryBytes,
+  const flusher = new Flusher(context, applier, usage, maintenanceMeters);
+  const maintenance = new Maintenance(
+    context,
     applier,
     flusher,
     reclaimer,
     usage,
     diskSpace,
-    defragmentations: maintenanceMeters.defragmentations,
-    kv,
+    maintenanceMeters,
     propose,
-  });
-  const { autoCompaction: policy } = options;
-  const compactor = policy && new AutoCompactor({ policy, clock, logger, consensus, kv, propose });
-  const corruption = new CorruptionChecker({
-    memberId,
-    clock,
-    logger,
-    timeoutMs,
-    intervals: options.comparison,
-    consensus,
-    peerClient,
-    kv,
-    members,
-    hashKV,
-    propose,
-  });
+  );
+  const { autoCompaction } = local;
+  const compactor = autoCompaction && new AutoCompactor(context, autoCompaction, propose);
+  const corruption = new CorruptionChecker(context, hashKV, propose);
 
   // Status and metrics
 
-  const reporter = new StatusReporter({
-    memberId,
-    clusterId,
-    clock,
-    electionTimeoutMs,
-    quotaBytes,
-    consensus,
-    peerClient,
-    membership,
-    hasVacancy: () => autopilot?.hasVacancy ?? false,
-    maintenance,
-    usage,
-    kv,
-  });
+  const hasVacancy = () => autopilot?.hasVacancy ?? false;
+  const reporter = new StatusReporter(context, membership, maintenance, usage, hasVacancy);
   const meters = () =>
-    metersOf({
-      clock,
-      electionTimeoutMs,
-      changes,
-      consensus,
+    metersOf(context, {
       applier,
-      slowApplies: applier.slowApplies,
-      durations,
       proposer,
       barrier,
+      durations,
       lessor,
       watches,
       maintenance,
       maintenanceMeters,
       membership,
-      kv,
+      changes,
     });
 
   // Events, and the parts that they concern
@@ -401,7 +190,7 @@ export function wire(
   /** @param command the applied change of members; null after a snapshot was installed */
   function onMembers(command: Command | null): void {
     // They are closed while the key space is damaged.
-    if (command === null && !consensus.isStopped) watches.reopen();
+    if (command === null && !node.status.isStopped) watches.reopen();
     timeline.save();
     knownMembers.save();
     peerAddresses.refresh();
@@ -411,7 +200,7 @@ export function wire(
   }
 
   function onCommandVersion(used: number): void {
-    if (!membership.isRemoved(memberId)) requireUpToDate(used, commandVersion);
+    if (!membership.isRemoved(memberId)) requireUpToDate(used, local.commandVersion);
     logger.info({ commandVersion: used }, 'enabled the features that all members support');
   }
 
@@ -450,33 +239,15 @@ export function wire(
     knownMembers.save();
     peerAddresses.refresh();
     node.start();
-    const self = {
-      id: memberId,
-      name: options.name,
-      clientURLs: options.clientURLs,
-      commandVersion,
-    };
-    const majorityCheck = {
-      clock,
-      logger,
-      electionTimeoutMs,
-      heartbeatIntervalMs,
-      consensus,
-      reporter,
-    };
-    const publisher = { self, clock, logger, consensus, incarnations, members, propose };
+    const published = runPublisher(context, incarnations, timeline, barrier, propose);
     return [
       flusher.run(),
-      runRequestTimeouts({
-        clock,
-        consensus,
-        expiring: [pending, applier.waiters, peerAddresses, watches],
-      }),
-      runPublisher({ ...publisher, timeline, linearizableRead }).then(() => selfManagement.run()),
-      ...(autopilot ? [autopilot.run(), runMajorityCheck(majorityCheck)] : []),
+      runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
+      published.then(() => selfManagement.run()),
+      ...(autopilot ? [autopilot.run(), runMajorityCheck(context, reporter)] : []),
       leases.run(),
-      runWatchCatchUp({ clock, consensus, watches }),
-      runMaintenance({ clock, consensus, applier }, async () => {
+      runWatchCatchUp(context, watches),
+      runMaintenance(context, applier, async () => {
         compactor?.step();
         corruption.step();
         await diskSpace.step();
@@ -484,7 +255,7 @@ export function wire(
         await keySpace.views.limit(clock.now(), diskSpace.isLow);
       }),
       // A task of its own, because the steps above must not wait for it.
-      runMaintenance({ clock, consensus, applier }, async () => {
+      runMaintenance(context, applier, async () => {
         if (await reclaimer.reclaim()) await usage.measure();
       }),
       peerClient
@@ -503,6 +274,7 @@ export function wire(
 
   // What Member uses. Tests reach the same through `Member.inspect`.
   return {
+    context,
     environment,
     node,
     applier,
@@ -522,7 +294,6 @@ export function wire(
     reporter,
     auth: authOf(kv, tokens),
     peerHandler: { ...node.peerHandler, callPeer },
-    linearizableRead,
     hashKV,
     meters,
     start,

@@ -126,7 +126,7 @@ function memberOptions(
     ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),
     ...(config.autoCompaction === null ? {} : { autoCompaction: config.autoCompaction }),
     comparison: config.comparison,
-    leastFreeBytes: MIN_FREE_BYTES,
+    reserveBytes: MIN_FREE_BYTES,
     maxMemoryBytes: heapLimits().keyBytes,
     raft: {
       ...defaultRaftOptions,

@@ -8,7 +8,7 @@ import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
   type AuthApi,
-  type CallContext,
+  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseRenewed,
@@ -115,12 +115,17 @@ export class FakeMember implements MemberApi {
     for (const listener of this.#authListeners) listener();
   }
 
-  propose(kind: CommandKind, request: Uint8Array, _call: CallContext, done: Done<KvResult>): void {
+  propose(
+    kind: CommandKind,
+    request: Uint8Array,
+    _call: RequestContext,
+    done: Done<KvResult>,
+  ): void {
     this.asked.push({ method: 'propose', kind, request: Buffer.from(request) });
     settle(this.kvOutcome, done);
   }
 
-  range(request: RangeRequest, _call: CallContext, done: Done<KvResult>): void {
+  range(request: RangeRequest, _call: RequestContext, done: Done<KvResult>): void {
     this.asked.push({ method: 'range', request: RangeRequest.encode(request) });
     settle(this.kvOutcome, done);
   }
@@ -129,7 +134,7 @@ export class FakeMember implements MemberApi {
     return Promise.reject(new Error('the fake member has no keys'));
   }
 
-  txn(_decoded: unknown, request: Uint8Array, _call: CallContext, done: Done<KvResult>): void {
+  txn(_decoded: unknown, request: Uint8Array, _call: RequestContext, done: Done<KvResult>): void {
     this.asked.push({ method: 'txn', request: Buffer.from(request) });
     settle(this.kvOutcome, done);
   }

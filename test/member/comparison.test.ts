@@ -1,17 +1,16 @@
+import { contextWith } from './context.js';
+import type { KvReader } from '../../src/member/context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
-import { silentLogger } from '../../src/lib/logger.js';
 import {
-  checkBeforeStart,
-  type ComparisonParts,
+  CorruptionChecker,
   membersThatDiffer,
 } from '../../src/member/maintenance/corruption-check.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { ManualClock } from '../manual-clock.js';
 import { until } from '../until.js';
 import { put, startLeader } from './support.js';
 
@@ -41,17 +40,16 @@ test('finds the members that differ from a majority, or reports member 0', () =>
 
 const OWN: KeySpaceHash = { hash: 7, compactRevision: 5, revision: 9 };
 
-function compared(): ComparisonParts {
-  return {
+function checkBeforeStart(peerClient: PeerClient): Promise<void> {
+  const context = contextWith({
     memberId: 0xa1n,
-    clock: new ManualClock(),
-    logger: silentLogger,
-    consensus: { isStopped: false },
-    timeoutMs: 1000,
+    peerClient,
+    kv: () => ({ revision: OWN.revision }) as KvReader,
     members: () =>
       [1n, 0xa1n].map((id) => ({ id, name: '', peerURLs: [], clientURLs: [], isLearner: false })),
-    hashKV: () => Promise.resolve(OWN),
-  };
+  });
+  const propose = () => assert.fail('a member that has not started proposes nothing');
+  return new CorruptionChecker(context, () => Promise.resolve(OWN), propose).checkBeforeStart();
 }
 
 /** A peer with this hash; null: it does not respond. */
@@ -61,7 +59,7 @@ function saying(hash: KeySpaceHash | undefined | null): PeerClient {
 }
 
 test('does not start if a peer has other data, with the error text of etcd', async () => {
-  await assert.rejects(checkBeforeStart(compared(), saying({ ...OWN, hash: 8 }), OWN.revision), {
+  await assert.rejects(checkBeforeStart(saying({ ...OWN, hash: 8 })), {
     code: 'MEMBER_INCONSISTENT',
     message: /^a1 found data inconsistency with peers; see /,
   });
@@ -69,7 +67,7 @@ test('does not start if a peer has other data, with the error text of etcd', asy
 
 test('starts if no peer returns a different hash of the same revisions', async () => {
   for (const hash of [OWN, { ...OWN, hash: 8, compactRevision: 6 }, undefined, null]) {
-    await checkBeforeStart(compared(), saying(hash), OWN.revision);
+    await checkBeforeStart(saying(hash));
   }
 });
 

@@ -14,7 +14,7 @@ const MIB = 1024 * 1024;
 const isAlarmed = (member: Member) => member.maintenance.alarms(AlarmType.noSpace).length > 0;
 
 test('rejects puts while the disk is almost full, but serves reads and deletions', async (t) => {
-  const { member, disk, clock, failures } = await startLeader(t, { leastFreeBytes: 64 * MIB });
+  const { member, disk, clock, failures } = await startLeader(t, { reserveBytes: 64 * MIB });
   await put(member, 'key');
 
   disk.freeBytes = 63 * MIB;
@@ -36,7 +36,7 @@ test('rejects puts while the disk is almost full, but serves reads and deletions
 });
 
 test('only a few rejected writes wait until the alarm is raised', async (t) => {
-  const { member, disk } = await startLeader(t, { leastFreeBytes: 64 * MIB });
+  const { member, disk } = await startLeader(t, { reserveBytes: 64 * MIB });
   disk.writes = 'wait';
   disk.freeBytes = 63 * MIB;
   await until(
@@ -55,7 +55,7 @@ test('only a few rejected writes wait until the alarm is raised', async (t) => {
 });
 
 test('rejects writes that could fill the disk before its free space is measured again', async (t) => {
-  const { member, disk, clock } = await startLeader(t, { leastFreeBytes: 64 * MIB });
+  const { member, disk, clock } = await startLeader(t, { reserveBytes: 64 * MIB });
   disk.freeBytes = 71 * MIB;
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
   const outcomes = await Promise.allSettled(

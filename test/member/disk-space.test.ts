@@ -43,7 +43,7 @@ async function startCluster(t: TestContext): Promise<readonly Started[]> {
   const started: Started[] = [];
   for (const memberId of IDS) {
     const home = await memberHome(t, IDS);
-    const options = { memberId, name: `m${memberId}`, leastFreeBytes: RESERVE_BYTES };
+    const options = { memberId, name: `m${memberId}`, reserveBytes: RESERVE_BYTES };
     const one = await home.start(transport, options, { peerClient });
     members.set(memberId, one.member);
     started.push(one);

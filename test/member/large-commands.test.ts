@@ -1,9 +1,9 @@
+import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import { SystemClock } from '../../src/lib/clock.js';
-import { silentLogger } from '../../src/lib/logger.js';
 import { Applier } from '../../src/member/apply/applier.js';
 import type { KeySpace } from '../../src/member/member-disk.js';
 import { PendingProposals } from '../../src/member/requests/proposals.js';
@@ -32,16 +32,13 @@ async function start() {
   const clock = new SystemClock();
   const database = new FailingStore();
   const kv = await KvStateMachine.open(database, { cacheBytes: 1 });
-  const state = new Applier({
-    clock,
-    logger: silentLogger,
-    tuning: { applyStepKeys: 1 },
-    slowApplyMs: undefined,
-    keySpace: { kv } as KeySpace,
-    pending: new PendingProposals(1),
-    watches: new WatchHub(kv),
-    events: { onMembers() {}, onTimeline() {}, onCommandVersion() {} },
-  });
+  const state = new Applier(
+    contextWith({ clock, tuning: { applyStepKeys: 1 } }),
+    { kv } as KeySpace,
+    new PendingProposals(1),
+    new WatchHub(kv),
+    { onMembers() {}, onTimeline() {}, onCommandVersion() {} },
+  );
   const { waiters } = state;
   let index = 0;
   const entry = (kind: CommandKind, request: Buffer): LogEntry => ({

@@ -1,3 +1,4 @@
+import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,10 +8,7 @@ import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { FLUSH_INTERVAL_MS } from '../../src/member/apply/flusher.js';
 import { Member } from '../../src/member/member.js';
-import {
-  MemberIncarnations,
-  type MemberIncarnationsParts,
-} from '../../src/member/membership/member-incarnations.js';
+import { MemberIncarnations } from '../../src/member/membership/member-incarnations.js';
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
 import type { Incarnation } from '../../src/raft/ports.js';
@@ -63,11 +61,9 @@ class Model {
 
   #start(): MemberIncarnations {
     // Numbering and recording an incarnation need no other parts.
-    const parts: Partial<MemberIncarnationsParts> = {
-      store: this.directory,
-      random: { below: () => ++this.#ids },
-    };
-    return new MemberIncarnations(parts as MemberIncarnationsParts);
+    const context = contextWith({ random: { below: () => ++this.#ids } });
+    const unused = null as never;
+    return new MemberIncarnations(context, this.directory, unused, unused, unused, unused);
   }
 
   do(step: number): void {

@@ -1,3 +1,4 @@
+import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
@@ -11,7 +12,7 @@ const command = decodeCommand(encodeCommand(CommandKind.txn, 1, 1, Buffer.alloc(
 test('counts and logs each command whose own apply time is too long', () => {
   const clock = new ManualClock();
   const lines: LogLine[] = [];
-  const slow = new SlowApplies({ clock, logger: recordingLogger(lines) });
+  const slow = new SlowApplies(contextWith({ clock, logger: recordingLogger(lines) }));
   clock.jump(1000);
   slow.begin();
   for (const [index, tookMs] of [60, 60, 101, 60].entries()) {

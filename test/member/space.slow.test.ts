@@ -100,7 +100,7 @@ test('a backup that nobody reads is ended when it keeps compacted history', asyn
 });
 
 test('a backup is ended when it keeps compacted history on a disk that is almost full', async (t) => {
-  const { member, disk } = await startLeader(t, { leastFreeBytes: 128 * MIB });
+  const { member, disk } = await startLeader(t, { reserveBytes: 128 * MIB });
   const backup = await member.openBackup();
   await fill(member, 6);
   await compact(member);

@@ -1,3 +1,4 @@
+import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
@@ -29,11 +30,7 @@ test('the space that a step uses for a moment counts as free, but not what other
   const identity = { memberId: 1n, clusterId: 1n, initialMembers: [] };
   const disk = await openMemberDisk(identity, await temporaryDisk(t));
   let freeBytes = 130 * MIB;
-  const reclaimer = new SpaceReclaimer({
-    consensus: { isStopped: false },
-    keySpace: disk.keySpace,
-    measureFreeBytes: async () => freeBytes,
-  });
+  const reclaimer = new SpaceReclaimer(contextWith(), disk.keySpace, async () => freeBytes);
   const seen: number[] = [];
   t.mock.method(LevelDatabase.prototype, 'writeTables').mock.mockImplementationOnce(async () => {
     for (const left of [120, 100]) {
@@ -58,11 +55,7 @@ async function withGarbage(t: TestContext) {
   t.mock.method(keySpace, 'sizeBytes', async () => 100 * MIB);
   const { mock } = t.mock.method(LevelDatabase.prototype, 'writeTables', async () => {});
   const free = { bytes: 1000 * MIB };
-  const reclaimer = new SpaceReclaimer({
-    consensus: { isStopped: false },
-    keySpace,
-    measureFreeBytes: async () => free.bytes,
-  });
+  const reclaimer = new SpaceReclaimer(contextWith(), keySpace, async () => free.bytes);
   return { disk, compaction, free, reclaimer, passes: () => mock.callCount() };
 }
 

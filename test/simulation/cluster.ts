@@ -254,7 +254,7 @@ export class Cluster {
       initialMembers: isInitialMember ? recordsOf(this.#initialMembers) : [],
       joinedMembers: recordsOf(this.configuration),
       ...(isInitialMember && { firstRevision: profile.firstRevision }),
-      leastFreeBytes: LEAST_FREE_BYTES,
+      reserveBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,
       ...(selfManagement && { selfManagement }),

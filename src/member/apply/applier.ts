@@ -1,3 +1,7 @@
+import type { LocalContext } from '../context.js';
+import type { KeySpace } from '../member-disk.js';
+import type { PendingProposals } from '../requests/proposals.js';
+import type { WatchHub } from '../watches/hub.js';
 import type { Backup } from '../../backup/format/writer.js';
 import {
   admitForwardedCommand,
@@ -9,7 +13,7 @@ import {
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from '../../kv/state-machine.js';
-import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { LimitedLog } from '../../lib/logger.js';
 import type {
   Configuration,
   LogEntry,
@@ -18,11 +22,7 @@ import type {
   SnapshotMarker,
 } from '../../raft/messages.js';
 import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
-import type { KeySpace } from '../member-disk.js';
 import { checkChangeEntry } from '../membership/received-changes.js';
-import type { Tuning } from '../options.js';
-import type { PendingProposals } from '../requests/proposals.js';
-import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
 
@@ -39,24 +39,6 @@ export const MAX_TURN_MS = 20;
  * the next turns.
  */
 const APPLY_STEP_KEYS = 5000;
-
-export interface ApplierParts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly tuning: Pick<Tuning, 'maxUnflushedBytes' | 'applyStepKeys'>;
-  /** See MemberOptions. */
-  readonly slowApplyMs: number | undefined;
-  readonly keySpace: Pick<
-    KeySpace,
-    'kv' | 'damage' | 'openSnapshot' | 'openBackup' | 'receiveSnapshot' | 'loadSnapshot'
-  >;
-  readonly pending: Pick<PendingProposals, 'onApplied' | 'onSnapshot'>;
-  readonly watches: Pick<
-    WatchHub,
-    'size' | 'isNotifying' | 'continueNotifying' | 'onApplied' | 'onInstalling' | 'onInstalled'
-  >;
-  readonly events: ApplierEvents;
-}
 
 /** The applier calls these only after consensus has started. If one throws, the member stops. */
 export interface ApplierEvents {
@@ -83,10 +65,6 @@ export interface ApplierEvents {
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
-  private readonly keySpace: ApplierParts['keySpace'];
-  private readonly pending: ApplierParts['pending'];
-  private readonly watches: ApplierParts['watches'];
-  private readonly events: ApplierEvents;
   private readonly clock: Clock;
   private readonly maxUnflushedBytes: number;
   private readonly applyStepKeys: number;
@@ -98,16 +76,18 @@ export class Applier implements StateMachine {
   /** Flushes and installations, one at a time. */
   #lastStep: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: ApplierParts) {
-    const { clock, logger, tuning, slowApplyMs, keySpace } = parts;
-    this.keySpace = keySpace;
-    this.pending = parts.pending;
-    this.watches = parts.watches;
-    this.events = parts.events;
+  constructor(
+    context: LocalContext,
+    private readonly keySpace: KeySpace,
+    private readonly pending: Pick<PendingProposals, 'onApplied' | 'onSnapshot'>,
+    private readonly watches: WatchHub,
+    private readonly events: ApplierEvents,
+  ) {
+    const { clock, logger, tuning } = context;
     this.clock = clock;
     this.maxUnflushedBytes = tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
     this.applyStepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
-    this.slowApplies = new SlowApplies({ clock, logger, expectedMs: slowApplyMs });
+    this.slowApplies = new SlowApplies(context);
     this.#ignoredCommands = new LimitedLog(logger, () => clock.now());
     this.#commandVersion = keySpace.kv.commandVersion;
   }

@@ -1,9 +1,7 @@
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
-import type { RaftStatus } from '../../raft/status.js';
+import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
-import type { Tuning } from '../options.js';
 import type { DiskUsage } from '../space/disk-usage.js';
+import type { MaintenanceMeters } from '../status/meters.js';
 import type { Applier } from './applier.js';
 
 const FLUSH_POLL_MS = 100;
@@ -19,20 +17,6 @@ const COMPACTION_STEP_KEYS = 1000;
 /** Short, because a compaction must remove revisions faster than clients can write them. */
 const COMPACTION_PAUSE_MS = 1;
 
-export interface FlusherParts {
-  readonly clock: Clock;
-  readonly tuning: Pick<Tuning, 'flushIntervalMs' | 'compactionStepKeys'>;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly applier: Pick<Applier, 'isInstalling' | 'flush'>;
-  readonly usage: Pick<DiskUsage, 'measure'>;
-  readonly kv: () => Pick<
-    KvStateMachine,
-    'hasChanges' | 'pendingBytes' | 'compaction' | 'compactionStep'
-  >;
-  /** Receives the clock readings (ms) around each step. `isOver`: it was the last one. */
-  readonly onCompactionStep: (begunAt: number, endedAt: number, isOver: boolean) => void;
-}
-
 /**
  * Writes applied changes to the store of the state machine in the background, and removes compacted
  * history in small steps.
@@ -41,30 +25,35 @@ export interface FlusherParts {
  * installed, or before its own last flush has ended.
  */
 export class Flusher {
-  constructor(private readonly parts: FlusherParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly applier: Pick<Applier, 'isInstalling' | 'flush' | 'kv'>,
+    private readonly usage: DiskUsage,
+    private readonly meters: MaintenanceMeters,
+  ) {}
 
   /** Runs until the member stops. */
   async run(): Promise<void> {
-    const { clock, tuning, consensus, applier, usage, kv } = this.parts;
+    const { clock, tuning, consensus, kv } = this.context;
     const { flushIntervalMs = FLUSH_INTERVAL_MS } = tuning;
     let flushedAt = clock.now();
     let measuredAt = -Infinity;
     let hasHistoryLeft = false;
     while (!consensus.isStopped) {
       if (clock.now() - measuredAt >= MEASURE_INTERVAL_MS) {
-        await usage.measure();
+        await this.usage.measure();
         measuredAt = clock.now();
       }
       await clock.sleep(hasHistoryLeft ? COMPACTION_PAUSE_MS : FLUSH_POLL_MS);
       if (consensus.isStopped) return;
-      if (applier.isInstalling) continue;
+      if (this.applier.isInstalling) continue;
       hasHistoryLeft = this.#compactionStep();
       const { hasChanges, pendingBytes, compaction } = kv();
       const isDue = hasChanges && clock.now() - flushedAt >= flushIntervalMs;
       // A compaction that removes nothing is also flushed, since its callers wait for that.
       const isCompacted = compaction.finished > compaction.flushed;
       if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacted) continue;
-      await applier.flush();
+      await this.applier.flush();
       flushedAt = clock.now();
     }
   }
@@ -74,7 +63,7 @@ export class Flusher {
    * etcd, this has no timeout.
    */
   async untilCompacted(revision: number): Promise<void> {
-    const { clock, consensus, kv } = this.parts;
+    const { clock, consensus, kv } = this.context;
     while (kv().compaction.flushed < revision) {
       if (consensus.isStopped) {
         throw new MemberError(
@@ -88,11 +77,12 @@ export class Flusher {
 
   /** @returns whether work remains */
   #compactionStep(): boolean {
-    const { clock, tuning, kv, onCompactionStep } = this.parts;
+    const { clock, tuning, kv } = this.context;
     if (!kv().compaction.hasWork) return false;
     const begunAt = clock.now();
-    const hasHistoryLeft = kv().compactionStep(tuning.compactionStepKeys ?? COMPACTION_STEP_KEYS);
-    onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);
+    const maxKeys = tuning.compactionStepKeys ?? COMPACTION_STEP_KEYS;
+    const hasHistoryLeft = this.applier.kv.compactionStep(maxKeys);
+    this.meters.onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);
     return hasHistoryLeft;
   }
 }

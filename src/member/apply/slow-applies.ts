@@ -1,22 +1,15 @@
+import type { LocalContext } from '../context.js';
 import { type Command, CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
-import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { LimitedLog } from '../../lib/logger.js';
 import type { Clock } from '../../raft/ports.js';
-import { DEFAULT_SLOW_APPLY_MS } from '../options.js';
 import { metricNameOf } from '../requests/request-durations.js';
 
 const NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(CommandKind).map(([name, kind]) => [kind, name]),
 );
-
-export interface SlowAppliesParts {
-  readonly clock: Pick<Clock, 'now'>;
-  readonly logger: Logger;
-  /** See `--warning-apply-duration`. */
-  readonly expectedMs?: number | undefined;
-}
 
 /** Measures how long commands take to apply. Counts and logs those that took too long. */
 export class SlowApplies {
@@ -27,14 +20,14 @@ export class SlowApplies {
    * watches.
    */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
-  readonly #clock: Pick<Clock, 'now'>;
+  readonly #clock: Clock;
   readonly #expectedMs: number;
   readonly #log: LimitedLog;
   #begunAt = 0;
 
-  constructor({ clock, logger, expectedMs = DEFAULT_SLOW_APPLY_MS }: SlowAppliesParts) {
+  constructor({ clock, logger, slowApplyMs }: LocalContext) {
     this.#clock = clock;
-    this.#expectedMs = expectedMs;
+    this.#expectedMs = slowApplyMs;
     this.#log = new LimitedLog(logger, () => clock.now());
   }
 

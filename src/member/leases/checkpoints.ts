@@ -1,11 +1,8 @@
+import type { MemberContext } from '../context.js';
 import { CommandKind, LEASE_CHECKPOINT_VERSION } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Logger } from '../../lib/logger.js';
 import { LeaseCheckpoints } from '../../rpc/generated/raftkv.commands.js';
 import type { Propose } from '../api.js';
-import type { Tuning } from '../options.js';
 
 /** How often the leader looks for leases that need a checkpoint. */
 const SCAN_INTERVAL_MS = 5000;
@@ -15,14 +12,6 @@ const SHORT_TTL_INTERVALS = 12;
 const MAX_UNRECORDED_INTERVALS = 60;
 /** The most checkpoints in one command, as in etcd. */
 const MAX_CHECKPOINTS = 1000;
-
-export interface CheckpointsParts {
-  readonly clock: Pick<Clock, 'now' | 'defer'>;
-  readonly logger: Logger;
-  readonly tuning: Pick<Tuning, 'checkpointScanMs'>;
-  readonly kv: () => Pick<KvStateMachine, 'leases' | 'commandVersion'>;
-  readonly propose: Propose;
-}
 
 /**
  * Records the remaining time of long leases in the log, so that they end although leaders change
@@ -48,20 +37,23 @@ export class Checkpoints {
   /** Those of them that are proposed at the end of this turn of the event loop. */
   #unsent: StoredLease[] = [];
 
-  constructor(private readonly parts: CheckpointsParts) {
-    this.#intervalMs = parts.tuning.checkpointScanMs ?? SCAN_INTERVAL_MS;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly propose: Propose,
+  ) {
+    this.#intervalMs = context.tuning.checkpointScanMs ?? SCAN_INTERVAL_MS;
   }
 
   beginTerm(term: number): void {
     this.#term = term;
-    this.#termBegunAt = this.parts.clock.now();
+    this.#termBegunAt = this.context.clock.now();
     this.#nextScanAt = this.#termBegunAt + this.#intervalMs;
     this.#unscanned = null;
   }
 
   /** Proposes the checkpoints that are due, one command at a time. Called periodically. */
   step(): void {
-    const { clock, kv } = this.parts;
+    const { clock, kv } = this.context;
     const now = clock.now();
     if (now < this.#nextScanAt || this.#isRecording) return;
     if (kv().commandVersion < LEASE_CHECKPOINT_VERSION) return;
@@ -84,7 +76,7 @@ export class Checkpoints {
     if (lease.remainingSeconds === 0 && !this.#proposed.has(lease)) return true;
     if (this.#clearing.has(lease)) return false;
     this.#clearing.add(lease);
-    if (this.#unsent.push(lease) === 1) this.parts.clock.defer(() => this.#clearUnsent());
+    if (this.#unsent.push(lease) === 1) this.context.clock.defer(() => this.#clearUnsent());
     return false;
   }
 
@@ -103,7 +95,7 @@ export class Checkpoints {
 
   /** Continues the scan until it is complete, or has found enough leases for a command. */
   #scan(now: number): StoredLease[] {
-    const leases = (this.#unscanned ??= this.parts.kv().leases.all());
+    const leases = (this.#unscanned ??= this.context.kv().leases.all());
     const due: StoredLease[] = [];
     for (let next = leases.next(); next.done !== true; next = leases.next()) {
       if (this.#isDue(next.value, now)) due.push(next.value);
@@ -133,12 +125,12 @@ export class Checkpoints {
     secondsOf: (lease: StoredLease) => number,
     onEnd: (isApplied: boolean) => void,
   ): void {
-    const { logger, propose } = this.parts;
+    const { logger } = this.context;
     const checkpoints = leases.map((lease) => {
       return { id: lease.id, grantIndex: lease.grantIndex, remainingSeconds: secondsOf(lease) };
     });
     const request = LeaseCheckpoints.encode({ term: this.#term, checkpoints });
-    propose(CommandKind.leaseCheckpoint, request, {}, (error) => {
+    this.propose(CommandKind.leaseCheckpoint, request, {}, (error) => {
       if (error) logger.debug({ err: error }, 'failed to record the time of leases, trying again');
       onEnd(!error);
     });

@@ -1,13 +1,10 @@
+import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { KvResult } from '../../kv/results.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Random } from '../../lib/random.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import {
   LeaseGrantRequest,
   LeaseRevokeRequest,
@@ -16,7 +13,7 @@ import {
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { WireWriter } from '../../rpc/wire.js';
 import {
-  type CallContext,
+  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseId,
@@ -26,7 +23,7 @@ import {
   type Propose,
 } from '../api.js';
 import { MemberError } from '../errors.js';
-import type { Queries } from '../requests/reads.js';
+import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
@@ -40,23 +37,8 @@ interface Pending {
   readonly request: LeaseTimeRequest;
   /** Clock reading (ms). */
   readonly deadline: number;
-  readonly call: Pick<CallContext, 'isCancelled'>;
+  readonly call: Pick<RequestContext, 'isCancelled'>;
   readonly done: Done<number>;
-}
-
-export interface LeasesParts {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly electionTimeoutMs: number;
-  /** The timeout of a request. */
-  readonly timeoutMs: number;
-  readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'isStopped'>;
-  readonly node: Pick<RaftNode, 'forwardRequest' | 'spawn'>;
-  readonly lessor: Pick<Lessor, 'answer' | 'step'>;
-  readonly queries: Pick<Queries, 'inSteps'>;
-  readonly kv: () => Pick<KvStateMachine, 'revision' | 'permissionsOf'>;
-  readonly propose: Propose;
-  readonly linearizableRead: () => Promise<void>;
 }
 
 /**
@@ -72,10 +54,17 @@ export class Leases {
   #unsent: Pending[] = [];
   #isSendScheduled = false;
 
-  constructor(private readonly parts: LeasesParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'forwardRequest' | 'spawn'>,
+    private readonly lessor: Lessor,
+    private readonly barrier: ReadBarrier,
+    private readonly queries: Queries,
+    private readonly propose: Propose,
+  ) {}
 
-  async grant(ttlSeconds: number, id: LeaseId, call: CallContext = {}): Promise<LeaseGranted> {
-    const minimum = minLeaseTtlSeconds(this.parts.electionTimeoutMs);
+  async grant(ttlSeconds: number, id: LeaseId, call: RequestContext = {}): Promise<LeaseGranted> {
+    const minimum = minLeaseTtlSeconds(this.context.electionTimeoutMs);
     // The state machine rejects a TTL that is too large, because it must check for alarms first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
@@ -87,12 +76,12 @@ export class Leases {
     return { ...granted, revision };
   }
 
-  revoke(id: LeaseId, call: CallContext = {}): Promise<KvResult> {
+  revoke(id: LeaseId, call: RequestContext = {}): Promise<KvResult> {
     return this.#propose(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: id }), call);
   }
 
-  async keepAlive(id: LeaseId, call: CallContext = {}): Promise<LeaseRenewed> {
-    const kv = this.parts.kv();
+  async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
+    const kv = this.context.kv();
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
@@ -103,12 +92,12 @@ export class Leases {
   async timeToLive(
     id: LeaseId,
     withKeys: boolean,
-    call: CallContext = {},
+    call: RequestContext = {},
   ): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
-    await this.parts.linearizableRead(); // this member may lag behind the leader
+    await this.barrier.passed(); // this member may lag behind the leader
     let grantedTtlSeconds = 0;
-    const { revision, body: keys } = await this.parts.queries.inSteps(call, function* (kv, budget) {
+    const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {
       while (withKeys && kv.isAttaching) yield;
       const permissions = kv.permissionsOf(call.caller ?? null);
       permissions?.checkUser();
@@ -129,8 +118,8 @@ export class Leases {
   }
 
   /** Requires read permission for the keys of all leases, as in etcd. */
-  list(call: CallContext = {}): Promise<KvResult> {
-    return this.parts.queries.inSteps(call, function* (kv, budget) {
+  list(call: RequestContext = {}): Promise<KvResult> {
+    return this.queries.inSteps(call, function* (kv, budget) {
       const permissions = kv.permissionsOf(call.caller ?? null);
       permissions?.checkUser();
       const { revision } = kv;
@@ -147,11 +136,11 @@ export class Leases {
    * timed out, and repeats those without a response.
    */
   async run(): Promise<void> {
-    const { clock, consensus, lessor } = this.parts;
+    const { clock, consensus } = this.context;
     while (!consensus.isStopped) {
       await clock.sleep(LEASE_POLL_MS);
       if (consensus.isStopped) return;
-      lessor.step();
+      this.lessor.step();
       this.#endLateOrCancelled(clock.now());
       this.#send();
     }
@@ -171,8 +160,8 @@ export class Leases {
     if (error) this.#unsent = this.#unsent.filter((pending) => this.#pending.has(pending));
   }
 
-  #propose(kind: CommandKind, request: Uint8Array, call: CallContext): Promise<KvResult> {
-    return promised((done) => this.parts.propose(kind, request, call, done));
+  #propose(kind: CommandKind, request: Uint8Array, call: RequestContext): Promise<KvResult> {
+    return promised((done) => this.propose(kind, request, call, done));
   }
 
   /**
@@ -180,9 +169,9 @@ export class Leases {
    * the event loop share a message. They are idempotent, so those without a response are repeated
    * until the deadline.
    */
-  #askLeader(request: LeaseTimeRequest, call: CallContext): Promise<number> {
+  #askLeader(request: LeaseTimeRequest, call: RequestContext): Promise<number> {
     const { remainingMs = Infinity } = call;
-    const { clock, consensus, timeoutMs } = this.parts;
+    const { clock, consensus, requestTimeoutMs } = this.context;
     if (consensus.isStopped) throw stopped();
     if (this.#pending.size >= MAX_WAITING_LEASE_REQUESTS) {
       throw new MemberError(
@@ -193,7 +182,7 @@ export class Leases {
     return promised((done) => {
       const pending = {
         request,
-        deadline: clock.now() + Math.min(timeoutMs, remainingMs),
+        deadline: clock.now() + Math.min(requestTimeoutMs, remainingMs),
         call,
         done,
       };
@@ -209,14 +198,16 @@ export class Leases {
   }
 
   #send(): void {
-    const { node, consensus, lessor } = this.parts;
+    const { consensus } = this.context;
     // Without a leader, encoding all requests ten times per second would delay the election.
     if (this.#unsent.length === 0 || consensus.leaderId === null) return;
     const batch = this.#unsent.filter((pending) => this.#pending.has(pending));
     this.#unsent = [];
     const leases = batch.map(({ request }) => request);
-    node.spawn(async () => {
-      const answer = consensus.isLeader ? await lessor.answer(leases) : await this.#forward(leases);
+    this.node.spawn(async () => {
+      const answer = consensus.isLeader
+        ? await this.lessor.answer(leases)
+        : await this.#forward(leases);
       for (const [place, pending] of batch.entries()) {
         const ttlSeconds = answer?.[place];
         if (ttlSeconds === undefined || ttlSeconds === ASK_AGAIN) this.#unsent.push(pending);
@@ -226,7 +217,7 @@ export class Leases {
   }
 
   async #forward(leases: LeaseTimeRequest[]): Promise<readonly number[] | undefined> {
-    const response = await this.parts.node.forwardRequest({
+    const response = await this.node.forwardRequest({
       case: 'leaseTimes',
       value: { leases },
     });
@@ -238,7 +229,7 @@ export class Leases {
   }
 
   #timeout(): MemberError {
-    if (this.parts.consensus.leaderId === null) {
+    if (this.context.consensus.leaderId === null) {
       return new MemberError('MEMBER_NO_LEADER', 'the cluster has no leader');
     }
     return new MemberError('MEMBER_TIMEOUT', 'the leader did not respond in time');
@@ -246,7 +237,7 @@ export class Leases {
 
   /** A positive random number, as in etcd. */
   #randomId(): LeaseId {
-    const { random } = this.parts;
+    const { random } = this.context;
     return (BigInt(random.below(2 ** 31)) << 32n) | BigInt(random.below(2 ** 32 - 1) + 1);
   }
 }

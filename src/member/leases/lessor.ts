@@ -1,8 +1,6 @@
+import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
-import { type LeaseTable, recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Logger } from '../../lib/logger.js';
-import type { RaftStatus } from '../../raft/status.js';
+import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { Propose } from '../api.js';
@@ -19,19 +17,6 @@ export const ASK_AGAIN = -2;
  * most 1000 per second, as in etcd.
  */
 const MAX_EXPIRING = 100;
-
-export interface LessorParts {
-  readonly clock: Pick<Clock, 'now'>;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  readonly consensus: Pick<RaftStatus, 'term' | 'isLeader' | 'isStopped'>;
-  readonly barrier: Pick<ReadBarrier, 'pass'>;
-  readonly checkpoints: Pick<Checkpoints, 'beginTerm' | 'step' | 'clear'>;
-  readonly leaseTable: () => Pick<LeaseTable, 'find' | 'all'>;
-  /** The term of the last applied entry. */
-  readonly appliedTerm: () => number;
-  readonly propose: Propose;
-}
 
 /**
  * Measures the time of leases while this member leads, with its monotonic clock.
@@ -51,22 +36,27 @@ export class Lessor {
   #nextExpiryAt = 0;
   readonly #expiring = new Set<StoredLease>();
 
-  constructor(private readonly parts: LessorParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly barrier: ReadBarrier,
+    private readonly checkpoints: Checkpoints,
+    private readonly propose: Propose,
+  ) {}
 
   /** Called when a lease was granted or renewed. */
   start(lease: StoredLease, durationMs = 1000 * lease.ttlSeconds): void {
-    lease.expiresAt = this.parts.clock.now() + durationMs;
+    lease.expiresAt = this.context.clock.now() + durationMs;
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
   /** Ends expired leases, and records the time of others. Called periodically. */
   step(): void {
-    const now = this.parts.clock.now();
+    const now = this.context.clock.now();
     if (!this.#leads()) return;
-    this.parts.checkpoints.step();
+    this.checkpoints.step();
     if (now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
-    for (const lease of this.parts.leaseTable().all()) {
+    for (const lease of this.context.kv().leases.all()) {
       this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
       if (lease.expiresAt > now || this.#expiring.has(lease)) continue;
       if (this.#expiring.size >= MAX_EXPIRING) return;
@@ -79,15 +69,15 @@ export class Lessor {
    * member is not the leader, or no majority confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
-    const { barrier, leaseTable, consensus } = this.parts;
+    const { kv, consensus } = this.context;
     const { term } = consensus;
     // As in etcd, clients can renew their leases while a large command is applied. A lease that is
     // unknown may be granted by an entry that is still to be applied.
     const canSkipApply = (): boolean =>
       this.#leads() &&
-      requests.every(({ id, isRenewal }) => isRenewal && leaseTable().find(id) !== undefined);
+      requests.every(({ id, isRenewal }) => isRenewal && kv().leases.find(id) !== undefined);
     return new Promise((resolve) => {
-      barrier.pass((error) => {
+      this.barrier.pass((error) => {
         const isConfirmed = error === null && this.#leads() && this.#term === term;
         resolve(isConfirmed ? this.#answer(requests) : undefined);
       }, canSkipApply);
@@ -95,16 +85,16 @@ export class Lessor {
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
-    const { clock, leaseTable, checkpoints } = this.parts;
+    const { clock, kv } = this.context;
     const now = clock.now();
     return requests.map(({ id, isRenewal }) => {
-      const lease = leaseTable().find(id);
+      const lease = kv().leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
       // If this leader is replaced before the lease is removed, it continues to exist.
       if (lease.expiresAt <= now) return ASK_AGAIN;
       this.start(lease);
-      if (!checkpoints.clear(lease)) return ASK_AGAIN;
+      if (!this.checkpoints.clear(lease)) return ASK_AGAIN;
       this.counts.renewed++;
       return lease.ttlSeconds;
     });
@@ -116,13 +106,13 @@ export class Lessor {
    * for this time. So no lease ends before the TTL that its client received.
    */
   #leads(): boolean {
-    const { consensus, leaseTable, appliedTerm, electionTimeoutMs, checkpoints } = this.parts;
+    const { consensus, kv, electionTimeoutMs } = this.context;
     const { isLeader, term, isStopped } = consensus;
-    if (!isLeader || isStopped || appliedTerm() !== term) return false;
+    if (!isLeader || isStopped || kv().appliedTerm !== term) return false;
     if (this.#term === term) return true;
     this.#term = term;
-    checkpoints.beginTerm(term);
-    for (const lease of leaseTable().all()) {
+    this.checkpoints.beginTerm(term);
+    for (const lease of kv().leases.all()) {
       this.start(lease, 1000 * recordedSeconds(lease) + electionTimeoutMs);
     }
     return true;
@@ -135,9 +125,10 @@ export class Lessor {
       id: lease.id,
       grantIndex: lease.grantIndex,
     });
-    this.parts.propose(CommandKind.leaseExpire, request, {}, (error) => {
+    this.propose(CommandKind.leaseExpire, request, {}, (error) => {
       this.#expiring.delete(lease);
-      if (error) this.parts.logger.debug({ err: error }, 'lease could not be ended, trying again');
+      if (error)
+        this.context.logger.debug({ err: error }, 'lease could not be ended, trying again');
       else this.counts.expired++;
     });
   }

@@ -1,9 +1,6 @@
+import type { MemberContext } from '../context.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Logger } from '../../lib/logger.js';
-import type { RaftStatus } from '../../raft/status.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { Propose } from '../api.js';
 import type { AutoCompaction } from '../options.js';
@@ -22,15 +19,6 @@ interface RevisionSample {
   readonly revision: number;
 }
 
-export interface AutoCompactorParts {
-  readonly policy: AutoCompaction;
-  readonly clock: Pick<Clock, 'now'>;
-  readonly logger: Logger;
-  readonly consensus: Pick<RaftStatus, 'isLeader'>;
-  readonly kv: () => Pick<KvStateMachine, 'revision' | 'compactRevision'>;
-  readonly propose: Propose;
-}
-
 /**
  * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
  * their times, so that a new leader knows the age of each revision. Only the leader compacts. After
@@ -42,15 +30,18 @@ export class AutoCompactor {
   #checkedAt = -Infinity;
   #isUnderWay = false;
 
-  constructor(private readonly parts: AutoCompactorParts) {
-    const { policy } = parts;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly policy: AutoCompaction,
+    private readonly propose: Propose,
+  ) {
     this.#intervalMs =
       policy.mode === 'periodic' ? intervalMs(policy.retentionMs) : REVISION_INTERVAL_MS;
   }
 
   /** Compacts history if it is time. Called every MAINTENANCE_POLL_MS. */
   step(): void {
-    const { clock, logger, consensus, kv, propose } = this.parts;
+    const { clock, logger, consensus, kv } = this.context;
     const now = clock.now();
     if (now - this.#checkedAt < this.#intervalMs) return;
     this.#checkedAt = now;
@@ -59,7 +50,7 @@ export class AutoCompactor {
     if (target <= Math.max(compactRevision, 0) || !consensus.isLeader || this.#isUnderWay) return;
     this.#isUnderWay = true;
     const request = CompactionRequest.encode({ revision: target });
-    propose(CommandKind.compact, request, { caller: TRUSTED }, (error) => {
+    this.propose(CommandKind.compact, request, { caller: TRUSTED }, (error) => {
       this.#isUnderWay = false;
       if (error) {
         logger.debug(
@@ -73,7 +64,7 @@ export class AutoCompactor {
   }
 
   #target(now: number, revision: number): number {
-    const { policy } = this.parts;
+    const { policy } = this;
     if (policy.mode === 'revision') return revision - policy.retainedRevisions;
     this.#samples.push({ at: now, revision });
     const since = now - policy.retentionMs;

@@ -1,20 +1,14 @@
+import type { MemberContext } from '../context.js';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
-import type { MemberRecord } from '../../kv/members.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 import type { MemberId } from '../../raft/messages.js';
-import type { PeerClient } from '../../raft/ports.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { Propose } from '../api.js';
 import { InconsistentError } from '../errors.js';
-import type { ComparisonOptions } from '../options.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */
 const RETRY_MS = 200;
@@ -23,26 +17,7 @@ const MAX_TRIES = 10;
 /** The member id of the alarm if members differ, but none of them from a majority. As in etcd. */
 const UNKNOWN_MEMBER = 0n;
 
-/** What a comparison with the peers needs. */
-export interface ComparisonParts {
-  readonly memberId: MemberId;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** The timeout of a request to a peer. */
-  readonly timeoutMs: number;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly members: () => readonly MemberRecord[];
-  readonly hashKV: (revision: number) => Promise<KeySpaceHash>;
-}
-
-export interface CorruptionCheckerParts extends ComparisonParts {
-  /** Undefined: never. */
-  readonly intervals: ComparisonOptions | undefined;
-  readonly consensus: Pick<RaftStatus, 'isLeader' | 'isStopped'>;
-  readonly peerClient: PeerClient | null;
-  readonly kv: () => Pick<KvStateMachine, 'revision' | 'compactRevision' | 'alarms'>;
-  readonly propose: Propose;
-}
+type HashKV = (revision: number) => Promise<KeySpaceHash>;
 
 /**
  * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT
@@ -57,14 +32,39 @@ export class CorruptionChecker {
   #equalThrough = 0;
   #isAnswering = false;
 
-  constructor(private readonly parts: CorruptionCheckerParts) {
-    this.#comparedAt = this.#compactionComparedAt = parts.clock.now();
+  constructor(
+    private readonly context: MemberContext,
+    private readonly hashKV: HashKV,
+    private readonly propose: Propose,
+  ) {
+    this.#comparedAt = this.#compactionComparedAt = context.clock.now();
   }
 
-  /** See the function `checkBeforeStart`. */
+  /**
+   * Compares the data on disk of a starting member with its peers, before the member participates
+   * in consensus. Ignores peers that cannot be reached, lag behind, or have another compact
+   * revision.
+   *
+   * @throws InconsistentError when a peer has another hash
+   */
   async checkBeforeStart(): Promise<void> {
-    const { peerClient, kv } = this.parts;
-    if (peerClient) await checkBeforeStart(this.parts, peerClient, kv().revision);
+    const { memberId, logger, requestTimeoutMs, peerClient, kv } = this.context;
+    if (peerClient === null) return;
+    const { revision } = kv();
+    logger.info({ timeoutMs: requestTimeoutMs }, 'starting initial corruption check');
+    const { own, peers } = await this.#requestHashes(revision, 1);
+    const differing = peers.filter(({ hash }) => hash.hash !== own.hash);
+    for (const peer of differing) {
+      const fields = {
+        peer: formatId(peer.memberId),
+        revision,
+        hash: own.hash,
+        peerHash: peer.hash.hash,
+      };
+      logger.warn(fields, 'found different hash values from remote peer');
+    }
+    if (differing.length > 0) throw new InconsistentError(memberId);
+    logger.info({ peers: peers.length }, 'initial corruption checking passed; no corruption');
   }
 
   /**
@@ -72,10 +72,10 @@ export class CorruptionChecker {
    * has kept.
    */
   step(): void {
-    const { clock, consensus, intervals, kv } = this.parts;
-    if (intervals === undefined || !consensus.isLeader || this.#isUnderWay) return;
+    const { clock, consensus, comparison, kv } = this.context;
+    if (comparison === undefined || !consensus.isLeader || this.#isUnderWay) return;
     const { revision, compactRevision } = kv();
-    const { intervalMs, compactionIntervalMs } = intervals;
+    const { intervalMs, compactionIntervalMs } = comparison;
     const now = clock.now();
     if (intervalMs !== null && now - this.#comparedAt >= intervalMs) {
       this.#comparedAt = now;
@@ -94,7 +94,7 @@ export class CorruptionChecker {
     if (this.#isAnswering) return { hash: undefined };
     this.#isAnswering = true;
     try {
-      return { hash: await this.parts.hashKV(revision) };
+      return { hash: await this.hashKV(revision) };
     } catch {
       // The revision is compacted or not applied yet, or a snapshot replaces the data.
       return { hash: undefined };
@@ -104,10 +104,10 @@ export class CorruptionChecker {
   }
 
   #compare(revision: number): void {
-    const { memberId, members, peerClient, logger } = this.parts;
+    const { memberId, members, peerClient, logger } = this.context;
     if (peerClient === null) return;
     this.#isUnderWay = true;
-    requestHashes(this.parts, peerClient, revision, MAX_TRIES)
+    this.#requestHashes(revision, MAX_TRIES)
       .then(({ own, peers }) => {
         const clusterSize = members().length;
         const corrupt = membersThatDiffer([{ memberId, hash: own }, ...peers], clusterSize);
@@ -122,15 +122,42 @@ export class CorruptionChecker {
       .finally(() => (this.#isUnderWay = false));
   }
 
+  /** The hash of this member, and of all peers that have the same revision and compact revision. */
+  async #requestHashes(
+    revision: number,
+    tries: number,
+  ): Promise<{ readonly own: KeySpaceHash; readonly peers: readonly MemberHash[] }> {
+    const { memberId, clock, logger, requestTimeoutMs, peerClient, consensus, members } =
+      this.context;
+    const own = await this.hashKV(revision);
+    const call = { originId: memberId, request: { case: 'hash', value: { revision } } } as const;
+    const ask = async (peer: MemberId): Promise<MemberHash | null> => {
+      for (let left = tries; left > 0 && !consensus.isStopped; left--) {
+        if (left < tries) await clock.sleep(RETRY_MS);
+        const reply = await peerClient?.callPeer(peer, call, requestTimeoutMs);
+        const hash = reply?.response?.case === 'hash' ? reply.response.value.hash : undefined;
+        if (hash?.compactRevision === own.compactRevision) return { memberId: peer, hash };
+      }
+      logger.warn(
+        { peer: formatId(peer), revision },
+        'cannot fetch comparable hash from remote peer',
+      );
+      return null;
+    };
+    const ids = members().map(({ id }) => id);
+    const answers = await Promise.all(ids.filter((id) => id !== memberId).map(ask));
+    return { own, peers: answers.filter((answer) => answer !== null) };
+  }
+
   #raiseAlarm(memberId: MemberId): void {
-    const { kv, logger, propose } = this.parts;
+    const { kv, logger } = this.context;
     if (kv().alarms.find(AlarmType.corrupt, memberId)) return;
     logger.error({ differing: formatId(memberId) }, 'found data inconsistency between members');
     const command = encodeAlarmCommand(
       { action: AlarmAction.activate, memberId, type: AlarmType.corrupt },
       false,
     );
-    propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
+    this.propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
       if (error) {
         logger.warn({ err: error }, 'the alarm CORRUPT could not be raised, trying again later');
       }
@@ -161,64 +188,4 @@ export function membersThatDiffer(
   const common = [...counts].find(([, count]) => 2 * count > clusterSize)?.[0];
   if (common === undefined) return [UNKNOWN_MEMBER];
   return hashes.filter(({ hash }) => hash.hash !== common).map(({ memberId }) => memberId);
-}
-
-/**
- * Compares the data on disk of a starting member with its peers, before the member participates in
- * consensus. Ignores peers that cannot be reached, lag behind, or have another compact revision.
- *
- * @throws InconsistentError when a peer has another hash
- */
-export async function checkBeforeStart(
-  parts: ComparisonParts,
-  peerClient: PeerClient,
-  revision: number,
-): Promise<void> {
-  const { logger, timeoutMs, memberId } = parts;
-  logger.info({ timeoutMs }, 'starting initial corruption check');
-  const { own, peers } = await requestHashes(parts, peerClient, revision, 1);
-  const differing = peers.filter(({ hash }) => hash.hash !== own.hash);
-  for (const peer of differing) {
-    const fields = {
-      peer: formatId(peer.memberId),
-      revision,
-      hash: own.hash,
-      peerHash: peer.hash.hash,
-    };
-    logger.warn(fields, 'found different hash values from remote peer');
-  }
-  if (differing.length > 0) throw new InconsistentError(memberId);
-  logger.info({ peers: peers.length }, 'initial corruption checking passed; no corruption');
-}
-
-/**
- * The hash of the member itself, and of all peers that have the same revision and compact revision.
- */
-async function requestHashes(
-  { memberId, clock, logger, timeoutMs, consensus, members, hashKV }: ComparisonParts,
-  peerClient: PeerClient,
-  revision: number,
-  tries: number,
-): Promise<{ readonly own: KeySpaceHash; readonly peers: readonly MemberHash[] }> {
-  const own = await hashKV(revision);
-  const ask = async (peer: MemberId): Promise<MemberHash | null> => {
-    for (let left = tries; left > 0 && !consensus.isStopped; left--) {
-      if (left < tries) await clock.sleep(RETRY_MS);
-      const call = {
-        originId: memberId,
-        request: { case: 'hash', value: { revision } },
-      } as const;
-      const reply = await peerClient.callPeer(peer, call, timeoutMs);
-      const hash = reply?.response?.case === 'hash' ? reply.response.value.hash : undefined;
-      if (hash?.compactRevision === own.compactRevision) return { memberId: peer, hash };
-    }
-    logger.warn(
-      { peer: formatId(peer), revision },
-      'cannot fetch comparable hash from remote peer',
-    );
-    return null;
-  };
-  const ids = members().map(({ id }) => id);
-  const answers = await Promise.all(ids.filter((id) => id !== memberId).map(ask));
-  return { own, peers: answers.filter((answer) => answer !== null) };
 }

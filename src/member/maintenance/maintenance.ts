@@ -1,12 +1,10 @@
+import type { MemberContext } from '../context.js';
 import { type Alarm, type AlarmRequest, encodeAlarmCommand } from '../../kv/alarms.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
-import type { Histogram } from '../../lib/histogram.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
 import {
-  type CallContext,
+  type RequestContext,
   type DiskSpaceStatus,
   type MaintenanceApi,
   promised,
@@ -14,59 +12,49 @@ import {
 } from '../api.js';
 import type { Applier } from '../apply/applier.js';
 import type { Flusher } from '../apply/flusher.js';
+import type { MaintenanceMeters } from '../status/meters.js';
 import type { DiskUsage } from '../space/disk-usage.js';
 import type { SpaceReclaimer } from '../space/space-reclaimer.js';
-
-export interface MaintenanceParts {
-  readonly clock: Pick<Clock, 'now'>;
-  /** Undefined: no limit. */
-  readonly quotaBytes: number | undefined;
-  /** Undefined: no limit. */
-  readonly maxMemoryBytes: number | undefined;
-  readonly applier: Pick<Applier, 'flush'>;
-  readonly flusher: Pick<Flusher, 'untilCompacted'>;
-  readonly reclaimer: Pick<SpaceReclaimer, 'defragment'>;
-  readonly usage: Pick<DiskUsage, 'measure'>;
-  readonly diskSpace: DiskSpaceStatus;
-  /** Receives the duration of each defragmentation, in seconds. */
-  readonly defragmentations: Pick<Histogram, 'observe'>;
-  readonly kv: () => Pick<KvStateMachine, 'alarms' | 'memoryBytes'>;
-  readonly propose: Propose;
-}
 
 /** Handles the requests of operators: alarms, compaction and defragmentation. */
 export class Maintenance implements MaintenanceApi {
   readonly quotaBytes: number | null;
-  readonly disk: DiskSpaceStatus;
   #defragmentation: Promise<void> | null = null;
 
-  constructor(private readonly parts: MaintenanceParts) {
-    this.quotaBytes = parts.quotaBytes ?? null;
-    this.disk = parts.diskSpace;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly applier: Pick<Applier, 'flush'>,
+    private readonly flusher: Flusher,
+    private readonly reclaimer: SpaceReclaimer,
+    private readonly usage: DiskUsage,
+    readonly disk: DiskSpaceStatus,
+    private readonly meters: MaintenanceMeters,
+    private readonly propose: Propose,
+  ) {
+    this.quotaBytes = context.quotaBytes ?? null;
   }
 
   get memory(): MaintenanceApi['memory'] {
-    const { kv, maxMemoryBytes = Infinity } = this.parts;
+    const { kv, maxMemoryBytes = Infinity } = this.context;
     return { usedBytes: kv().memoryBytes, maxBytes: maxMemoryBytes };
   }
 
   alarms(type?: number): readonly Alarm[] {
-    return this.parts.kv().alarms.list(type);
+    return this.context.kv().alarms.list(type);
   }
 
-  setAlarm(request: AlarmRequest, call: CallContext = {}): Promise<KvResult> {
+  setAlarm(request: AlarmRequest, call: RequestContext = {}): Promise<KvResult> {
     const command = encodeAlarmCommand(request, false);
-    return promised((done) => this.parts.propose(CommandKind.alarm, command, call, done));
+    return promised((done) => this.propose(CommandKind.alarm, command, call, done));
   }
 
   /** See `MemberApi.compact`. */
-  async compact(request: Uint8Array, call: CallContext = {}): Promise<KvResult> {
-    const { propose, flusher } = this.parts;
+  async compact(request: Uint8Array, call: RequestContext = {}): Promise<KvResult> {
     const { physical, revision } = CompactionRequest.decode(request);
     const result = await promised<KvResult>((done) =>
-      propose(CommandKind.compact, request, call, done),
+      this.propose(CommandKind.compact, request, call, done),
     );
-    if (physical) await flusher.untilCompacted(revision);
+    if (physical) await this.flusher.untilCompacted(revision);
     return result;
   }
 
@@ -77,11 +65,11 @@ export class Maintenance implements MaintenanceApi {
   }
 
   async #defragment(): Promise<void> {
-    const { clock, applier, reclaimer, defragmentations, usage } = this.parts;
+    const { clock } = this.context;
     const startedAt = clock.now();
-    await applier.flush();
-    await reclaimer.defragment();
-    defragmentations.observe((clock.now() - startedAt) / 1000);
-    await usage.measure();
+    await this.applier.flush();
+    await this.reclaimer.defragment();
+    this.meters.defragmentations.observe((clock.now() - startedAt) / 1000);
+    await this.usage.measure();
   }
 }

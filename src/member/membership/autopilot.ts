@@ -1,10 +1,7 @@
-import type { MemberRecord } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
+import type { MemberContext } from '../context.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import {
   type Change,
   hasVacancy,
@@ -18,25 +15,6 @@ import type { ReconfigurationQueue } from './reconfiguration.js';
 const READY_AFTER = 0.5;
 /** How often the autopilot checks whether the last change was applied, in ms. */
 const BUSY_POLL_MS = 10;
-
-export interface AutopilotParts {
-  readonly memberId: bigint;
-  /** Random, below 2^48. Identifies the changes of the autopilot, as that of proposals does. */
-  readonly bootId: number;
-  /** The wanted number of voters. */
-  readonly voters: number;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  readonly heartbeatIntervalMs: number;
-  readonly consensus: Pick<
-    RaftStatus,
-    'isStopped' | 'isLeader' | 'term' | 'commitIndex' | 'followers'
-  >;
-  readonly node: Pick<RaftNode, 'transferLeadership'>;
-  readonly queue: Pick<ReconfigurationQueue, 'canAppend' | 'decide'>;
-  readonly members: () => readonly MemberRecord[];
-}
 
 /** How a follower keeps up with the log. Times are clock readings (ms). */
 interface Pace {
@@ -55,6 +33,8 @@ interface Pace {
  * this term. A change passes the same queue as one by hand, and never reaches a later leader.
  */
 export class Autopilot {
+  /** Identifies the changes of the autopilot, as the boot id of proposals does. */
+  readonly #bootId: number;
   #sequence = 0;
   #term = 0;
   /** Since when (clock, ms) this leader has watched the members without a break. */
@@ -62,16 +42,24 @@ export class Autopilot {
   #watchedAt = -Infinity;
   #paces = new Map<bigint, Pace>();
 
-  constructor(private readonly parts: AutopilotParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    /** The wanted number of voters. */
+    private readonly voters: number,
+    private readonly node: Pick<RaftNode, 'transferLeadership'>,
+    private readonly queue: ReconfigurationQueue,
+  ) {
+    this.#bootId = context.random.below(2 ** 48 - 1);
+  }
 
   /** Whether this member leads, and has a vote to give to a learner. */
   get hasVacancy(): boolean {
-    const { consensus, voters } = this.parts;
-    return consensus.isLeader && hasVacancy(this.#observe(), voters);
+    const { consensus } = this.context;
+    return consensus.isLeader && hasVacancy(this.#observe(), this.voters);
   }
 
   async run(): Promise<void> {
-    const { consensus, clock, heartbeatIntervalMs } = this.parts;
+    const { consensus, clock, heartbeatIntervalMs } = this.context;
     while (!consensus.isStopped) {
       const isBusy = consensus.isLeader && (await this.#step());
       await clock.sleep(isBusy ? BUSY_POLL_MS : heartbeatIntervalMs);
@@ -80,21 +68,20 @@ export class Autopilot {
 
   /** @returns whether a change is under way */
   async #step(): Promise<boolean> {
-    const { queue, voters } = this.parts;
     const members = this.#observe();
-    if (!queue.canAppend) return true;
-    const change = nextChange(members, voters);
+    if (!this.queue.canAppend) return true;
+    const change = nextChange(members, this.voters);
     return change !== undefined && this.#make(change);
   }
 
   /** @returns whether it was made. If not, the next step decides anew. */
   async #make({ kind, id, reason }: Change): Promise<boolean> {
-    const { bootId, logger, node, queue } = this.parts;
+    const { logger } = this.context;
     const memberId = formatId(id);
     if (kind === 'transferLeadership') {
       logger.info({ memberId, reason }, 'transferring the leadership');
       try {
-        await node.transferLeadership(id);
+        await this.node.transferLeadership(id);
         return true;
       } catch (thrown) {
         logger.warn({ memberId, err: asError(thrown) }, 'failed to transfer the leadership');
@@ -103,7 +90,12 @@ export class Autopilot {
     }
     const sequence = ++this.#sequence;
     const change = { kind, id, reason };
-    const answer = await queue.decide({ bootId, sequence, isRepeated: false, change });
+    const answer = await this.queue.decide({
+      bootId: this.#bootId,
+      sequence,
+      isRepeated: false,
+      change,
+    });
     if (answer?.case === 'refusal') {
       logger.debug({ memberId, kind, code: answer.value }, 'postponed a change of the members');
     }
@@ -111,7 +103,7 @@ export class Autopilot {
   }
 
   #observe(): MemberHealth[] {
-    const { memberId, clock, consensus, electionTimeoutMs, members } = this.parts;
+    const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
     // If this process was suspended, the silence of the others is not their fault.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
@@ -145,7 +137,7 @@ export class Autopilot {
   }
 
   #nextPace(pace: Pace | undefined, matchIndex: number, now: number): Pace {
-    const { consensus, electionTimeoutMs } = this.parts;
+    const { consensus, electionTimeoutMs } = this.context;
     const next = { goal: consensus.commitIndex, setAt: now };
     if (pace === undefined || now - pace.setAt > electionTimeoutMs) {
       return { ...next, steadySince: Infinity };

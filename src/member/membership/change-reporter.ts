@@ -1,7 +1,7 @@
+import type { MemberContext } from '../context.js';
 import { type Command, CommandKind } from '../../kv/commands.js';
 import { decodeMemberChange, type MemberRecord } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 
 /** A change of its members that a self-managed cluster has made by itself. */
 export interface MembershipChange {
@@ -21,25 +21,22 @@ const MESSAGES = {
   remove: 'removed a learner',
 };
 
-export interface ChangeReporterParts {
-  readonly logger: Logger;
-  readonly members: () => readonly MemberRecord[];
-  readonly onChange: ((change: MembershipChange) => void) | undefined;
-}
-
 /** On every member: logs, counts and passes on each automatic change that it applies. */
 export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
   /** Before the change. It has the name of a member that is removed. */
   #members: readonly MemberRecord[];
 
-  constructor(private readonly parts: ChangeReporterParts) {
-    this.#members = parts.members();
+  constructor(
+    private readonly context: MemberContext,
+    private readonly onChange: ((change: MembershipChange) => void) | undefined,
+  ) {
+    this.#members = context.members();
   }
 
   /** See `ApplierEvents.onMembers`. */
   onApplied(command: Command | null): void {
-    const { logger, members, onChange } = this.parts;
+    const { logger, members } = this.context;
     const before = this.#members;
     this.#members = members();
     if (command?.kind !== CommandKind.changeMember) return;
@@ -48,6 +45,6 @@ export class ChangeReporter {
     const name = before.find((member) => member.id === id)?.name ?? '';
     this.counts[kind]++;
     logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
-    onChange?.({ kind, memberId: id, name, reason });
+    this.onChange?.({ kind, memberId: id, name, reason });
   }
 }

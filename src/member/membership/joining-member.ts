@@ -34,7 +34,7 @@ export class WaitReport {
   #reportAt: number;
 
   constructor(
-    private readonly clock: Pick<Clock, 'now'>,
+    private readonly clock: Clock,
     private readonly logger: Logger,
   ) {
     this.#reportAt = clock.now() + FIRST_REPORT_MS;

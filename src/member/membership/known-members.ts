@@ -1,16 +1,6 @@
+import type { MemberContext } from '../context.js';
 import { type MemberRecord, membersText } from '../../kv/members.js';
-
-export interface KnownMembersParts {
-  /** The members that the key space has. None while it is empty or damaged. */
-  readonly members: () => readonly MemberRecord[];
-  /** Keeps the list beside the log. */
-  readonly store: {
-    readonly knownMembers: readonly MemberRecord[];
-    saveKnownMembers(members: readonly MemberRecord[]): Promise<void>;
-  };
-  /** Stops the member. */
-  readonly fail: (error: unknown) => void;
-}
+import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
 
 /**
  * Keeps a copy of the list of members outside the key space. A member needs the addresses and
@@ -18,23 +8,29 @@ export interface KnownMembersParts {
  * cluster.
  */
 export class KnownMembers {
-  constructor(private readonly parts: KnownMembersParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    /** Keeps the list beside the log. */
+    private readonly store: Pick<RaftStoreOnDisk, 'knownMembers' | 'saveKnownMembers'>,
+    /** Stops the member. */
+    private readonly fail: (error: unknown) => void,
+  ) {}
 
   /** The applied members, with this one, or else the last known ones. */
   list(): readonly MemberRecord[] {
-    const members = this.parts.members();
-    return members.length > 0 ? members : this.parts.store.knownMembers;
+    const members = this.context.members();
+    return members.length > 0 ? members : this.store.knownMembers;
   }
 
   /** Called when the members may have changed. */
   save(): void {
-    const { store, fail } = this.parts;
+    const { fail } = this;
     const members = this.list();
-    const known = store.knownMembers;
+    const known = this.store.knownMembers;
     const hasSameIncarnations = members.every(
       ({ incarnation }, place) => incarnation?.id === known[place]?.incarnation?.id,
     );
     if (hasSameIncarnations && membersText(members) === membersText(known)) return;
-    store.saveKnownMembers(members).catch(fail);
+    this.store.saveKnownMembers(members).catch(fail);
   }
 }

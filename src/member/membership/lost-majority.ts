@@ -1,8 +1,6 @@
-import type { Clock } from '../../lib/clock.js';
+import type { MemberContext } from '../context.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 import { majorityOf } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 
 /** Election timeouts without a leader until the first report, and between two reports. */
@@ -14,15 +12,6 @@ export const LOST_MAJORITY_REMEDY =
   'members, and start the one with the highest index once with --force-new-cluster. That needs ' +
   'a persistent data directory, and can lose the latest writes: ' +
   'first read docs/how-to/self-managed.md, "When the majority is lost".';
-
-export interface MajorityCheckParts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  readonly heartbeatIntervalMs: number;
-  readonly consensus: Pick<RaftStatus, 'isStopped' | 'hasActiveLeader' | 'log'>;
-  readonly reporter: { describeMembers(): Promise<readonly DescribedMember[]> };
-}
 
 /** Whether too few voters answer to elect a leader. */
 export function hasLostMajority(members: readonly DescribedMember[]): boolean {
@@ -42,8 +31,11 @@ export function missingVoters(members: readonly DescribedMember[]): string[] {
  * Reports a lost majority, which a self-managed cluster never repairs: the missing voters may only
  * be cut off, and go on without this member.
  */
-export async function runMajorityCheck(parts: MajorityCheckParts): Promise<void> {
-  const { clock, logger, electionTimeoutMs, heartbeatIntervalMs, consensus, reporter } = parts;
+export async function runMajorityCheck(
+  context: MemberContext,
+  reporter: { describeMembers(): Promise<readonly DescribedMember[]> },
+): Promise<void> {
+  const { clock, logger, electionTimeoutMs, heartbeatIntervalMs, consensus } = context;
   const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
   let dueAt = after(FIRST_REPORT_TIMEOUTS);
   while (!consensus.isStopped) {

@@ -1,13 +1,11 @@
+import type { MemberContext } from '../context.js';
 import { publicationOf } from '../../kv/commands.js';
-import { isSuperseded, type MemberRecord } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
+import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
-import type { PeerClient, Random, Incarnation, IncarnationCheck } from '../../raft/ports.js';
-import type { LogView, RaftStatus } from '../../raft/status.js';
+import type { PeerClient, Incarnation, IncarnationCheck } from '../../raft/ports.js';
 import type { IncarnationRecord } from '../../storage/raft-store.js';
 import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
@@ -18,25 +16,6 @@ import type { MemberTimeline } from './member-timeline.js';
 interface IncarnationStore {
   readonly incarnations: IncarnationRecord;
   saveIncarnations(incarnations: IncarnationRecord): Promise<void>;
-}
-
-export interface MemberIncarnationsParts {
-  readonly memberId: bigint;
-  readonly clock: Pick<Clock, 'sleep'>;
-  readonly logger: Logger;
-  readonly random: Random;
-  readonly heartbeatIntervalMs: number;
-  readonly store: IncarnationStore;
-  readonly consensus: Pick<RaftStatus, 'isStopped' | 'hasActiveLeader'>;
-  readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>;
-  readonly log: Pick<LogView, 'firstIndex' | 'lastIndex' | 'at'>;
-  readonly knownMembers: Pick<KnownMembers, 'list'>;
-  readonly timeline: Pick<MemberTimeline, 'own' | 'onPeer'>;
-  /** The applied members. */
-  readonly members: () => readonly MemberRecord[];
-  readonly lastApplied: () => number;
-  /** Stops the member permanently. */
-  readonly leave: (reason: MemberError) => void;
 }
 
 /**
@@ -57,25 +36,33 @@ export interface MemberIncarnationsParts {
 export class MemberIncarnations implements IncarnationCheck {
   readonly own: Incarnation;
 
-  constructor(private readonly parts: MemberIncarnationsParts) {
-    const { store, random } = parts;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly store: IncarnationStore,
+    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>,
+    private readonly knownMembers: KnownMembers,
+    private readonly memberTimeline: MemberTimeline,
+    /** Stops the member permanently. */
+    private readonly leave: (reason: MemberError) => void,
+  ) {
+    const { random } = context;
     this.own = { number: store.incarnations.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
   }
 
   get timeline(): Timeline {
-    return this.parts.timeline.own;
+    return this.memberTimeline.own;
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
   get refusal(): MemberError | null {
-    const { memberId, store } = this.parts;
+    const { memberId } = this.context;
     const isLate = isSuperseded(this.own, this.latestOf(memberId));
-    return isLate || store.incarnations.isRefused ? refusalOf(store.incarnations) : null;
+    return isLate || this.store.incarnations.isRefused ? refusalOf(this.store.incarnations) : null;
   }
 
   /** Whether this incarnation is in the applied list of members. */
   get isPublished(): boolean {
-    const { memberId, members } = this.parts;
+    const { memberId, members } = this.context;
     return members().find(({ id }) => id === memberId)?.incarnation?.id === this.own.id;
   }
 
@@ -87,15 +74,15 @@ export class MemberIncarnations implements IncarnationCheck {
     peerClient: PeerClient,
     beforeBootstrap: Environment['beforeBootstrap'],
   ): Promise<void> {
-    const { memberId: originId, node, members, knownMembers, heartbeatIntervalMs } = this.parts;
+    const { memberId, members, heartbeatIntervalMs } = this.context;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = { case: 'status', value: {} } as const;
-    const peers = knownMembers.list().filter(({ id }) => id !== originId);
+    const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;
-    return node.abstainDuring(async () => {
-      if (isInitialMember) await beforeBootstrap?.(() => this.parts.consensus.isStopped);
+    return this.node.abstainDuring(async () => {
+      if (isInitialMember) await beforeBootstrap?.(() => this.context.consensus.isStopped);
       await Promise.all(
-        peers.map(({ id }) => peerClient.callPeer(id, { originId, request }, timeoutMs)),
+        peers.map(({ id }) => peerClient.callPeer(id, { originId: memberId, request }, timeoutMs)),
       );
     });
   }
@@ -107,8 +94,9 @@ export class MemberIncarnations implements IncarnationCheck {
    * published.
    */
   latestOf(peer: bigint): Incarnation | undefined {
-    const { log, knownMembers, lastApplied } = this.parts;
-    let latest = knownMembers.list().find(({ id }) => id === peer)?.incarnation;
+    const { consensus, lastApplied } = this.context;
+    const { log } = consensus;
+    let latest = this.knownMembers.list().find(({ id }) => id === peer)?.incarnation;
     const first = Math.max(log.firstIndex, lastApplied() + 1);
     for (let index = first; index <= log.lastIndex; index++) {
       const published = publicationOf(log.at(index).payload);
@@ -129,7 +117,7 @@ export class MemberIncarnations implements IncarnationCheck {
     knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
   ): boolean {
-    const { consensus, logger } = this.parts;
+    const { consensus, logger } = this.context;
     const refuse = (message: string): boolean => {
       logger.error({ peer: formatId(peer) }, message);
       return false;
@@ -145,7 +133,7 @@ export class MemberIncarnations implements IncarnationCheck {
     if (isSuperseded(incarnation, this.latestOf(peer))) {
       return refuse('refused a member, because a later incarnation of it is known');
     }
-    this.parts.timeline.onPeer(timeline);
+    this.memberTimeline.onPeer(timeline);
     return true;
   }
 
@@ -154,9 +142,9 @@ export class MemberIncarnations implements IncarnationCheck {
    * has got an id since, every member with that id knows this incarnation.
    */
   #isOfOtherTimeline(peer: Timeline, knownIncarnation: Incarnation | undefined): boolean {
-    const { memberId, knownMembers } = this.parts;
+    const { memberId } = this.context;
     if (areDifferent(this.timeline, peer)) return true;
-    const published = knownMembers.list().find(({ id }) => id === memberId)?.incarnation;
+    const published = this.knownMembers.list().find(({ id }) => id === memberId)?.incarnation;
     if (this.timeline.id !== 0n || peer.id === 0n || published === undefined) return false;
     return knownIncarnation === undefined || isSuperseded(knownIncarnation, published);
   }
@@ -166,12 +154,14 @@ export class MemberIncarnations implements IncarnationCheck {
    * the log will show whether the peer is right. The peer repeats its claim with each connection.
    */
   #onLaterIncarnationClaimed(peer: Timeline): void {
-    const { clock, heartbeatIntervalMs, node, consensus, store, leave } = this.parts;
+    const { clock, heartbeatIntervalMs, consensus } = this.context;
     if (this.isPublished && consensus.hasActiveLeader()) return;
     if (!canBelieve(this.timeline, peer)) return;
-    node.halt();
+    this.node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
-    void clock.sleep(heartbeatIntervalMs).then(() => leave(refusalOf(store.incarnations)));
+    void clock
+      .sleep(heartbeatIntervalMs)
+      .then(() => this.leave(refusalOf(this.store.incarnations)));
   }
 
   /** Called when the cluster may know of another incarnation of this member. */
@@ -181,7 +171,7 @@ export class MemberIncarnations implements IncarnationCheck {
 
   /** Called before this incarnation is published. */
   async record(): Promise<void> {
-    const { store } = this.parts;
+    const { store } = this;
     const { incarnations } = store;
     if (incarnations.published < this.own.number) {
       await store.saveIncarnations({ ...incarnations, published: this.own.number });
@@ -193,11 +183,12 @@ export class MemberIncarnations implements IncarnationCheck {
    * one.
    */
   #stop(): void {
-    const { node, consensus, store, logger, leave } = this.parts;
+    const { consensus, logger } = this.context;
+    const { store } = this;
     if (consensus.isStopped) return;
-    node.halt();
+    this.node.halt();
     const { incarnations } = store;
-    const onRecorded = (): void => leave(refusalOf(incarnations));
+    const onRecorded = (): void => this.leave(refusalOf(incarnations));
     store
       .saveIncarnations({ ...incarnations, isRefused: true })
       .then(onRecorded, (thrown: unknown) => {

@@ -1,21 +1,8 @@
+import type { MemberContext } from '../context.js';
 import { TIMELINE_VERSION } from '../../kv/commands.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
 import type { Timeline } from '../../raft/timeline.js';
-import type { Random } from '../../raft/ports.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
-
-export interface MemberTimelineParts {
-  /** The version of the commands that this member understands. */
-  readonly commandVersion: number;
-  readonly logger: Logger;
-  readonly random: Random;
-  readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'timeline' | 'saveTimeline'>;
-  readonly kv: () => Pick<KvStateMachine, 'timeline' | 'members'>;
-  /** Stops the member. */
-  readonly fail: (error: unknown) => void;
-}
 
 /**
  * The timeline that this member belongs to. Each member of a cluster without a timeline id proposes
@@ -28,21 +15,28 @@ export class MemberTimeline {
   /** The id of a peer that has one. */
   #peerId = 0n;
 
-  constructor(private readonly parts: MemberTimelineParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'timeline' | 'saveTimeline'>,
+    /** Stops the member. */
+    private readonly fail: (error: unknown) => void,
+  ) {}
 
   get own(): Timeline {
-    const { store, kv } = this.parts;
+    const { kv } = this.context;
+    const { store } = this;
     const { id, origin } = store.timeline.id === 0n ? kv().timeline : store.timeline;
     return { id, origin, isOpen: id === 0n && origin === 0n && store.incarnations.published === 0 };
   }
 
   /** Called when the key space may have received the id. */
   save(): void {
-    const { store, kv, logger, fail } = this.parts;
+    const { kv, logger } = this.context;
+    const { fail } = this;
     const { timeline } = kv();
-    if (store.timeline.id !== 0n || timeline.id === 0n) return;
+    if (this.store.timeline.id !== 0n || timeline.id === 0n) return;
     logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a timeline id');
-    store.saveTimeline(timeline).catch(fail);
+    this.store.saveTimeline(timeline).catch(fail);
   }
 
   /** Called with the timeline of each peer whose connection is accepted. */
@@ -52,14 +46,14 @@ export class MemberTimeline {
 
   /** The id to propose. Null if the cluster has one, or a member that would ignore it. */
   proposal(): bigint | null {
-    const { commandVersion, random, store, kv } = this.parts;
+    const { commandVersion, random, kv } = this.context;
     const published = kv()
       .members()
       .flatMap((member) => member.commandVersion || []);
     if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION)
       return null;
     // An older version of this member may have skipped the entry, before it was published.
-    if (store.incarnations.published > 0 && this.#peerId !== 0n) return this.#peerId;
+    if (this.store.incarnations.published > 0 && this.#peerId !== 0n) return this.#peerId;
     return BigInt(1 + random.below(2 ** 48 - 1));
   }
 }

@@ -1,3 +1,4 @@
+import type { MemberContext } from '../context.js';
 import { type Command } from '../../kv/commands.js';
 import { notCapable } from '../../kv/errors.js';
 import {
@@ -5,16 +6,13 @@ import {
   type MemberRecord,
   SELF_MANAGEMENT_VERSION,
 } from '../../kv/members.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
-import { type CallContext, type MemberChange, type MembershipApi, promised } from '../api.js';
+import { type RequestContext, type MemberChange, type MembershipApi, promised } from '../api.js';
 import { MemberError } from '../errors.js';
-import { type PendingProposals, writeRefusal, type WriteStatus } from '../requests/proposals.js';
+import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import { readChangeRequest } from './received-changes.js';
 import {
@@ -31,31 +29,6 @@ const LEADERLESS_TIMEOUTS = 2;
 
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
 
-export interface MembershipParts {
-  readonly memberId: bigint;
-  readonly clock: Clock;
-  readonly electionTimeoutMs: number;
-  /** The timeout of a request. */
-  readonly timeoutMs: number;
-  /** See ReconfigurationPolicy. */
-  readonly isStrict: boolean;
-  readonly consensus: WriteStatus &
-    Pick<RaftStatus, 'term' | 'isLeader' | 'leaderId' | 'configuration'>;
-  readonly node: Pick<RaftNode, 'forwardRequest' | 'transferLeadership' | 'spawn'>;
-  readonly pending: Pick<
-    PendingProposals,
-    'bootId' | 'size' | 'add' | 'has' | 'settle' | 'onAppendResult'
-  >;
-  readonly barrier: Pick<ReadBarrier, 'pass'>;
-  readonly queue: Pick<ReconfigurationQueue, 'decide' | 'onApplied'>;
-  readonly kv: () => Pick<
-    KvStateMachine,
-    'member' | 'members' | 'removedMembers' | 'commandVersion'
-  >;
-  /** Stops the member permanently. */
-  readonly leave: (reason: MemberError) => void;
-}
-
 /**
  * Handles membership changes: requests of clients, requests that followers forward to this leader,
  * and the removal of this member itself.
@@ -67,50 +40,58 @@ export interface MembershipParts {
 export class Membership implements MembershipApi {
   #isLeaving = false;
 
-  constructor(private readonly parts: MembershipParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'forwardRequest' | 'transferLeadership' | 'spawn'>,
+    private readonly pending: PendingProposals,
+    private readonly barrier: ReadBarrier,
+    private readonly queue: ReconfigurationQueue,
+    /** Stops the member permanently. */
+    private readonly leave: (reason: MemberError) => void,
+  ) {}
 
   get isLearner(): boolean {
-    const { memberId, kv } = this.parts;
+    const { memberId, kv } = this.context;
     return kv().member(memberId)?.isLearner === true;
   }
 
   get servesClients(): boolean {
-    const { memberId, kv } = this.parts;
+    const { memberId, kv } = this.context;
     const own = kv().member(memberId);
     return !own?.isLearner || own.management !== undefined;
   }
 
   isTaken(id: bigint): boolean {
-    const kv = this.parts.kv();
+    const kv = this.context.kv();
     return kv.removedMembers.has(id) || kv.member(id) !== undefined;
   }
 
   isRemoved(id: bigint): boolean {
-    return this.parts.kv().removedMembers.has(id);
+    return this.context.kv().removedMembers.has(id);
   }
 
   async change(
     change: MemberChange,
-    { remainingMs = Infinity }: CallContext = {},
+    { remainingMs = Infinity }: RequestContext = {},
   ): Promise<readonly MemberRecord[]> {
-    const { clock, timeoutMs, node, consensus, pending } = this.parts;
-    const refusal = writeRefusal(consensus, 0, pending.size, Infinity);
+    const { clock, requestTimeoutMs, consensus } = this.context;
+    const refusal = writeRefusal(consensus, 0, this.pending.size, Infinity);
     if (refusal) throw refusal;
     const now = clock.now();
     await promised((done) => {
-      const sequence = pending.add(done, now + timeoutMs, consensus.term);
-      node.spawn(() =>
-        this.#repeatUntilAnswered(sequence, change, now + Math.min(timeoutMs, remainingMs)),
+      const sequence = this.pending.add(done, now + requestTimeoutMs, consensus.term);
+      this.node.spawn(() =>
+        this.#repeatUntilAnswered(sequence, change, now + Math.min(requestTimeoutMs, remainingMs)),
       );
     });
-    return this.parts.kv().members();
+    return this.context.kv().members();
   }
 
   async admit({
     id,
     peerURLs,
   }: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]> {
-    const { kv, barrier } = this.parts;
+    const { kv } = this.context;
     if (kv().members().length === 0) {
       throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');
     }
@@ -124,7 +105,7 @@ export class Membership implements MembershipApi {
       return await this.change({ kind: 'add', id, peerURLs, isLearner: true, management, reason });
     } catch (error) {
       if (!(error instanceof MemberError) || error.code !== 'MEMBER_ID_EXISTS') throw error;
-      await promised((done) => barrier.pass(done));
+      await this.barrier.passed();
       if (kv().member(id)?.peerURLs.join() !== peerURLs.join()) throw error;
       return kv().members();
     }
@@ -135,7 +116,7 @@ export class Membership implements MembershipApi {
    * MalformedMessageError.
    */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
-    const answer = await this.parts.queue.decide(readChangeRequest(request));
+    const answer = await this.queue.decide(readChangeRequest(request));
     return answer ? { result: answer } : null;
   }
 
@@ -144,21 +125,21 @@ export class Membership implements MembershipApi {
    * installed.
    */
   onApplied(command: Command | null): void {
-    if (command) this.parts.queue.onApplied(command);
-    if (this.isRemoved(this.parts.memberId)) this.onRemoved();
+    if (command) this.queue.onApplied(command);
+    if (this.isRemoved(this.context.memberId)) this.onRemoved();
   }
 
   /** This member was removed. Stops it after one election timeout. */
   onRemoved(): void {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
-    const { node, consensus, clock, electionTimeoutMs, leave } = this.parts;
+    const { consensus, clock, electionTimeoutMs } = this.context;
     // Until then, clients of this member get their responses, and its last messages reach the
     // peers.
-    node.spawn(async () => {
+    this.node.spawn(async () => {
       await clock.sleep(electionTimeoutMs);
       if (!consensus.isStopped) {
-        leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
+        this.leave(new MemberError('MEMBER_REMOVED', REMOVED_TEXT));
       }
     });
   }
@@ -168,7 +149,7 @@ export class Membership implements MembershipApi {
    * become leader in time.
    */
   async transferLeadership(target?: bigint): Promise<void> {
-    const { node, consensus } = this.parts;
+    const { consensus } = this.context;
     if (!consensus.isLeader) {
       throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
     }
@@ -176,7 +157,7 @@ export class Membership implements MembershipApi {
       throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${formatId(target)} cannot lead`);
     }
     try {
-      await node.transferLeadership(target);
+      await this.node.transferLeadership(target);
     } catch (error) {
       throw new MemberError('MEMBER_TIMEOUT', asError(error).message, { cause: error });
     }
@@ -191,7 +172,8 @@ export class Membership implements MembershipApi {
     change: MemberChange,
     deadline: number,
   ): Promise<void> {
-    const { clock, consensus, pending, isStrict, electionTimeoutMs } = this.parts;
+    const { clock, consensus, strictReconfigCheck, electionTimeoutMs } = this.context;
+    const { pending } = this;
     const leaderlessUntil = clock.now() + LEADERLESS_TIMEOUTS * electionTimeoutMs;
     let isRepeated = false;
     while (!consensus.isStopped && pending.has(sequence) && clock.now() < deadline) {
@@ -210,7 +192,7 @@ export class Membership implements MembershipApi {
       } else if (
         !isRepeated &&
         change.kind === 'add' &&
-        isStrict &&
+        strictReconfigCheck &&
         clock.now() >= leaderlessUntil
       ) {
         pending.settle(sequence, new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'));
@@ -221,10 +203,10 @@ export class Membership implements MembershipApi {
   }
 
   async #requestChange(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { node, consensus, queue } = this.parts;
-    if (consensus.isLeader) return queue.decide(request);
+    const { consensus } = this.context;
+    if (consensus.isLeader) return this.queue.decide(request);
     const value = { ...request, change: memberChangeMessage(request.change) };
-    const response = await node.forwardRequest({ case: 'memberChange', value });
+    const response = await this.node.forwardRequest({ case: 'memberChange', value });
     const result = response?.case === 'memberChange' ? response.value.result : undefined;
     if (result?.case !== 'refusal') return result ?? null;
     const refusal = CHANGE_REFUSALS.find((code) => code === result.value);
@@ -232,14 +214,14 @@ export class Membership implements MembershipApi {
   }
 
   #onAnswer(sequence: number, answer: ChangeAnswer, isRepeated: boolean): void {
-    const { pending, barrier } = this.parts;
+    const { pending } = this;
     if (answer.case === 'refusal') {
       pending.settle(
         sequence,
         new MemberError(answer.value, 'the leader rejected the membership change'),
       );
     } else if (answer.case === 'done') {
-      barrier.pass((error) => {
+      this.barrier.pass((error) => {
         if (!error) pending.settle(sequence, null);
       });
     } else if (!isRepeated) {

@@ -1,21 +1,9 @@
+import type { MemberContext } from '../context.js';
 import { decodeCommand } from '../../kv/commands.js';
 import { decodeMemberChange, membersText } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/node.js';
 import type { PeerAddress } from '../../raft/ports.js';
-import type { LogView } from '../../raft/status.js';
 import type { KnownMembers } from './known-members.js';
-
-export interface PeerAddressesParts {
-  readonly memberId: bigint;
-  readonly clock: Pick<Clock, 'now'>;
-  readonly electionTimeoutMs: number;
-  readonly log: Pick<LogView, 'changesAfter'>;
-  readonly knownMembers: Pick<KnownMembers, 'list'>;
-  readonly lastApplied: () => number;
-  /** Called with all addresses when one has changed. */
-  readonly onChange: (peers: readonly PeerAddress[]) => void;
-}
 
 /**
  * The peer URLs of all other members. Contains members whose addition is not committed yet, because
@@ -27,11 +15,16 @@ export class PeerAddresses {
   /** Removed members. They stay until the clock reads `until` (ms). */
   readonly #removed = new Map<bigint, { readonly address: PeerAddress; readonly until: number }>();
 
-  constructor(private readonly parts: PeerAddressesParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly knownMembers: KnownMembers,
+    /** Called with all addresses when one has changed. */
+    private readonly onChange: (peers: readonly PeerAddress[]) => void,
+  ) {}
 
   /** Called when the members or the Raft configuration may have changed. */
   refresh(): void {
-    const { clock, electionTimeoutMs } = this.parts;
+    const { clock, electionTimeoutMs } = this.context;
     const members = this.#members();
     for (const address of this.#current ?? []) {
       if (members.has(address.id) || this.#removed.has(address.id)) continue;
@@ -49,7 +42,7 @@ export class PeerAddresses {
     ];
     if (this.#current && membersText(this.#current) === membersText(peers)) return;
     this.#current = peers;
-    this.parts.onChange(peers);
+    this.onChange(peers);
   }
 
   /** Called by runRequestTimeouts. */
@@ -58,10 +51,10 @@ export class PeerAddresses {
   }
 
   #members(): Map<bigint, PeerAddress> {
-    const { log, knownMembers, lastApplied, memberId } = this.parts;
+    const { consensus, lastApplied, memberId } = this.context;
     const peers = new Map<bigint, PeerAddress>();
-    for (const { id, peerURLs } of knownMembers.list()) peers.set(id, { id, peerURLs });
-    for (const { payload } of log.changesAfter(lastApplied())) {
+    for (const { id, peerURLs } of this.knownMembers.list()) peers.set(id, { id, peerURLs });
+    for (const { payload } of consensus.log.changesAfter(lastApplied())) {
       const change = decodeMemberChange(decodeCommand(payload).request);
       // A member keeps its old URLs until the update is committed. Otherwise it could not receive
       // the entry.

@@ -1,9 +1,7 @@
+import type { ReadBarrier } from '../requests/reads.js';
+import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
-import type { MemberRecord } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import type { Logger } from '../../lib/logger.js';
-import type { RaftStatus } from '../../raft/status.js';
 import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
 import type { Propose } from '../api.js';
@@ -13,21 +11,6 @@ import type { MemberIncarnations } from './member-incarnations.js';
 const RETRY_PAUSE_MS = 100;
 
 const STOP_POLL_MS = 50;
-
-export interface PublisherParts {
-  /** What is published besides the start. */
-  readonly self: Pick<MemberRecord, 'id' | 'name' | 'clientURLs'> & {
-    readonly commandVersion: number;
-  };
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly incarnations: Pick<MemberIncarnations, 'own' | 'isPublished' | 'record'>;
-  readonly timeline: Pick<MemberTimeline, 'proposal'>;
-  readonly members: () => readonly MemberRecord[];
-  readonly propose: Propose;
-  readonly linearizableRead: () => Promise<void>;
-}
 
 /**
  * Publishes this incarnation to the cluster, with the member's name, client URLs and command
@@ -40,40 +23,38 @@ export interface PublisherParts {
  * that has recorded an incarnation knows its timeline. In an upgrade it comes last: the publication
  * of the last member shows that all understand the command.
  */
-export async function runPublisher(parts: PublisherParts): Promise<void> {
-  const { self, clock, logger, consensus, incarnations, timeline, members } = parts;
-  const request = MemberMessage.encode({ ...self, incarnation: incarnations.own });
+export async function runPublisher(
+  context: MemberContext,
+  incarnations: MemberIncarnations,
+  timeline: MemberTimeline,
+  barrier: ReadBarrier,
+  propose: Propose,
+): Promise<void> {
+  const { memberId, name, clientURLs, commandVersion } = context;
+  const { clock, logger, consensus, kv } = context;
+  const proposed = (kind: CommandKind, request: Uint8Array) =>
+    new Promise<Error | null>((resolve) => propose(kind, request, {}, resolve));
+  const setTimeline = async (): Promise<Error | null> => {
+    const id = timeline.proposal();
+    if (consensus.isStopped || id === null) return null;
+    return proposed(CommandKind.setTimeline, SetTimeline.encode({ id }));
+  };
+  const publish = async (): Promise<Error | null> => {
+    if (consensus.isStopped || incarnations.isPublished) return null;
+    await incarnations.record();
+    const own = { id: memberId, name, clientURLs, commandVersion, incarnation: incarnations.own };
+    return proposed(CommandKind.publishMember, MemberMessage.encode(own));
+  };
+
   while (!consensus.isStopped && (!incarnations.isPublished || timeline.proposal() !== null)) {
-    if (!members().some(({ id }) => id === self.id)) {
-      await clock.sleep(RETRY_PAUSE_MS); // it has joined, and has not received the log yet
-      continue;
+    // A member that has joined must receive the log first.
+    if (kv().member(memberId)) {
+      const error = (await catchUp(context, barrier)) ?? (await setTimeline()) ?? (await publish());
+      if (error === null && timeline.proposal() === null) return;
+      if (error) logger.debug({ err: error }, 'publication failed, trying again');
     }
-    const error =
-      (await catchUp(parts)) ?? (await setTimeline(parts)) ?? (await publish(parts, request));
-    if (error === null && timeline.proposal() === null) return;
-    if (error) logger.debug({ err: error }, 'publication failed, trying again');
     await clock.sleep(RETRY_PAUSE_MS);
   }
-}
-
-async function setTimeline({
-  consensus,
-  timeline,
-  propose,
-}: PublisherParts): Promise<Error | null> {
-  const id = timeline.proposal();
-  if (consensus.isStopped || id === null) return null;
-  const request = SetTimeline.encode({ id });
-  return new Promise((resolve) => propose(CommandKind.setTimeline, request, {}, resolve));
-}
-
-async function publish(
-  { consensus, incarnations, propose }: PublisherParts,
-  request: Uint8Array,
-): Promise<Error | null> {
-  if (consensus.isStopped || incarnations.isPublished) return null;
-  await incarnations.record();
-  return new Promise((resolve) => propose(CommandKind.publishMember, request, {}, resolve));
 }
 
 /**
@@ -81,13 +62,12 @@ async function publish(
  *
  * @returns the error of the read, or null
  */
-async function catchUp({
-  clock,
-  consensus,
-  linearizableRead,
-}: PublisherParts): Promise<Error | null> {
+async function catchUp(
+  { clock, consensus }: MemberContext,
+  barrier: ReadBarrier,
+): Promise<Error | null> {
   let outcome: Error | null | undefined;
-  const read = linearizableRead().then(
+  const read = barrier.passed().then(
     () => (outcome = null),
     (thrown: unknown) => (outcome = asError(thrown)),
   );

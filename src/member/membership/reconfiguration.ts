@@ -1,3 +1,4 @@
+import type { MemberContext } from '../context.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import {
   changedMembers,
@@ -9,11 +10,9 @@ import {
   problemOf,
   SELF_MANAGEMENT_VERSION,
 } from '../../kv/members.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
 import type { Configuration } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
-import type { FollowerStatus, RaftStatus } from '../../raft/status.js';
+import type { FollowerStatus } from '../../raft/status.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberErrorCode } from '../errors.js';
 
@@ -53,26 +52,6 @@ const IN_SYNC_PART = 0.9;
 /** Learners of a self-managed cluster. The peer port must have room for their connections. */
 export const MAX_MANAGED_LEARNERS = 32;
 
-interface ReconfigurationPolicy {
-  /** `--strict-reconfig-check`: refuse changes that could cost the cluster its majority. */
-  readonly isStrict: boolean;
-  readonly maxLearners: number;
-}
-
-export interface ReconfigurationParts {
-  readonly memberId: bigint;
-  readonly clock: Clock;
-  readonly electionTimeoutMs: number;
-  readonly policy: ReconfigurationPolicy;
-  readonly consensus: Pick<
-    RaftStatus,
-    'term' | 'isLeader' | 'isStopped' | 'canChangeConfiguration' | 'followers' | 'log'
-  >;
-  readonly node: Pick<RaftNode, 'probeFollowers' | 'changeConfiguration'>;
-  readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number };
-  readonly kv: () => Pick<KvStateMachine, 'members' | 'removedMembers' | 'commandVersion'>;
-}
-
 /**
  * The leader's queue of membership changes.
  *
@@ -90,13 +69,17 @@ export class ReconfigurationQueue {
   /** The names of changes that were applied here. */
   readonly #applied = new Set<string>();
 
-  constructor(private readonly parts: ReconfigurationParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'probeFollowers' | 'changeConfiguration'>,
+    private readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number },
+  ) {}
 
   /**
    * Resolves to null when this member does not lead, or stops leading before there is an answer.
    */
   decide(request: ChangeRequest): Promise<ChangeAnswer | null> {
-    const { isLeader, term } = this.parts.consensus;
+    const { isLeader, term } = this.context.consensus;
     if (!isLeader) return Promise.resolve(null);
     if (this.#term !== term) this.#outcomes.clear();
     this.#term = term;
@@ -123,11 +106,11 @@ export class ReconfigurationQueue {
   }
 
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
-    const { node, consensus, clock } = this.parts;
+    const { consensus, clock } = this.context;
     let round: number | null = null;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
       if (this.canAppend) {
-        round ??= node.probeFollowers();
+        round ??= this.node.probeFollowers();
         const answer = this.#attempt(request, round);
         if (answer) return answer;
       }
@@ -138,18 +121,18 @@ export class ReconfigurationQueue {
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
   get canAppend(): boolean {
-    const { consensus, applier } = this.parts;
+    const { consensus } = this.context;
     return (
       consensus.canChangeConfiguration &&
-      !applier.isInstalling &&
-      consensus.log.configurationIndex <= applier.lastApplied
+      !this.applier.isInstalling &&
+      consensus.log.configurationIndex <= this.applier.lastApplied
     );
   }
 
   /** Null while it depends on members that may still answer `round`. */
   #attempt(request: ChangeRequest, round: number): ChangeAnswer | null {
-    const { node, clock, electionTimeoutMs, policy } = this.parts;
-    const kv = this.parts.kv();
+    const { clock, electionTimeoutMs } = this.context;
+    const kv = this.context.kv();
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (
@@ -170,7 +153,7 @@ export class ReconfigurationQueue {
       const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
       return mayPass ? null : { case: 'refusal', value: refusal };
     }
-    const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : policy.maxLearners;
+    const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : this.context.maxLearners;
     const problem = problemOf(change, membership, maxLearners);
     if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
     const next = configurationOf(changedMembers(membership.members, change));
@@ -182,7 +165,7 @@ export class ReconfigurationQueue {
       sequence,
       encodeMemberChange(change),
     );
-    const entry = node.changeConfiguration(next, payload);
+    const entry = this.node.changeConfiguration(next, payload);
     if (typeof entry === 'string') {
       throw new Error(`a change that was found possible was refused: ${entry}`);
     }
@@ -191,7 +174,7 @@ export class ReconfigurationQueue {
 
   /** @param isAlive whether a peer that has the beginning of the log counts as healthy */
   #check(change: MemberChange, isAlive: (peer: FollowerStatus) => boolean): RefusalCode | null {
-    const { consensus, kv, memberId, policy } = this.parts;
+    const { consensus, kv, memberId, strictReconfigCheck } = this.context;
     const { log, followers } = consensus;
     const view: ClusterView = {
       members: kv().members(),
@@ -204,7 +187,7 @@ export class ReconfigurationQueue {
       },
     };
     // Only an operator may take a risk.
-    return checkReconfiguration(change, view, policy.isStrict || change.reason !== undefined);
+    return checkReconfiguration(change, view, strictReconfigCheck || change.reason !== undefined);
   }
 }
 

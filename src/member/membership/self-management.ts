@@ -1,11 +1,8 @@
+import type { MemberContext } from '../context.js';
 import { type MemberRecord, membersText, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import type { Logger } from '../../lib/logger.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
 import type { MembershipApi } from '../api.js';
@@ -22,25 +19,6 @@ const MAX_HAND_OVER_MS = 15_000;
 /** How often a member checks whether it has handed over, in ms. */
 const HAND_OVER_POLL_MS = 20;
 
-export interface SelfManagementParts {
-  readonly memberId: bigint;
-  /** Undefined: this member is managed by hand. */
-  readonly options: SelfManagementOptions | undefined;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  readonly heartbeatIntervalMs: number;
-  readonly consensus: Pick<
-    RaftStatus,
-    'isStopped' | 'isLeader' | 'leaderId' | 'configuration' | 'otherVoters' | 'hasActiveLeader'
-  >;
-  readonly node: Pick<RaftNode, 'transferLeadership'>;
-  readonly transport: Pick<Transport, 'isDown'>;
-  readonly membership: Pick<MembershipApi, 'change'>;
-  readonly kv: () => Pick<KvStateMachine, 'member' | 'members' | 'commandVersion'>;
-  readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>;
-}
-
 /**
  * What each member does for a self-managed cluster. It announces in the list of members that the
  * autopilot may manage it, and later that it stops. It changes no vote itself: it waits for the
@@ -55,8 +33,14 @@ export class SelfManagement {
   #staysMember = false;
   #isAnnouncing = false;
 
-  constructor(private readonly parts: SelfManagementParts) {
-    this.#isAwaitingVote = parts.options !== undefined;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'transferLeadership'>,
+    private readonly transport: Pick<Transport, 'isDown'>,
+    private readonly membership: Pick<MembershipApi, 'change'>,
+    private readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>,
+  ) {
+    this.#isAwaitingVote = context.selfManagement !== undefined;
   }
 
   /** See `MemberApi.isAwaitingVote`. */
@@ -69,8 +53,8 @@ export class SelfManagement {
    * managed by hand only withdraws the announcement of an earlier incarnation.
    */
   async run(): Promise<void> {
-    const { options, clock, consensus, heartbeatIntervalMs } = this.parts;
-    while (!consensus.isStopped && (options || this.#own?.management)) {
+    const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
+    while (!consensus.isStopped && (selfManagement || this.#own?.management)) {
       await this.#announce();
       if (this.#isAwaitingVote) this.#isAwaitingVote = await this.#isDueVote();
       await clock.sleep(heartbeatIntervalMs);
@@ -79,36 +63,36 @@ export class SelfManagement {
 
   /** See `Member.handOver`. */
   async handOver(staysMember: boolean): Promise<void> {
-    const { options, consensus, node, logger } = this.parts;
+    const { selfManagement, consensus, logger } = this.context;
     this.#isStopping = true;
     this.#staysMember = staysMember;
-    if (options && this.#canAnnounce) {
-      await this.#waitForAutopilot(options);
+    if (selfManagement && this.#canAnnounce) {
+      await this.#waitForAutopilot(selfManagement);
       return;
     }
     if (consensus.isStopped || !consensus.isLeader || consensus.otherVoters.length === 0) return;
     // With a transfer, the next leader takes over within a round trip, not an election timeout.
     try {
-      await node.transferLeadership();
+      await this.node.transferLeadership();
     } catch (thrown) {
       logger.warn({ err: asError(thrown) }, 'failed to transfer the leadership');
     }
   }
 
   get #own(): MemberRecord | undefined {
-    return this.parts.kv().member(this.parts.memberId);
+    return this.context.kv().member(this.context.memberId);
   }
 
   get #canAnnounce(): boolean {
-    return this.#own !== undefined && this.parts.kv().commandVersion >= SELF_MANAGEMENT_VERSION;
+    return this.#own !== undefined && this.context.kv().commandVersion >= SELF_MANAGEMENT_VERSION;
   }
 
   get #announcement(): Management | undefined {
-    const { options } = this.parts;
-    if (options === undefined) return undefined;
+    const { selfManagement } = this.context;
+    if (selfManagement === undefined) return undefined;
     // The process that should start this member again may end too. So only a learner may stay.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
-    return { isTemporary: options.leavesOnStop && !isKept, isStopping: this.#isStopping };
+    return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
 
   get #isAnnounced(): boolean {
@@ -121,10 +105,10 @@ export class SelfManagement {
   /** Never rejects. The caller repeats it. */
   async #announce(): Promise<void> {
     if (this.#isAnnouncing || this.#isAnnounced || !this.#canAnnounce) return;
-    const { memberId: id, membership, logger } = this.parts;
+    const { memberId: id, logger } = this.context;
     this.#isAnnouncing = true;
     try {
-      await membership.change({ kind: 'announce', id, management: this.#announcement });
+      await this.membership.change({ kind: 'announce', id, management: this.#announcement });
     } catch (thrown) {
       logger.debug({ err: asError(thrown) }, 'announcement failed, trying again');
     } finally {
@@ -134,12 +118,13 @@ export class SelfManagement {
 
   /** True also while that is not known. */
   async #isDueVote(): Promise<boolean> {
-    const { consensus, statusOf } = this.parts;
+    const { consensus } = this.context;
     // A rolling upgrade must go on, because the cluster manages itself only after it.
     if (!this.#canAnnounce) return false;
     if (!this.#isAnnounced) return true;
     if (!this.#own?.isLearner) return false;
-    const leader = consensus.leaderId === null ? undefined : await statusOf(consensus.leaderId);
+    const leader =
+      consensus.leaderId === null ? undefined : await this.statusOf(consensus.leaderId);
     return leader?.role !== 'leader' || leader.hasVacancy;
   }
 
@@ -148,7 +133,7 @@ export class SelfManagement {
    * leader is no reason to give up, unless the processes of too many voters have ended.
    */
   async #waitForAutopilot({ voters, leavesOnStop }: SelfManagementOptions): Promise<void> {
-    const { clock, consensus, electionTimeoutMs, logger, kv } = this.parts;
+    const { clock, consensus, electionTimeoutMs, logger, kv } = this.context;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
     const patienceMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
     let [members, unchangedSince] = ['', clock.now()];
@@ -168,8 +153,8 @@ export class SelfManagement {
   }
 
   async #isMajorityDown(): Promise<boolean> {
-    const { consensus, transport } = this.parts;
-    const areDown = await Promise.all(consensus.otherVoters.map((id) => transport.isDown(id)));
+    const { consensus } = this.context;
+    const areDown = await Promise.all(consensus.otherVoters.map((id) => this.transport.isDown(id)));
     const { length } = consensus.configuration.voters;
     return length - areDown.filter(Boolean).length < majorityOf(length);
   }
@@ -180,7 +165,7 @@ export class SelfManagement {
    * assumes that all are.
    */
   #hasHandedOver(voters: number): boolean {
-    const { consensus, kv } = this.parts;
+    const { consensus, kv } = this.context;
     const own = this.#own;
     if (own === undefined) return true;
     if (!this.#isAnnounced) return false;

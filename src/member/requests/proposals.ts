@@ -204,15 +204,9 @@ const MAX_APPLY_GAP = 5000;
 /** The most writes of one member that may wait for their outcome. */
 export const MAX_PENDING_WRITES = 50_000;
 
-/** What decides whether consensus can take another write. */
-export type WriteStatus = Pick<
-  RaftStatus,
-  'isStopped' | 'needsSnapshot' | 'commitIndex' | 'lastApplied'
->;
-
 /** Why a write is rejected before it is appended; null: it is not. */
 export function writeRefusal(
-  consensus: WriteStatus,
+  consensus: RaftStatus,
   requestBytes: number,
   pendingWrites: number,
   maxRequestBytes: number,

@@ -1,38 +1,14 @@
+import type { MemberContext } from '../context.js';
 import { capabilityRefusal, CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Write } from '../../kv/txn-cost.js';
-import type { Clock } from '../../lib/clock.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
-import { type CallContext, type Done, TRUSTED } from '../api.js';
+import { type RequestContext, type Done, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
-import {
-  OWN_COMMANDS,
-  type PendingProposals,
-  writeRefusal,
-  type WriteStatus,
-} from './proposals.js';
+import { OWN_COMMANDS, type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
-import { type CostedKeys, NO_COST, type WriteCosts } from './write-costs.js';
-
-export interface ProposerParts {
-  readonly clock: Pick<Clock, 'now' | 'defer'>;
-  /** The timeout of a request. */
-  readonly timeoutMs: number;
-  readonly maxRequestBytes: number;
-  readonly consensus: WriteStatus & Pick<RaftStatus, 'term'>;
-  readonly node: Pick<RaftNode, 'propose'>;
-  readonly pending: Pick<
-    PendingProposals,
-    'bootId' | 'size' | 'failed' | 'add' | 'keep' | 'onAppendResult'
-  >;
-  readonly costs: Pick<WriteCosts, 'check' | 'charge'>;
-  readonly noSpaceAlarm: Pick<NoSpaceAlarm, 'reserveSpace' | 'afterChange'>;
-  readonly durations: Pick<RequestDurations, 'timed'>;
-  readonly kv: () => CostedKeys & Pick<KvStateMachine, 'commandVersion' | 'auth'>;
-}
+import { NO_COST, WriteCosts } from './write-costs.js';
 
 /**
  * Turns a write into a command, and proposes it to the leader. All writes take this way, except
@@ -42,51 +18,61 @@ export interface ProposerParts {
  * entered the log, or it is handed to PendingProposals, which ends it.
  */
 export class Proposer {
+  readonly #costs: WriteCosts;
   #refused = 0;
 
-  constructor(private readonly parts: ProposerParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'propose'>,
+    private readonly pending: PendingProposals,
+    private readonly noSpaceAlarm: NoSpaceAlarm,
+    private readonly durations: RequestDurations,
+  ) {
+    this.#costs = new WriteCosts(context.consensus);
+  }
 
   /** Writes that wait for their outcome. */
   get pendingCount(): number {
-    return this.parts.pending.size;
+    return this.pending.size;
   }
 
   /** Writes that were refused, lost or timed out. */
   get failedCount(): number {
-    return this.parts.pending.failed + this.#refused;
+    return this.pending.failed + this.#refused;
   }
 
   /** See `MemberApi.propose`. */
   propose(
     kind: CommandKind,
     request: Uint8Array,
-    call: CallContext,
+    call: RequestContext,
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
-    const { clock, consensus, node, pending, costs, noSpaceAlarm, durations } = this.parts;
-    const kv = this.parts.kv();
-    const checked = decoded && costs.check(kv, decoded, call.caller ?? null);
+    const { clock, consensus } = this.context;
+    const { pending } = this;
+    const kv = this.context.kv();
+    const checked = decoded && this.#costs.check(kv, decoded, call.caller ?? null);
     const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
-    const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.parts.maxRequestBytes;
+    const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.context.maxRequestBytes;
     const refusal =
       writeRefusal(consensus, request.length, pending.size, maxRequestBytes) ??
       (checked instanceof Error ? checked : null) ??
-      noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
+      this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
       capabilityRefusal(kind, kv.commandVersion);
     if (refusal) {
       this.#refused++;
       const refuse = () => clock.defer(() => done(refusal));
       // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange
       // for the exceptions.
-      if (refusal.code === 'KV_NO_SPACE') noSpaceAlarm.afterChange(refuse);
+      if (refusal.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
       else refuse();
       return;
     }
     const now = clock.now();
-    const deadline = now + this.parts.timeoutMs;
+    const deadline = now + this.context.requestTimeoutMs;
     call.onStep?.('Send raft proposal');
-    const timed = durations.timed(metricNameOf(kind, request), costs.charge(cost, done));
+    const timed = this.durations.timed(metricNameOf(kind, request), this.#costs.charge(cost, done));
     const sequence = pending.add(timed, deadline, consensus.term);
     // Other members accept the administration of users and roles only with a user
     // (`admitForwardedCommand`).
@@ -102,7 +88,7 @@ export class Proposer {
     const send = (): void => {
       if (clock.now() >= sendBefore) return;
       call.logIndex = Infinity;
-      node.propose(payload, sendBefore, (outcome) => {
+      this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
         pending.onAppendResult(sequence, outcome);
       });

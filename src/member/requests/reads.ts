@@ -1,3 +1,4 @@
+import type { MemberContext } from '../context.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import type { RangePart, SteppedRange } from '../../kv/range.js';
 import type { KvResult } from '../../kv/results.js';
@@ -8,10 +9,9 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { Fifo } from '../../lib/fifo.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { FlowControl, RequestProgress } from '../../rpc/handlers.js';
-import { type CallContext, type Done, promised } from '../api.js';
+import { type RequestContext, type Done, promised } from '../api.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
 import { MemberError } from '../errors.js';
@@ -22,16 +22,6 @@ const MAX_UNAPPLIED_READS = 50_000;
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;
-
-export interface ReadBarrierParts {
-  readonly clock: Pick<Clock, 'now'>;
-  /** The timeout of a request. */
-  readonly timeoutMs: number;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly node: Pick<RaftNode, 'readIndex'>;
-  readonly applier: Pick<Applier, 'lastApplied'>;
-  readonly waiters: Pick<AppliedWaiters, 'size' | 'add'>;
-}
 
 /**
  * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
@@ -44,7 +34,16 @@ export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
 
-  constructor(private readonly parts: ReadBarrierParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'readIndex'>,
+    private readonly waiters: AppliedWaiters,
+  ) {}
+
+  /** `pass` as a promise. */
+  passed(): Promise<void> {
+    return promised((done) => this.pass(done));
+  }
 
   /**
    * Calls back when everything that was committed before this call is applied here.
@@ -54,7 +53,8 @@ export class ReadBarrier {
    * @param progress receives the times of the two waits
    */
   pass(done: Done<void>, canSkipApply?: () => boolean, progress: RequestProgress = {}): void {
-    const { clock, timeoutMs, consensus, node, applier, waiters } = this.parts;
+    const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
+    const { waiters } = this;
     if (waiters.size >= MAX_UNAPPLIED_READS) {
       done(
         new MemberError(
@@ -65,15 +65,15 @@ export class ReadBarrier {
       return;
     }
     const begunAt = clock.now();
-    const deadline = begunAt + timeoutMs;
+    const deadline = begunAt + requestTimeoutMs;
     progress.confirmedAt = Infinity;
-    node.readIndex(deadline, (readIndex) => {
+    this.node.readIndex(deadline, (readIndex) => {
       progress.confirmedAt = clock.now();
       if (readIndex === null) this.counts.failed++;
       if (progress.confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) {
         done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
-      } else if (applier.lastApplied >= readIndex || canSkipApply?.() === true) {
+      } else if (lastApplied() >= readIndex || canSkipApply?.() === true) {
         done(null);
       } else {
         progress.appliedAt = Infinity;
@@ -112,13 +112,6 @@ const UNLIMITED: FlowControl = {
   whenRoom: (run) => run(),
 };
 
-export interface QueriesParts {
-  readonly clock: Clock;
-  readonly applier: Pick<Applier, 'read'>;
-  readonly barrier: Pick<ReadBarrier, 'pass'>;
-  readonly durations: Pick<RequestDurations, 'timed'>;
-}
-
 /**
  * Executes reads on what this member has applied: large ones in steps, and no faster than clients
  * receive the responses.
@@ -129,26 +122,31 @@ export class Queries {
   readonly #keyTurns: ReadTurns;
   readonly #rangeTurns: ReadTurns;
 
-  constructor(private readonly parts: QueriesParts) {
-    const { clock } = parts;
+  constructor(
+    private readonly context: MemberContext,
+    private readonly applier: Pick<Applier, 'read'>,
+    private readonly barrier: ReadBarrier,
+    private readonly durations: RequestDurations,
+  ) {
+    const { clock } = context;
     this.#long = new LongReads(clock);
     this.#keyTurns = new ReadTurns(clock, KEY_READS_PER_SAMPLE);
     this.#rangeTurns = new ReadTurns(clock, 1);
   }
 
   /** Permissions are checked when the read begins. */
-  range(request: RangeRequest, call: CallContext, done: Done<KvResult>): void {
+  range(request: RangeRequest, call: RequestContext, done: Done<KvResult>): void {
     const open: OpenRead = (kv) => {
       kv.permissionsOf(call.caller ?? null)?.checkRead(request);
       return kv.openRange(request);
     };
     const turns = request.rangeEnd === '' ? this.#keyTurns : this.#rangeTurns;
-    const timed = this.parts.durations.timed('Range', done);
+    const timed = this.durations.timed('Range', done);
     this.#confirmed(request.serializable, call, turns, timed, open);
   }
 
   /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
-  rangePart(request: RangeRequest, call: CallContext, done: Done<RangePart>): void {
+  rangePart(request: RangeRequest, call: RequestContext, done: Done<RangePart>): void {
     const read = (kv: KvStateMachine): void => {
       const open = (): RangePart => {
         kv.permissionsOf(call.caller ?? null)?.checkRead(request);
@@ -157,13 +155,13 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#rangeTurns.run(call, () => this.parts.applier.read(read));
-    if (request.serializable) this.parts.clock.defer(begin);
+    const begin = (): void => this.#rangeTurns.run(call, () => this.applier.read(read));
+    if (request.serializable) this.context.clock.defer(begin);
     else this.#confirm(call, (error) => (error ? done(error) : begin()));
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */
-  txn(txn: TxnRequest, call: CallContext, done: Done<KvResult>): void {
+  txn(txn: TxnRequest, call: RequestContext, done: Done<KvResult>): void {
     const open: OpenRead = (kv) => {
       kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
@@ -172,7 +170,7 @@ export class Queries {
       isSerializableTxn(txn),
       call,
       this.#rangeTurns,
-      this.parts.durations.timed('ReadonlyTxn', done),
+      this.durations.timed('ReadonlyTxn', done),
       open,
     );
   }
@@ -181,7 +179,7 @@ export class Queries {
    * Runs any read of what is applied in steps, with the limits of ranges. `read` may begin twice.
    */
   inSteps(
-    call: CallContext,
+    call: RequestContext,
     read: (kv: KvStateMachine, budget: StepBudget) => Steps<KvResult>,
   ): Promise<KvResult> {
     const open: OpenRead = (kv) => {
@@ -198,7 +196,7 @@ export class Queries {
 
   #confirmed(
     isSerializable: boolean,
-    call: CallContext,
+    call: RequestContext,
     turns: ReadTurns,
     done: Done<KvResult>,
     open: OpenRead,
@@ -216,22 +214,22 @@ export class Queries {
   }
 
   /** Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory. */
-  #confirm(call: CallContext, done: (error: Error | null) => void): void {
+  #confirm(call: RequestContext, done: (error: Error | null) => void): void {
     const onEnd = (error: Error | null | undefined): void =>
       done(error === undefined ? errorOf('late') : error);
-    this.parts.barrier.pass(call.untilCancelled?.(onEnd) ?? done, undefined, call);
+    this.barrier.pass(call.untilCancelled?.(onEnd) ?? done, undefined, call);
   }
 
-  #begin(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+  #begin(call: RequestContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
     turns.run(call, () => this.#firstStep(call, turns, done, open));
   }
 
   /** Most reads need no other step. Discards the result when there is no room for it. */
-  #firstStep(call: CallContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
+  #firstStep(call: RequestContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
     if (flow.isCancelled) return;
     if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(call, turns, done, open));
-    this.parts.applier.read((kv) => {
+    this.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
@@ -249,7 +247,7 @@ export class Queries {
    * Starts a read that needs several steps, once few others are under way and their results have
    * been received.
    */
-  #beginLong(call: CallContext, done: Done<KvResult>, open: OpenRead): void {
+  #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
     const flow = call.flowControl ?? UNLIMITED;
     if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(call, done, open));
     this.#long.enter(call, (place) => {
@@ -258,7 +256,7 @@ export class Queries {
         place.leave();
         return this.#beginLong(call, done, open);
       }
-      this.parts.applier.read((kv) => {
+      this.applier.read((kv) => {
         const read = opened(open, kv, done);
         if (read) stepThrough(read, flow, done, place);
         else place.leave();
@@ -356,18 +354,18 @@ export class LongReads {
   /** The first one runs. The others wait with their next step. */
   readonly #large: { readonly place: ReadPlace; readonly step: () => void }[] = [];
   readonly #waiting = new WaitingReads<{
-    readonly call: CallContext;
+    readonly call: RequestContext;
     readonly begin: (place: ReadPlace) => void;
   }>();
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 
-  hasPlace({ peerAddress }: CallContext): boolean {
+  hasPlace({ peerAddress }: RequestContext): boolean {
     return this.#hasPlaceFor(peerAddress);
   }
 
   /** Calls `begin` when a place is free, unless the call was cancelled while it waited. */
-  enter(call: CallContext, begin: (place: ReadPlace) => void): void {
+  enter(call: RequestContext, begin: (place: ReadPlace) => void): void {
     if (this.hasPlace(call)) begin(this.#take(call));
     else this.#waiting.push(call, { call, begin });
   }
@@ -376,7 +374,7 @@ export class LongReads {
     this.#open.length < MAX_LONG_READS &&
     this.#open.filter((other) => other === connection).length < MAX_LONG_READS_OF_CONNECTION;
 
-  #take({ peerAddress }: CallContext): ReadPlace {
+  #take({ peerAddress }: RequestContext): ReadPlace {
     this.#open.push(peerAddress);
     const place: ReadPlace = {
       resume: (step, readBytes) => {
@@ -418,7 +416,7 @@ class WaitingReads<T> {
     return this.#connections.size === 0;
   }
 
-  push({ peerAddress }: CallContext, read: T): void {
+  push({ peerAddress }: RequestContext, read: T): void {
     const reads = this.#connections.get(peerAddress) ?? new Fifo();
     reads.push(read);
     this.#connections.set(peerAddress, reads);
@@ -461,7 +459,7 @@ class ReadTurns {
   ) {}
 
   /** Calls `read` now, or in a later turn after the earlier reads of its connection. */
-  run(call: CallContext, read: () => void): void {
+  run(call: RequestContext, read: () => void): void {
     if (this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) this.#timed(read);
     else this.#waiting.push(call, read);
   }

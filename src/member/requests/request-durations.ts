@@ -39,7 +39,7 @@ export function metricNameOf(kind: CommandKind, request: Uint8Array): string {
  * How long clients wait for this member, in seconds, by type of request, with the buckets of etcd.
  */
 export class RequestDurations extends OutcomeHistograms {
-  constructor(private readonly clock: Pick<Clock, 'now'>) {
+  constructor(private readonly clock: Clock) {
     super(exponentialBounds(0.001, 2, 14));
   }
 

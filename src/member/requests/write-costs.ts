@@ -1,8 +1,8 @@
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { Done } from '../api.js';
+import type { KvReader } from '../context.js';
 import { MemberError } from '../errors.js';
 
 /**
@@ -23,8 +23,6 @@ interface Progress {
   readonly lastApplied: number;
 }
 
-export type CostedKeys = Pick<KvStateMachine, 'costOf' | 'permissionsOf'>;
-
 /**
  * Limits what writes cost beyond the size of their requests, before they enter the log.
  *
@@ -39,11 +37,7 @@ export class WriteCosts {
   constructor(private readonly progress: Progress) {}
 
   /** @returns what the write costs, or why it is refused */
-  check(
-    kv: CostedKeys,
-    write: Write,
-    caller: Credentials | null,
-  ): WriteCost | KvError | MemberError {
+  check(kv: KvReader, write: Write, caller: Credentials | null): WriteCost | KvError | MemberError {
     // The hot path: a plain put.
     if ('ignoreValue' in write && !write.ignoreValue) return NO_COST;
     const cost = kv.costOf(write);
@@ -101,7 +95,7 @@ function isSmall(cost: WriteCost): boolean {
   return LIMITS.every(({ of, small }) => cost[of] <= small);
 }
 
-function isPermitted(kv: CostedKeys, write: Write, caller: Credentials | null): boolean {
+function isPermitted(kv: KvReader, write: Write, caller: Credentials | null): boolean {
   try {
     const permissions = kv.permissionsOf(caller);
     if ('compare' in write) permissions?.checkTxn(write);

@@ -1,10 +1,7 @@
-import type { Clock } from '../../lib/clock.js';
+import type { MemberContext } from '../context.js';
 import { asError } from '../../lib/errors.js';
-import type { Logger } from '../../lib/logger.js';
 import type { MemberId } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
-import type { PeerClient } from '../../raft/ports.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { DiskSpaceStatus } from '../api.js';
 import { MemberError } from '../errors.js';
@@ -27,34 +24,6 @@ const STOP_PART = 0.5;
  */
 const TIMEOUTS_UNTIL_DOWN = 10;
 
-export interface DiskSpaceParts {
-  readonly memberId: MemberId;
-  readonly clock: Pick<Clock, 'now'>;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  /**
-   * Free space for the log, for elections, and for requests that delete data. 0 disables the check.
-   */
-  readonly reserveBytes: number;
-  readonly consensus: Pick<
-    RaftStatus,
-    | 'isLeader'
-    | 'isStopped'
-    | 'isVoter'
-    | 'otherVoters'
-    | 'configuration'
-    | 'hasActiveLeader'
-    | 'bestSuccessor'
-  >;
-  readonly node: Pick<RaftNode, 'transferLeadership'>;
-  readonly peerClient: PeerClient | null;
-  readonly usage: Pick<DiskUsage, 'freeBytes' | 'measureFreeSpace'>;
-  /** See NoSpaceAlarm.update. */
-  readonly updateAlarm: () => Promise<void>;
-  /** Stops the member permanently. */
-  readonly leave: (reason: MemberError) => void;
-}
-
 /**
  * Checks the free space on the disk of this member. Below the reserve the member logs a warning,
  * and asks the other voters whether they have enough space. If they are a majority without this
@@ -74,20 +43,28 @@ export class DiskSpace implements DiskSpaceStatus {
    */
   #silentSince: number | null = null;
 
-  constructor(private readonly parts: DiskSpaceParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'transferLeadership'>,
+    private readonly usage: DiskUsage,
+    /** See NoSpaceAlarm.update. */
+    private readonly updateAlarm: () => Promise<void>,
+    /** Stops the member permanently. */
+    private readonly leave: (reason: MemberError) => void,
+  ) {}
 
   get freeBytes(): number {
-    return this.parts.usage.freeBytes;
+    return this.usage.freeBytes;
   }
 
   get isNeeded(): boolean {
-    const { isVoter, otherVoters } = this.parts.consensus;
+    const { isVoter, otherVoters } = this.context.consensus;
     return isVoter && (this.#lacksMajority || otherVoters.length === 0);
   }
 
   /** Measures the free space and reacts. Called periodically. */
   async step(): Promise<void> {
-    const { clock, consensus, electionTimeoutMs, reserveBytes, leave } = this.parts;
+    const { clock, consensus, electionTimeoutMs, reserveBytes } = this.context;
     if (reserveBytes === 0) return;
     await this.#measure();
     if (!this.isLow) {
@@ -111,14 +88,14 @@ export class DiskSpace implements DiskSpaceStatus {
       areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
     if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
     // Otherwise its alarm would stop all puts until the leader counts this member as down.
-    await this.parts.updateAlarm();
-    if (this.parts.consensus.isStopped) return;
+    await this.updateAlarm();
+    if (this.context.consensus.isStopped) return;
     if (consensus.isLeader) await this.#transferLeadership(withSpace);
     const free = Math.floor(this.freeBytes / 1024 / 1024);
     const text =
       `only ${free} MiB of disk space are free; free more space and restart the member, ` +
       'it then catches up';
-    leave(new MemberError('MEMBER_DISK_FULL', text));
+    this.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
   /** Responds to a peer whose disk is almost full. */
@@ -128,7 +105,8 @@ export class DiskSpace implements DiskSpaceStatus {
   }
 
   async #measure(): Promise<void> {
-    const { usage, logger, reserveBytes } = this.parts;
+    const { logger, reserveBytes } = this.context;
+    const { usage } = this;
     await usage.measureFreeSpace();
     const { freeBytes } = usage;
     const wasLow = this.isLow;
@@ -140,7 +118,7 @@ export class DiskSpace implements DiskSpaceStatus {
 
   /** Null: no response. */
   async #ask(voter: MemberId): Promise<boolean | null> {
-    const { memberId, electionTimeoutMs, peerClient } = this.parts;
+    const { memberId, electionTimeoutMs, peerClient } = this.context;
     const request = { case: 'diskSpace', value: {} } as const;
     const reply = await peerClient?.callPeer(
       voter,
@@ -151,10 +129,10 @@ export class DiskSpace implements DiskSpaceStatus {
   }
 
   async #transferLeadership(withSpace: readonly MemberId[]): Promise<void> {
-    const { node, consensus, logger } = this.parts;
+    const { consensus, logger } = this.context;
     const target = consensus.bestSuccessor((peer) => withSpace.includes(peer));
     try {
-      if (target !== null) await node.transferLeadership(target);
+      if (target !== null) await this.node.transferLeadership(target);
     } catch (thrown) {
       logger.warn({ err: asError(thrown) }, 'leadership was not transferred');
     }

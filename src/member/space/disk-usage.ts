@@ -1,12 +1,5 @@
-import type { KvStateMachine } from '../../kv/state-machine.js';
-
-export interface DiskUsageParts {
-  /** Measures the files of the key space. */
-  readonly sizeBytes: () => Promise<number>;
-  /** Measures the free space of the disk. */
-  readonly freeBytes: () => Promise<number>;
-  readonly kv: () => Pick<KvStateMachine, 'bytes' | 'pendingBytes'>;
-}
+import type { MemberContext } from '../context.js';
+import type { KeySpace } from '../member-disk.js';
 
 /** The latest measurements of the disk, for code that cannot wait for a new one. */
 export class DiskUsage {
@@ -15,14 +8,19 @@ export class DiskUsage {
   #measuredRecordBytes = 0;
   #freeBytes = Infinity;
 
-  constructor(private readonly parts: DiskUsageParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly keySpace: Pick<KeySpace, 'sizeBytes'>,
+    /** Measures the free space of the disk. */
+    private readonly measureFreeBytes: () => Promise<number>,
+  ) {}
 
   /**
    * The size of the files of the key space, and of the records that were added since they were
    * measured. That is seconds ago, in which a new member may have received all data.
    */
   get dbSizeBytes(): number {
-    return this.#dbSizeBytes + Math.max(0, this.parts.kv().bytes - this.#measuredRecordBytes);
+    return this.#dbSizeBytes + Math.max(0, this.context.kv().bytes - this.#measuredRecordBytes);
   }
 
   /** Infinity: not measured yet. */
@@ -31,13 +29,13 @@ export class DiskUsage {
   }
 
   async measure(): Promise<void> {
-    const { bytes, pendingBytes } = this.parts.kv();
-    this.#dbSizeBytes = await this.parts.sizeBytes();
+    const { bytes, pendingBytes } = this.context.kv();
+    this.#dbSizeBytes = await this.keySpace.sizeBytes();
     this.#measuredRecordBytes = Math.max(0, bytes - pendingBytes);
     await this.measureFreeSpace();
   }
 
   async measureFreeSpace(): Promise<void> {
-    this.#freeBytes = await this.parts.freeBytes();
+    this.#freeBytes = await this.measureFreeBytes();
   }
 }

@@ -1,13 +1,10 @@
+import type { MemberContext } from '../context.js';
 import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KvError } from '../../kv/errors.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
 import { hasPut } from '../../kv/txn.js';
-import type { Clock } from '../../lib/clock.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
-import type { RaftStatus } from '../../raft/status.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { DiskSpaceStatus, Propose } from '../api.js';
 import type { DiskUsage } from './disk-usage.js';
@@ -25,24 +22,6 @@ const TIMEOUTS_UNTIL_DOWN = 10;
 /** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
 const MAX_WAITING_WRITES = 16;
 
-export interface NoSpaceAlarmParts {
-  readonly memberId: bigint;
-  readonly clock: Pick<Clock, 'now'>;
-  readonly logger: Logger;
-  readonly electionTimeoutMs: number;
-  /** Undefined: no limit. */
-  readonly quotaBytes: number | undefined;
-  /** Undefined: no limit. */
-  readonly maxMemoryBytes: number | undefined;
-  /** See DiskSpaceParts. */
-  readonly reserveBytes: number;
-  readonly consensus: Pick<RaftStatus, 'isLeader' | 'leaderId' | 'followers'>;
-  readonly diskSpace: DiskSpaceStatus;
-  readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
-  readonly kv: () => Pick<KvStateMachine, 'alarms' | 'bytes' | 'memoryBytes'>;
-  readonly propose: Propose;
-}
-
 /**
  * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory
  * than permitted, or when its disk is almost full and the cluster needs this member. Clears it
@@ -58,18 +37,24 @@ export class NoSpaceAlarm {
   /** Size of the writes that were accepted since the free space was measured. */
   #acceptedBytes = 0;
 
-  constructor(private readonly parts: NoSpaceAlarmParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly diskSpace: DiskSpaceStatus,
+    private readonly usage: DiskUsage,
+    private readonly propose: Propose,
+  ) {}
 
   /**
    * Reserves space for a write before it is appended to the log. Returns the error if there is too
    * little, and may raise the alarm.
    */
   reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
-    const { diskSpace, reserveBytes } = this.parts;
+    const { reserveBytes } = this.context;
     const cost = request.length + copiedBytes + CHANGE_OVERHEAD_BYTES;
     this.#acceptedBytes += cost;
     const fitsDisk =
-      diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes || !diskSpace.isNeeded;
+      this.diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes ||
+      !this.diskSpace.isNeeded;
     if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
     // A single write that does not fit is no reason for an alarm.
@@ -82,7 +67,7 @@ export class NoSpaceAlarm {
    * there is no change, no leader to apply it, or too many callbacks wait already.
    */
   afterChange(callback: () => void): void {
-    const hasLeader = this.parts.consensus.leaderId !== null;
+    const hasLeader = this.context.consensus.leaderId !== null;
     if (hasLeader && this.#waiting !== null && this.#waiting.length < MAX_WAITING_WRITES) {
       this.#waiting.push(callback);
     } else {
@@ -92,7 +77,7 @@ export class NoSpaceAlarm {
 
   /** Raises or clears the alarm if necessary. Called periodically, after DiskSpace.step(). */
   step(): void {
-    if (this.parts.consensus.isLeader) this.#clearForMembersDown();
+    if (this.context.consensus.isLeader) this.#clearForMembersDown();
     const isRaised = this.#alarm?.isAutomatic === true;
     this.#acceptedBytes = 0;
     this.#raiseAbove(1);
@@ -108,17 +93,17 @@ export class NoSpaceAlarm {
   }
 
   get #alarm() {
-    const { kv, memberId } = this.parts;
+    const { kv, memberId } = this.context;
     return kv().alarms.find(AlarmType.noSpace, memberId);
   }
 
   /** What the member lacks if it may use this part of each limit; null: nothing. */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
-    const { kv, diskSpace, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.parts;
+    const { kv, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.context;
     // Compacted history does not count: SpaceReclaimer removes it from the files.
     if (kv().bytes + moreBytes >= part * quotaBytes) return 'quota';
     if (kv().memoryBytes >= part * maxMemoryBytes) return 'memory';
-    return diskSpace.isLow && diskSpace.isNeeded ? 'disk' : null;
+    return this.diskSpace.isLow && this.diskSpace.isNeeded ? 'disk' : null;
   }
 
   #raiseAbove(part: number): void {
@@ -131,7 +116,7 @@ export class NoSpaceAlarm {
    * and the other members raise their own alarms.
    */
   #clearForMembersDown(): void {
-    const { kv, consensus, clock, memberId, electionTimeoutMs } = this.parts;
+    const { kv, consensus, clock, memberId, electionTimeoutMs } = this.context;
     const downSince = clock.now() - TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
     for (const alarm of kv().alarms.list(AlarmType.noSpace)) {
       if (!alarm.isAutomatic || alarm.memberId === memberId) continue;
@@ -147,19 +132,19 @@ export class NoSpaceAlarm {
   #set(
     action: number,
     why: { readonly reason?: string } = {},
-    memberId = this.parts.memberId,
+    memberId = this.context.memberId,
   ): void {
     if (this.#waiting !== null) return;
     const waiting: (() => void)[] = (this.#waiting = []);
-    const { logger, usage, kv, quotaBytes, maxMemoryBytes, electionTimeoutMs, propose } =
-      this.parts;
+    const { logger, kv, quotaBytes, maxMemoryBytes, electionTimeoutMs } = this.context;
+    const { usage } = this;
     const { dbSizeBytes, freeBytes } = usage;
     const { bytes: inUseBytes, memoryBytes } = kv();
     const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: formatId(memberId), ...why, ...sizes };
     const command = encodeAlarmCommand({ action, memberId, type: AlarmType.noSpace }, true);
     const call = { caller: TRUSTED, remainingMs: electionTimeoutMs };
-    propose(CommandKind.alarm, command, call, (error) => {
+    this.propose(CommandKind.alarm, command, call, (error) => {
       this.#waiting = null;
       if (error) {
         logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');

@@ -1,6 +1,6 @@
+import type { MemberContext } from '../context.js';
 import { noSpace } from '../../kv/alarms.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 import type { KeySpace } from '../member-disk.js';
 
@@ -17,13 +17,6 @@ const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /** A step writes no more than the data in use, plus this much for the latest writes. */
 const SPARE_STEP_BYTES = 16 * MIB;
 
-export interface SpaceReclaimerParts {
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  readonly keySpace: Pick<KeySpace, 'kv' | 'views' | 'sizeBytes' | 'withStore'>;
-  /** Asks the file system for the free space of the disk. */
-  readonly measureFreeBytes: () => Promise<number>;
-}
-
 /**
  * Returns the space of compacted history to the file system (docs/decisions/0019). It compares the
  * files with the data in use, part by part, and rewrites the parts with much garbage. It stores
@@ -39,7 +32,12 @@ export class SpaceReclaimer {
   #step: { readonly freeBytes: number; readonly neededBytes: number } | null = null;
   #lastPass: Promise<unknown> = Promise.resolve();
 
-  constructor(private readonly parts: SpaceReclaimerParts) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly keySpace: Pick<KeySpace, 'kv' | 'views' | 'sizeBytes' | 'withStore'>,
+    /** Asks the file system for the free space of the disk. */
+    private readonly measureFreeBytes: () => Promise<number>,
+  ) {}
 
   /**
    * Free space, including what the current step uses and gives back at its end. Otherwise a step
@@ -47,7 +45,7 @@ export class SpaceReclaimer {
    */
   async freeBytes(): Promise<number> {
     const earlierStep = this.#step;
-    const measured = await this.parts.measureFreeBytes();
+    const measured = await this.measureFreeBytes();
     const step = earlierStep ?? this.#step;
     return step
       ? Math.max(measured, Math.min(step.freeBytes, measured + step.neededBytes))
@@ -59,7 +57,7 @@ export class SpaceReclaimer {
    * too little space, or a view kept the history. Resolves to whether the files may have changed.
    */
   async reclaim(): Promise<boolean> {
-    const { kv, views } = this.parts.keySpace;
+    const { kv, views } = this.keySpace;
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
     const hasGarbage = await this.#hasGarbage();
@@ -78,13 +76,12 @@ export class SpaceReclaimer {
    * with all files in which it deletes something.
    */
   async #hasGarbage(): Promise<boolean> {
-    const { keySpace, measureFreeBytes } = this.parts;
-    const fileBytes = await keySpace.sizeBytes();
+    const fileBytes = await this.keySpace.sizeBytes();
     const toleratedBytes = Math.min(
       MIN_GARBAGE_PART * fileBytes,
-      TOLERATED_PART_OF_FREE_SPACE * (await measureFreeBytes()),
+      TOLERATED_PART_OF_FREE_SPACE * (await this.measureFreeBytes()),
     );
-    return fileBytes - keySpace.kv.bytes >= Math.max(MIN_GARBAGE_BYTES, toleratedBytes);
+    return fileBytes - this.keySpace.kv.bytes >= Math.max(MIN_GARBAGE_BYTES, toleratedBytes);
   }
 
   /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
@@ -99,18 +96,16 @@ export class SpaceReclaimer {
 
   /** One pass at a time. A pass resolves to false if it ended for lack of free space. */
   #inTurn(pass: (store: KvStoreOnDisk) => Promise<boolean>): Promise<boolean> {
-    const result = this.#lastPass.then(
-      async () => (await this.parts.keySpace.withStore(pass)) ?? true,
-    );
+    const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);
     this.#lastPass = result.catch(() => undefined); // the caller of the pass receives the error
     return result;
   }
 
   async #rewriteParts(store: KvStoreOnDisk, minGarbagePart: number): Promise<boolean> {
-    const { kv } = this.parts.keySpace;
+    const { kv } = this.keySpace;
     if (!(await this.#runStep(store, () => store.writeTables()))) return false;
     for await (const { from, to, fileBytes, compact } of store.revisionParts(kv.revision)) {
-      if (this.parts.consensus.isStopped) break;
+      if (this.context.consensus.isStopped) break;
       if (fileBytes - kv.storedBytes(from, to) <= minGarbagePart * fileBytes) continue;
       if (!(await this.#runStep(store, compact))) return false;
     }
@@ -120,11 +115,8 @@ export class SpaceReclaimer {
   /** Resolves to false, without running the step, if the disk has too little free space. */
   async #runStep(store: KvStoreOnDisk, run: () => Promise<void>): Promise<boolean> {
     const step = {
-      freeBytes: await this.parts.measureFreeBytes(),
-      neededBytes: Math.min(
-        store.bytesToCompact(),
-        this.parts.keySpace.kv.bytes + SPARE_STEP_BYTES,
-      ),
+      freeBytes: await this.measureFreeBytes(),
+      neededBytes: Math.min(store.bytesToCompact(), this.keySpace.kv.bytes + SPARE_STEP_BYTES),
     };
     if (step.freeBytes < step.neededBytes) return false;
     this.#step = step;

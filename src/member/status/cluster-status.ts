@@ -1,10 +1,7 @@
+import type { MemberContext } from '../context.js';
 import { etcdClusterVersion } from '../../kv/commands.js';
 import type { MemberRecord } from '../../kv/members.js';
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
 import { VERSION } from '../../lib/version.js';
-import type { PeerClient } from '../../raft/ports.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type * as api from '../api.js';
 import type { DiskUsage } from '../space/disk-usage.js';
@@ -13,40 +10,25 @@ import { problemsOf } from './problems.js';
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
 
-export interface StatusReporterParts {
-  readonly memberId: bigint;
-  readonly clusterId: bigint;
-  readonly clock: Pick<Clock, 'now'>;
-  readonly electionTimeoutMs: number;
-  /** Undefined: no limit. */
-  readonly quotaBytes: number | undefined;
-  readonly consensus: Pick<
-    RaftStatus,
-    'term' | 'role' | 'leaderId' | 'commitIndex' | 'lastApplied' | 'isStopped' | 'counts'
-  >;
-  readonly peerClient: PeerClient | null;
-  readonly membership: Pick<api.MembershipApi, 'isLearner'>;
-  /** See `Autopilot.hasVacancy`. */
-  readonly hasVacancy: () => boolean;
-  readonly maintenance: Pick<api.MaintenanceApi, 'alarms' | 'disk' | 'memory'>;
-  readonly usage: Pick<DiskUsage, 'dbSizeBytes' | 'freeBytes'>;
-  readonly kv: () => Pick<
-    KvStateMachine,
-    'revision' | 'compactRevision' | 'bytes' | 'liveKeys' | 'commandVersion' | 'members'
-  >;
-}
-
 /** Describes this member to its peers, and all members to clients. */
 export class StatusReporter {
   readonly #startedAt: number;
 
-  constructor(private readonly parts: StatusReporterParts) {
-    this.#startedAt = parts.clock.now();
+  constructor(
+    private readonly context: MemberContext,
+    private readonly membership: Pick<api.MembershipApi, 'isLearner'>,
+    private readonly maintenance: Pick<api.MaintenanceApi, 'alarms' | 'disk' | 'memory'>,
+    private readonly usage: DiskUsage,
+    /** See `Autopilot.hasVacancy`. */
+    private readonly hasVacancy: () => boolean,
+  ) {
+    this.#startedAt = context.clock.now();
   }
 
   status(): api.MemberStatus {
-    const { memberId, clusterId, consensus, membership, usage } = this.parts;
-    const { revision, bytes, commandVersion } = this.parts.kv();
+    const { memberId, clusterId, consensus } = this.context;
+    const { usage } = this;
+    const { revision, bytes, commandVersion } = this.context.kv();
     const { dbSizeBytes } = usage;
     return {
       memberId,
@@ -54,7 +36,7 @@ export class StatusReporter {
       term: consensus.term,
       role: consensus.isStopped ? 'follower' : consensus.role,
       leaderId: consensus.isStopped ? null : consensus.leaderId,
-      isLearner: membership.isLearner,
+      isLearner: this.membership.isLearner,
       commitIndex: consensus.commitIndex,
       lastApplied: consensus.lastApplied,
       revision,
@@ -65,7 +47,7 @@ export class StatusReporter {
   }
 
   async describeMembers(): Promise<readonly DescribedMember[]> {
-    const { memberId, kv } = this.parts;
+    const { memberId, kv } = this.context;
     return Promise.all(
       kv()
         .members()
@@ -87,7 +69,7 @@ export class StatusReporter {
 
   /** The status of a peer. Undefined if it does not answer within an election timeout. */
   async ask(peer: bigint): Promise<MemberStatus | undefined> {
-    const { memberId, electionTimeoutMs, peerClient } = this.parts;
+    const { memberId, electionTimeoutMs, peerClient } = this.context;
     const request = { case: 'status', value: {} } as const;
     const reply = await peerClient?.callPeer(
       peer,
@@ -99,7 +81,8 @@ export class StatusReporter {
 
   /** The status of this member with the details that the web console shows. */
   describe(): MemberStatus {
-    const { clock, consensus, usage, kv, quotaBytes = 0 } = this.parts;
+    const { clock, consensus, kv, quotaBytes = 0 } = this.context;
+    const { usage } = this;
     const status = this.status();
     const now = clock.now();
     const { freeBytes } = usage;
@@ -111,8 +94,8 @@ export class StatusReporter {
       quotaBytes,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
-      hasVacancy: this.parts.hasVacancy(),
-      errors: problemsOf(this.parts.maintenance),
+      hasVacancy: this.hasVacancy(),
+      errors: problemsOf(this.maintenance),
       keys: kv().liveKeys,
       compactRevision: kv().compactRevision,
       leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({

@@ -1,11 +1,8 @@
-import type { KvStateMachine } from '../../kv/state-machine.js';
-import type { Clock } from '../../lib/clock.js';
+import type { MemberContext } from '../context.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import { majorityOf } from '../../raft/node.js';
-import type { RaftStatus } from '../../raft/status.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
-import type { SlowApplies } from '../apply/slow-applies.js';
 import type { Lessor } from '../leases/lessor.js';
 import type { ChangeReporter } from '../membership/change-reporter.js';
 import type { Proposer } from '../requests/proposer.js';
@@ -30,41 +27,34 @@ export class MaintenanceMeters {
 }
 
 /** The parts that count something. */
-export interface MeterParts {
-  readonly clock: Pick<Clock, 'now'>;
-  readonly electionTimeoutMs: number;
-  readonly consensus: Pick<RaftStatus, 'counts' | 'followers' | 'log' | 'isLeader'>;
-  readonly applier: Pick<Applier, 'isDamaged'>;
-  readonly slowApplies: Pick<SlowApplies, 'count' | 'durations'>;
+interface CountingParts {
+  readonly applier: Applier;
+  readonly proposer: Proposer;
+  readonly barrier: ReadBarrier;
   readonly durations: OutcomeHistograms;
-  readonly proposer: Pick<Proposer, 'pendingCount' | 'failedCount'>;
-  readonly barrier: Pick<ReadBarrier, 'counts'>;
-  readonly lessor: Pick<Lessor, 'counts'>;
-  readonly watches: Pick<WatchHub, 'size' | 'slowCount' | 'sentEvents'>;
-  readonly maintenance: Pick<MaintenanceApi, 'quotaBytes' | 'disk' | 'memory' | 'alarms'>;
+  readonly lessor: Lessor;
+  readonly watches: WatchHub;
+  readonly maintenance: MaintenanceApi;
   readonly maintenanceMeters: MaintenanceMeters;
-  readonly membership: Pick<MembershipApi, 'isLearner'>;
-  readonly changes: Pick<ChangeReporter, 'counts'>;
-  readonly kv: () => Pick<
-    KvStateMachine,
-    'liveKeys' | 'compactRevision' | 'counts' | 'leases' | 'commandVersion' | 'members'
-  >;
+  readonly membership: MembershipApi;
+  readonly changes: ChangeReporter;
 }
 
 /** What the metrics show of a member. Counters start at zero when the member starts. */
 export type MemberMeters = ReturnType<typeof metersOf>;
 
 /** src/metrics/metrics.ts gives these values their names. */
-export function metersOf(parts: MeterParts) {
-  const { consensus, applier, slowApplies, proposer, barrier, lessor, watches } = parts;
+export function metersOf(context: MemberContext, parts: CountingParts) {
+  const { consensus } = context;
+  const { applier, proposer, barrier, lessor, watches } = parts;
   const { durations, maintenance, maintenanceMeters, membership } = parts;
-  const kv = parts.kv();
+  const kv = context.kv();
   return {
     ...consensus.counts,
     /** The key space is damaged, and no snapshot has replaced it yet. */
     isDamaged: applier.isDamaged,
-    slowApplies: slowApplies.count,
-    applies: slowApplies.durations,
+    slowApplies: applier.slowApplies.count,
+    applies: applier.slowApplies.durations,
     durations,
     pendingProposals: proposer.pendingCount,
     /** Writes that were rejected, lost or timed out. */
@@ -93,7 +83,7 @@ export function metersOf(parts: MeterParts) {
     isLearner: membership.isLearner,
     /** Changes of the members that the cluster has made by itself. */
     automaticChanges: parts.changes.counts,
-    failureTolerance: failureToleranceOf(parts),
+    failureTolerance: failureToleranceOf(context),
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
@@ -105,7 +95,7 @@ export function metersOf(parts: MeterParts) {
 }
 
 /** How many more voters may fail. Null unless this member leads: only then it knows who answers. */
-function failureToleranceOf({ clock, electionTimeoutMs, consensus }: MeterParts): number | null {
+function failureToleranceOf({ clock, electionTimeoutMs, consensus }: MemberContext): number | null {
   if (!consensus.isLeader) return null;
   const { voters } = consensus.log.configuration;
   const oldest = clock.now() - electionTimeoutMs;

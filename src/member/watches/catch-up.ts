@@ -1,7 +1,6 @@
+import type { MemberContext } from '../context.js';
 import type { ChangeLog } from '../../kv/change-log.js';
-import type { Clock } from '../../lib/clock.js';
 import type { Condition } from '../../lib/condition.js';
-import type { RaftStatus } from '../../raft/status.js';
 import {
   hasLargePrevKvs,
   type HubWatch,
@@ -107,22 +106,14 @@ function readRange(
   }
 }
 
-export interface CatchUpParts {
-  readonly clock: Pick<Clock, 'defer'>;
-  readonly consensus: Pick<RaftStatus, 'isStopped'>;
-  /** The WatchHub. */
-  readonly watches: {
-    readonly hasWork: boolean;
-    readonly mayHaveWork: Pick<Condition, 'wait'>;
-    catchUp(): void;
-  };
-}
-
 /**
  * Runs as long as the member: sends events from history to unsynced watches, a few in each turn of
  * the event loop.
  */
-export async function runWatchCatchUp({ clock, consensus, watches }: CatchUpParts): Promise<void> {
+export async function runWatchCatchUp(
+  { clock, consensus }: MemberContext,
+  watches: { readonly hasWork: boolean; readonly mayHaveWork: Condition; catchUp(): void },
+): Promise<void> {
   while (!consensus.isStopped) {
     if (!watches.hasWork) {
       await watches.mayHaveWork.wait();

@@ -1,0 +1,84 @@
+import { COMMAND_VERSION } from '../kv/commands.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { KvStateMachine } from '../kv/state-machine.js';
+import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
+import type { RaftStatus } from '../raft/status.js';
+import type { Environment } from './environment.js';
+import {
+  DEFAULT_MAX_LEARNERS,
+  DEFAULT_SLOW_APPLY_MS,
+  DEFAULT_TOKEN_TTL_MS,
+  type MemberOptions,
+  requestTimeoutMs,
+  type Tuning,
+} from './options.js';
+
+/** The state machine without the methods that change it. */
+export type KvReader = Omit<
+  KvStateMachine,
+  | 'bootstrapMembers'
+  | 'applyNoop'
+  | 'beginApply'
+  | 'continueApply'
+  | 'compactionStep'
+  | 'flush'
+  | 'close'
+>;
+
+/** What the parts of a member only read. A part receives separately what it may change. */
+export interface MemberContext extends LocalContext {
+  /** Term, leader and commit index. `isStopped` ends all loops. */
+  readonly consensus: RaftStatus;
+  /** A snapshot replaces the state machine, so call this again after an `await`. */
+  readonly kv: () => KvReader;
+  /** The applied members. None while the key space is empty or damaged. */
+  readonly members: () => readonly MemberRecord[];
+  readonly lastApplied: () => number;
+}
+
+/** The part of the context that exists before consensus: options with defaults, and environment. */
+export interface LocalContext extends MemberOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly peerClient: PeerClient | null;
+  readonly electionTimeoutMs: number;
+  readonly heartbeatIntervalMs: number;
+  readonly requestTimeoutMs: number;
+  /** The version of the commands that this member understands. */
+  readonly commandVersion: number;
+  readonly tokenTtlMs: number;
+  readonly strictReconfigCheck: boolean;
+  readonly maxLearners: number;
+  readonly reserveBytes: number;
+  readonly slowApplyMs: number;
+  readonly tuning: Tuning;
+}
+
+export function localContext(
+  options: MemberOptions,
+  {
+    clock,
+    random,
+    logger,
+    peerClient,
+  }: Pick<Environment, 'clock' | 'random' | 'logger' | 'peerClient'>,
+): LocalContext {
+  return {
+    tokenTtlMs: DEFAULT_TOKEN_TTL_MS,
+    strictReconfigCheck: true,
+    maxLearners: DEFAULT_MAX_LEARNERS,
+    reserveBytes: 0,
+    slowApplyMs: DEFAULT_SLOW_APPLY_MS,
+    tuning: {},
+    ...options,
+    clock,
+    random,
+    logger,
+    peerClient: peerClient ?? null,
+    electionTimeoutMs: options.raft.electionTimeoutMs,
+    heartbeatIntervalMs: options.raft.heartbeatIntervalMs,
+    requestTimeoutMs: requestTimeoutMs(options),
+    commandVersion: options.tuning?.commandVersion ?? COMMAND_VERSION,
+  };
+}
