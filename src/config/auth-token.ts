@@ -1,7 +1,5 @@
 import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { asError } from '../lib/errors.js';
-import { readablePath } from './credentials.js';
+import { readCredential } from './credentials.js';
 import { ConfigError } from './errors.js';
 import { formatGoDuration, parseGoDuration } from './go-flags.js';
 import { didYouMean } from './names.js';
@@ -127,7 +125,7 @@ export function readJwtKeys(
   });
   const secretFile = privateKey === null ? null : file('priv-key', privateKey);
   if (signMethod.startsWith('HS') && secretFile !== null) {
-    const secret = read(secretFile);
+    const secret = readCredential(secretFile.path, secretFile.shown);
     if (secret.length === 0) {
       throw new ConfigError(`${secretFile.shown} is empty, but must contain the secret`);
     }
@@ -152,21 +150,8 @@ interface NamedKeyFile {
   readonly path: string;
 }
 
-function read({ shown, path }: NamedKeyFile): Buffer {
-  try {
-    return readFileSync(readablePath(path));
-  } catch (thrown) {
-    const { code, message } = asError(thrown) as NodeJS.ErrnoException;
-    if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
-    if (code === 'EACCES') {
-      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
-    }
-    throw new ConfigError(`${shown} cannot be read: ${message}`);
-  }
-}
-
 function privateKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
-  const bytes = read(file);
+  const bytes = readCredential(file.path, file.shown);
   let key: KeyObject;
   try {
     key = createPrivateKey(bytes);
@@ -180,7 +165,7 @@ function privateKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
 
 /** A public key, or a certificate that has one. */
 function publicKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
-  const bytes = read(file);
+  const bytes = readCredential(file.path, file.shown);
   // Node would use its public key.
   if (/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(bytes.toString('latin1'))) {
     throw new ConfigError(`${file.shown} is a private key; use priv-key`);

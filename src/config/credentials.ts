@@ -1,5 +1,7 @@
-import { accessSync, constants, existsSync } from 'node:fs';
+import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { asError } from '../lib/errors.js';
+import { ConfigError } from './errors.js';
 
 /**
  * Returns `path`, or the copy of this file that systemd has made for a member which may not read
@@ -15,6 +17,20 @@ export function readablePath(path: string): string {
   if (!directory || !isForbidden(path)) return path;
   const copy = join(directory, resolve(path).slice(1).replaceAll('/', '_'));
   return existsSync(copy) ? copy : path;
+}
+
+/** Reads a key or a secret. @param shown its name in errors. @throws ConfigError */
+export function readCredential(path: string, shown: string): Buffer {
+  try {
+    return readFileSync(readablePath(path));
+  } catch (thrown) {
+    const { code, message } = asError(thrown) as NodeJS.ErrnoException;
+    if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
+    if (code === 'EACCES') {
+      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+    }
+    throw new ConfigError(`${shown} cannot be read: ${message}`);
+  }
 }
 
 /** Whether `path` is a copy that `readablePath` has returned. */

@@ -5,6 +5,10 @@ import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
 import { didYouMean } from './names.js';
 import { type HostPort, parseUrls } from './urls.js';
 
+/** Bounds for the definitions of options. */
+export const UINT32 = 2 ** 32 - 1;
+export const DAY = 86_400_000;
+
 /**
  * An option of `raftkv server`. Flag, environment variable, key of the file, help and documentation
  * follow from it.
@@ -40,7 +44,8 @@ export interface Kind<T> {
 
 interface Definition<T, Default> extends Pick<Option<T>, 'flag' | 'help'> {
   readonly kind: Kind<T>;
-  readonly defaultText: Default;
+  /** Without it: false for a boolean, otherwise the empty text. */
+  readonly defaultText?: Default;
 }
 
 export function option<T>(definition: Definition<T, string>): Option<T>;
@@ -48,7 +53,7 @@ export function option<T>(definition: Definition<T, null>): Option<T | null>;
 export function option<T>({
   flag,
   kind,
-  defaultText,
+  defaultText = kind === boolean ? 'false' : '',
   help,
 }: Definition<T, string | null>): Option<T | null> {
   const read = (text: string | undefined, place: string): T | null => {

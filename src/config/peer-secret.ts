@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
-import { asError } from '../lib/errors.js';
+import { statSync, writeFileSync } from 'node:fs';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
-import { readablePath } from './credentials.js';
+import { readCredential } from './credentials.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionValues } from './options.js';
 import { type HostPort, isLoopback } from './urls.js';
@@ -24,7 +23,7 @@ export function readPeerSecret(
   if (peerSecret !== undefined) return parse(peerSecret, 'cluster.secret', peerSecretOptional);
   if (peerSecretFile === null) return null;
   const shown = `${option} ${peerSecretFile}`;
-  return parse(read(peerSecretFile, shown), shown, peerSecretOptional);
+  return parse(readCredential(peerSecretFile, shown).toString(), shown, peerSecretOptional);
 }
 
 function parse(text: string, shown: string, isOptional: boolean): PeerSecret {
@@ -47,19 +46,6 @@ function parse(text: string, shown: string, isOptional: boolean): PeerSecret {
     );
   }
   return { secrets: [first, ...others], isOptional };
-}
-
-function read(path: string, shown: string): string {
-  try {
-    return readFileSync(readablePath(path), 'utf8');
-  } catch (thrown) {
-    const { code, message } = asError(thrown) as NodeJS.ErrnoException;
-    if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
-    if (code === 'EACCES') {
-      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
-    }
-    throw new ConfigError(`${shown} cannot be read: ${message}`);
-  }
 }
 
 /** Creates a file with a random secret. */

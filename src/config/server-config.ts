@@ -3,16 +3,10 @@ import type { TlsPlan } from '../tls/port-tls.js';
 import { type BackupPlan, resolveBackups } from './backups.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
 import { parseGoDuration } from './go-flags.js';
+import { MIN_PROGRESS_INTERVAL_MS, MOST_REQUEST_BYTES } from './groups/clients.js';
+import { DEFAULT_QUOTA_BYTES, DEFAULT_RETENTION_HOURS, GIB } from './groups/maintenance.js';
 import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
-import {
-  DEFAULT_QUOTA_BYTES,
-  DEFAULT_RETENTION_HOURS,
-  MIN_PROGRESS_INTERVAL_MS,
-  MOST_REQUEST_BYTES,
-  type NameOf,
-  options,
-  type OptionValues,
-} from './options.js';
+import { type NameOf, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
 import { type SelfManagementConfig, selfManagementOf } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
@@ -106,7 +100,6 @@ export interface LoadedConfig {
   readonly warnings: readonly string[];
 }
 
-const GIB = 1024 ** 3;
 /** etcd advises against a larger quota. */
 const LARGE_QUOTA_BYTES = 8 * GIB;
 const LARGE_REQUEST_BYTES = 10 * 1024 * 1024;

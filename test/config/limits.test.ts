@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/config.js';
-import { MOST_REQUEST_BYTES } from '../../src/config/options.js';
+import { MOST_REQUEST_BYTES } from '../../src/config/groups/clients.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
