@@ -29,7 +29,7 @@ const MEMBERS_KEY = Buffer.from('m');
 /**
  * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So
  * this file in the data directory records how many writes the log has at least. It is replaced
- * before a change of term, vote, starts or generation is acknowledged, and when the store is
+ * before a change of term, vote, incarnation or generation is acknowledged, and when the store is
  * closed. For entries that would cost too much: docs/decisions/0003. It also names the database
  * that has the log.
  */

@@ -105,7 +105,7 @@ test(
     cpSync(restored.dataDir, older, { recursive: true });
     restored.start();
     await cluster.memberReady(restored);
-    await cluster.memberReady(witness); // has applied the new start
+    await cluster.memberReady(witness); // has applied the new incarnation
     await witness.kill();
     await put('new'); // on the disks of the leader and of the restored member
     await Promise.all([leader.kill(), restored.kill()]);

@@ -91,7 +91,8 @@ test('restored members ignore a member with data from before the restore', optio
   await put(third, 'first restore');
   await Promise.all(members.map((member) => member.terminate()));
 
-  // The same backup again. The third member knows starts of the others, and has the same origin.
+  // The same backup again. The third member knows incarnations of the others, and has the same
+  // origin.
   await restore(backup, [first, second]);
   third.start();
   first.start();

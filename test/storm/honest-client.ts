@@ -19,7 +19,8 @@ const LARGE_COMPARISON = {
 
 /**
  * A client that behaves well: it makes one request at a time to each member, reads the response,
- * and repeats a request that fails. Each request has a new connection, so it is always a newcomer.
+ * and repeats a request that fails. Each request has a new connection, so it counts as a new
+ * client.
  */
 export class HonestClient {
   /** Requests that succeeded, and attempts that failed. */
