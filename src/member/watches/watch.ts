@@ -1,10 +1,10 @@
-import type { LoggedChange, ChangeLog } from '../../kv/change-log.js';
+import type { ChangeLog, LoggedChange } from '../../kv/change-log.js';
 import { endOf, type KeyString } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
 
 /** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
-const WATCH_BYTES = 2000;
+export const WATCH_BYTES = 2000;
 
 /**
  * The first three are etcd's synced, unsynced and victim watchers.

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch.js';
+import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';

@@ -1,0 +1,247 @@
+import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
+import { Condition } from '../../lib/condition.js';
+import { asError } from '../../lib/errors.js';
+import type { KeyChange, Watch } from '../../member/api.js';
+import { SMALL_RESPONSE_BYTES } from '../../net/memory-budget.js';
+import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
+import { etcd } from '../errors.js';
+import type { ResponseEncoder } from './handler.js';
+import { EventResponses, type EventStyle } from './watch-responses.js';
+import { WholeResponses } from './whole-responses.js';
+
+/** The limit for the events of one revision, for a watch without `fragment`. */
+const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
+
+/** Clients reconnect after this status and resume their watches. */
+const UNREAD: CallStatus = etcd(
+  Status.UNAVAILABLE,
+  'the client does not read the answers to its watch requests',
+);
+
+/** The limit for unread answers to requests, per stream. */
+export const MAX_UNREAD_ANSWER_BYTES = 2 * 1024 * 1024;
+/** What an unread answer counts in addition to its bytes. */
+const UNREAD_ANSWER_BYTES = 200;
+
+/** What the senders of all streams share. */
+export interface SenderContext {
+  readonly encoder: ResponseEncoder;
+  readonly responses: EventResponses;
+  readonly whole: WholeResponses;
+}
+
+/** A watch whose events are sent. */
+export interface SentWatch extends EventStyle {
+  readonly source: Watch;
+  hadEvents: boolean;
+  cancel(reason: string): void;
+  onFailed(error: Error): void;
+}
+
+/**
+ * A large revision that is being sent. Meanwhile the stream sends nothing else: clients join
+ * fragments only if no other response is between them.
+ */
+interface Transfer {
+  readonly watch: SentWatch;
+  /** For a watch without `fragment`: the encoded parts so far. */
+  readonly parts: Buffer[];
+  bytes: number;
+  /** All parts are there, and wait to be joined. */
+  isComplete: boolean;
+  /** Answers to requests that are sent afterwards. */
+  readonly answers: Buffer[];
+}
+
+/** Sends the responses of one watch stream, as fast as the client reads them. */
+export class WatchSender {
+  isClosed = false;
+  /** Watches that stopped because the client was slow, in that order. */
+  readonly #waiting = new Set<SentWatch>();
+  /**
+   * The client is slow. Events wait until it has read its messages, answers to requests have a
+   * limit.
+   */
+  #isBlocked = false;
+  #unreadAnswerBytes = 0;
+  #transfer: Transfer | null = null;
+  /** Notified when there may be room again, and when a transfer has ended. */
+  readonly #changed = new Condition();
+  #waitsForWholeResponses = false;
+
+  /** @param end ends the stream */
+  constructor(
+    private readonly stream: ServerStream,
+    private readonly context: SenderContext,
+    private readonly end: (status: CallStatus) => void,
+  ) {
+    stream.onDrain(() => this.#onDrain());
+  }
+
+  /** Whether a response would have to wait. */
+  get isBusy(): boolean {
+    return this.#isBlocked || this.#transfer !== null;
+  }
+
+  /** @returns false if the client is slow. The stream resumes the watch later */
+  sendEvents(
+    watch: SentWatch,
+    events: readonly KeyChange[],
+    revision: number,
+    isPartial: boolean,
+  ): boolean {
+    if (!this.canSend(watch)) return false;
+    if (isPartial || this.#transfer !== null) {
+      return this.#sendPart(watch, events, revision, isPartial);
+    }
+    const responses = this.context.responses.encode(events, revision, watch);
+    if (!this.#hasRoomFor(responses)) return this.canSend(watch);
+    watch.hadEvents = true;
+    for (const response of responses) this.#send(response);
+    return true;
+  }
+
+  /** As `sendEvents`, before there are events. */
+  canSend(watch: SentWatch): boolean {
+    const transfer = this.#transfer;
+    const canSend =
+      transfer === null
+        ? !this.#isBlocked
+        : transfer.watch === watch && !transfer.isComplete && !(watch.fragment && this.#isBlocked);
+    if (!canSend) this.#waiting.add(watch);
+    return canSend;
+  }
+
+  /** Sends a response without events, after a running transfer. */
+  answer(watchId: bigint, notice: WatchNotice, revision: number): void {
+    if (this.isClosed) return;
+    const response = this.context.encoder.encode(revision, encodeWatchNotice(watchId, notice));
+    if (this.isBusy) this.#unreadAnswerBytes += response.length + UNREAD_ANSWER_BYTES;
+    if (this.#unreadAnswerBytes > MAX_UNREAD_ANSWER_BYTES) this.end(UNREAD);
+    else if (this.#transfer === null) this.#send(response);
+    else this.#transfer.answers.push(response);
+  }
+
+  /** Sends the last response of a watch. Clients discard the fragments of a watch that ends. */
+  answerLast(watch: SentWatch, notice: WatchNotice, revision: number): void {
+    this.#waiting.delete(watch);
+    this.answer(watch.watchId, notice, revision);
+    if (this.#transfer?.watch === watch) this.#endTransfer();
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.#waiting.clear();
+    this.#transfer = null;
+    this.#changed.notifyAll();
+  }
+
+  /** If there is none, the stream is blocked until `#onDrain`. */
+  #hasRoomFor(buffers: readonly Buffer[]): boolean {
+    const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
+    const hasRoom = this.stream.hasRoom?.(bytes) ?? true;
+    if (!hasRoom) this.#isBlocked = true;
+    return hasRoom;
+  }
+
+  #sendPart(
+    watch: SentWatch,
+    events: readonly KeyChange[],
+    revision: number,
+    isPartial: boolean,
+  ): boolean {
+    const { responses, whole } = this.context;
+    if (this.#transfer === null && !watch.fragment && whole.isBusy) {
+      this.#waitForWholeResponses(watch);
+      return false;
+    }
+    const fragments = watch.fragment ? responses.encode(events, revision, watch, isPartial) : [];
+    if (watch.fragment && !this.#hasRoomFor(fragments)) return this.canSend(watch);
+    watch.hadEvents = true;
+    const transfer = (this.#transfer ??= {
+      watch,
+      parts: [],
+      bytes: 0,
+      isComplete: false,
+      answers: [],
+    });
+    if (watch.fragment) {
+      for (const fragment of fragments) this.#send(fragment);
+      if (!isPartial) this.#endTransfer();
+      return true;
+    }
+    const part = responses.eventsField(events, watch.prevKv);
+    transfer.parts.push(part);
+    transfer.bytes += part.length;
+    if (transfer.bytes > MAX_WHOLE_RESPONSE_BYTES) {
+      watch.cancel(
+        `etcdserver: the events of revision ${revision} have more than ` +
+          `${MAX_WHOLE_RESPONSE_BYTES} bytes, watch with the option fragment`,
+      );
+    } else if (!isPartial) {
+      this.#sendWhole(transfer, revision);
+    }
+    return true;
+  }
+
+  #sendWhole(transfer: Transfer, revision: number): void {
+    transfer.isComplete = true;
+    transfer.parts.unshift(this.context.responses.prefix(revision, transfer.watch.watchId));
+    this.context.whole.add({
+      parts: transfer.parts,
+      isCancelled: () => this.#transfer !== transfer,
+      untilRoom: async () => {
+        // A small response would wait for its own client, and all others would wait behind it.
+        if (transfer.bytes <= SMALL_RESPONSE_BYTES) return;
+        while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) {
+          await this.#changed.wait();
+        }
+      },
+      send: (response) => {
+        this.#send(response);
+        this.#endTransfer();
+      },
+      fail: (thrown) => transfer.watch.onFailed(asError(thrown)),
+    });
+  }
+
+  #waitForWholeResponses(watch: SentWatch): void {
+    this.#waiting.add(watch);
+    if (this.#waitsForWholeResponses) return;
+    this.#waitsForWholeResponses = true;
+    void this.context.whole.becameIdle.wait().then(() => {
+      this.#waitsForWholeResponses = false;
+      this.#resumeWaiting();
+    });
+  }
+
+  #endTransfer(): void {
+    const answers = this.#transfer?.answers ?? [];
+    this.#transfer = null;
+    this.#changed.notifyAll();
+    for (const answer of answers) this.#send(answer);
+    if (!this.#isBlocked) this.#unreadAnswerBytes = 0;
+    this.#resumeWaiting();
+  }
+
+  #send(response: Buffer): void {
+    if (!this.stream.send(response)) this.#isBlocked = true;
+  }
+
+  #onDrain(): void {
+    this.#isBlocked = false;
+    this.#changed.notifyAll();
+    if (this.#transfer === null) this.#unreadAnswerBytes = 0;
+    this.#resumeWaiting();
+  }
+
+  #resumeWaiting(): void {
+    if (this.#isBlocked) return;
+    const waiting = this.#transfer === null ? [...this.#waiting] : [this.#transfer.watch];
+    for (const watch of waiting) {
+      this.#waiting.delete(watch);
+      watch.source.resume();
+    }
+  }
+}
