@@ -10,6 +10,7 @@ import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
 import {
@@ -176,7 +177,7 @@ function judgeCertificate({
   );
 }
 
-const LEAST_FREE_BYTES = 256 * 1024 * 1024;
+const LEAST_FREE_BYTES = 2 * MIN_FREE_BYTES;
 /** File system types of statfs(2) on Linux. */
 const UNFIT_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'is in memory (tmpfs): its data is lost when the machine restarts'],

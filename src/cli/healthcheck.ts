@@ -8,6 +8,8 @@ import { get as getPlain } from 'node:http';
 import { get as getSecure } from 'node:https';
 import { filesIn } from '../tls/certificate-folder.js';
 
+const TIMEOUT_SECONDS = 2;
+
 const setting = (name: string): string => process.env[name] ?? '';
 
 const folder = setting('RAFTKV_TLS_DIR') === '' ? null : filesIn(setting('RAFTKV_TLS_DIR'));
@@ -36,12 +38,12 @@ const url = new URL(
 );
 if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = '127.0.0.1';
 
-const socket = socketPath === undefined ? {} : { socketPath };
+const plain = { timeout: TIMEOUT_SECONDS * 1000, socketPath };
 
 function ask(): ReturnType<typeof getPlain> {
-  if (url.protocol === 'http:') return getPlain(url, { timeout: 2000, ...socket });
+  if (url.protocol === 'http:') return getPlain(url, plain);
   // Inside the container, the certificate does not need to be verified.
-  const options = { timeout: 2000, rejectUnauthorized: false, ...socket };
+  const options = { ...plain, rejectUnauthorized: false };
   const cert = setting('RAFTKV_CLIENT_CERT_FILE') || setting('RAFTKV_CERT_FILE') || folder?.cert;
   const key = setting('RAFTKV_CLIENT_KEY_FILE') || setting('RAFTKV_KEY_FILE') || folder?.key;
   if (!cert || !key) return getSecure(url, options);
@@ -54,7 +56,7 @@ try {
       response.resume();
       end(response.statusCode === 200, `${url.href} answers ${response.statusCode}`);
     })
-    .on('timeout', () => end(false, `${url.href} does not answer within 2 s`))
+    .on('timeout', () => end(false, `${url.href} does not answer within ${TIMEOUT_SECONDS} s`))
     .on('error', (error) => end(false, `${url.href}: ${error.message}`));
 } catch (thrown) {
   end(false, `${url.href}: ${String(thrown)}`);

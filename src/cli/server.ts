@@ -9,6 +9,7 @@ import { etcdVariables } from '../config/flags.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { COMMIT, VERSION, versionText } from '../lib/version.js';
 import { identityAtStart } from '../server/data-directory.js';
@@ -35,12 +36,6 @@ const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_DATA_COPIED',
   'MEMBER_OUTDATED',
 ]);
-
-/**
- * Time after --shutdown-grace before the process exits without a clean stop. It includes the
- * hand-over of a member of a self-managed cluster.
- */
-const STOP_MARGIN_MS = 18_000;
 
 /**
  * The program for `raftkv server`. Without the code of the other commands, a member needs less

@@ -1,9 +1,10 @@
 import { relative } from 'node:path';
+import { MOST_REQUEST_BYTES } from '../lib/limits.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { type BackupPlan, resolveBackups } from './backups.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
 import { parseGoDuration } from './go-flags.js';
-import { MIN_PROGRESS_INTERVAL_MS, MOST_REQUEST_BYTES } from './groups/clients.js';
+import { MIN_PROGRESS_INTERVAL_MS } from './groups/clients.js';
 import { DEFAULT_QUOTA_BYTES, DEFAULT_RETENTION_HOURS, GIB } from './groups/maintenance.js';
 import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
 import { type NameOf, options, type OptionValues } from './options.js';
@@ -144,7 +145,8 @@ export function resolveConfig(
     // As in etcd, 0 means the default, and a shorter interval is raised.
     watchProgressNotifyIntervalMs: Math.max(
       MIN_PROGRESS_INTERVAL_MS,
-      values.watchProgressNotifyIntervalMs || 600_000,
+      values.watchProgressNotifyIntervalMs ||
+        options.watchProgressNotifyIntervalMs.read(undefined, ''),
     ),
     logFormat: values.logFormat ?? (stderrIsTerminal ? 'console' : 'json'),
     quotaBytes: quotaBackendBytes < 0 ? null : quotaBackendBytes || DEFAULT_QUOTA_BYTES,
@@ -307,7 +309,7 @@ export function configWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   ];
   if (quotaBytes !== null && quotaBytes > LARGE_QUOTA_BYTES) {
     warnings.push(
-      `${nameOf('quotaBackendBytes')} ${quotaBytes} is above 8 GiB: ` +
+      `${nameOf('quotaBackendBytes')} ${quotaBytes} is above ${LARGE_QUOTA_BYTES / GIB} GiB: ` +
         'members take long to start and to join the cluster',
     );
   }
@@ -329,7 +331,7 @@ export function configWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   } else if (maxRequestBytes > LARGE_REQUEST_BYTES) {
     warnings.push(
       `${nameOf('maxRequestBytes')} ${maxRequestBytes}: ` +
-        'requests above 10 MiB delay all other requests',
+        `requests above ${LARGE_REQUEST_BYTES / 2 ** 20} MiB delay all other requests`,
     );
   }
   return warnings;

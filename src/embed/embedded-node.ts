@@ -12,6 +12,7 @@ import {
 } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
+import { CLOSE_MARGIN_MS } from '../lib/limits.js';
 import { silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, problemWithOptions, type Rule, rule, type Rules } from '../lib/options.js';
@@ -69,11 +70,6 @@ const LOGGER = rule('an object with debug, info, warn, error, fatal and child', 
 );
 
 const READY_TIMEOUT_MS = 30_000;
-/**
- * Time after shutdownGraceMs before `close` gives up. It includes the hand-over of the member, and
- * its waits for other nodes.
- */
-const STOP_MARGIN_MS = 25_000;
 /** How long a call waits for a takeover, unless its own timeout is shorter. */
 const TAKEOVER_TIMEOUT_MS = 60_000;
 
@@ -96,7 +92,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   constructor(link: MemberLink, shutdownGraceMs: number, stopped: AbortController) {
     super();
     this.#link = link;
-    this.#stopTimeoutMs = shutdownGraceMs + STOP_MARGIN_MS;
+    this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
     this.#leader = leaderOf(link.state.status);
     // Events are emitted in a turn of their own, so that an error in a listener affects no call.

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ConfigError } from '../config/errors.js';
+import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
@@ -10,7 +11,6 @@ import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
 
 /** thread/main.ts with all that it imports, in the package. One file loads much faster. */
 const PROGRAM = 'dist/program/member-thread.cjs';
-const DISCOVER_TIMEOUT_MS = 10_000;
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
 /**
@@ -73,8 +73,8 @@ export class MemberThread {
 
   /** Always answers: the thread asks again only after an answer. */
   async #discover(discover: () => Promise<readonly string[]>): Promise<void> {
-    const late = sleep(DISCOVER_TIMEOUT_MS, undefined, { ref: false }).then(() => {
-      throw new Error(`cluster.discover has not returned within ${DISCOVER_TIMEOUT_MS} ms`);
+    const late = sleep(DISCOVERY_TIMEOUT_MS, undefined, { ref: false }).then(() => {
+      throw new Error(`cluster.discover has not returned within ${DISCOVERY_TIMEOUT_MS} ms`);
     });
     try {
       const addresses = await Promise.race([late, Promise.resolve().then(discover)]);

@@ -9,13 +9,12 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { PeerCallHandler, PeerHandler, IncarnationCheck } from '../raft/ports.js';
+import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
-  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseId,
@@ -26,6 +25,7 @@ import {
   type MembershipApi,
   type MemberStatus,
   promised,
+  type RequestContext,
   type RequestStages,
   type Watch,
   type WatchListener,
@@ -338,7 +338,7 @@ export class Member implements MemberApi {
   /**
    * Call this before `stop`. Gives the leadership away, and in a self-managed cluster also the
    * vote. The member serves meanwhile and afterwards. With `leavesOnStop`, the leader removes it
-   * when it has stopped. Never rejects, and gives up after at most 15 seconds. Later calls
+   * when it has stopped. Never rejects, and gives up after MAX_HAND_OVER_MS. Later calls
    * wait for the first.
    *
    * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the

@@ -5,10 +5,8 @@ import { networkInterfaces } from 'node:os';
 import { parseAddress } from '../config/self-management.js';
 import { type Resolver, systemResolver } from '../config/srv.js';
 import { type HostPort, isLoopback, withPort } from '../config/urls.js';
+import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
-
-/** For the function of an application, and for DNS. */
-const DISCOVERY_TIMEOUT_MS = 10_000;
 
 /** The address of a replica. */
 export interface Discovered extends HostPort {

@@ -7,16 +7,16 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import { majorityOf } from '../raft/node.js';
+import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type {
   ClusterDescription,
   ClusterDescription_Member,
 } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecurity } from '../transport/dial.js';
+import { DESCRIBE_TIMEOUT_MS } from '../transport/join.js';
 import { describeCluster } from '../transport/transport.js';
 
-const DESCRIBE_TIMEOUT_MS = 2_000;
 /**
  * How long to retry after the first answers: the peers may be busy, or may not have applied the
  * addition of this member yet.

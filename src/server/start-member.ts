@@ -1,6 +1,7 @@
 import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
+import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
@@ -14,8 +15,6 @@ import { awaitInitialMembers, requireNoSecondCluster } from './join-cluster.js';
 import { PeerNetwork } from './peers.js';
 import { API, type Data, type Keys, type Startup, TRANSPORT } from './startup.js';
 
-/** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */
-const MIN_FREE_BYTES = 128 * 1024 * 1024;
 const MIN_LARGEST_REQUESTS = 16;
 
 export interface Running {

@@ -2,6 +2,7 @@ import { readdir, rm, stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { syncFile } from '../lib/files.js';
+import { MIN_FREE_BYTES_TO_START } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 
 export async function exists(path: string): Promise<boolean> {
@@ -37,8 +38,6 @@ export function errorCode(thrown: unknown): string | undefined {
   return typeof thrown.code === 'string' ? thrown.code : undefined;
 }
 
-/** Opening the databases writes and merges LevelDB tables. This can fail with less free space. */
-const MIN_FREE_BYTES_TO_START = 64 * 1024 * 1024;
 const POLL_MS = 1_000;
 const POLLS_PER_LOG_LINE = 60;
 

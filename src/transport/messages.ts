@@ -17,12 +17,6 @@ import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
  */
 
 /**
- * The largest message between members: a batch of entries may end with a request of the largest
- * size. It does not depend on --max-request-bytes, so that a member accepts what others have
- * accepted under another setting.
- */
-export const MAX_MESSAGE_BYTES = 64 * 1024 * 1024;
-/**
  * An empty item takes two bytes in a message, and a hundred when it is decoded. The times of 50,000
  * leases, which is the most that members send, need a quarter of this.
  */

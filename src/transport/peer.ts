@@ -3,6 +3,7 @@ import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
@@ -18,14 +19,7 @@ import {
   mismatchOf,
   staleIncarnationOf,
 } from './introduction.js';
-import {
-  MAX_MESSAGE_BYTES,
-  receivedArgs,
-  responseOf,
-  type RpcName,
-  type Rpcs,
-  rpcs,
-} from './messages.js';
+import { receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 

@@ -3,11 +3,12 @@ import { type PeerCertificate, TLSSocket } from 'node:tls';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
-import { MemoryBudget } from '../net/memory-budget.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
-import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
+import { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
+import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import {
   type ClusterDescription,
   type Introduction,
@@ -20,7 +21,6 @@ import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import { introductionTo, mismatchOf, staleIncarnationOf } from './introduction.js';
 import { type JoinHandler, joinMethods } from './join.js';
-import { MAX_MESSAGE_BYTES } from './messages.js';
 import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
 import { PeerStream } from './stream.js';

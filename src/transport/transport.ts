@@ -1,12 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { MemberId } from '../raft/messages.js';
 import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { NO_IDS } from '../tls/peer-secret.js';
 import { dial, type PeerSecurity } from './dial.js';
-import { MAX_MESSAGE_BYTES, type RpcName, type Rpcs } from './messages.js';
+import type { RpcName, Rpcs } from './messages.js';
 import { Peer, type PeerOptions, type RequestHandler } from './peer.js';
 import { PeerMeters } from './peer-meters.js';
 

@@ -1,11 +1,27 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { parse } from 'yaml';
+import { DEFAULT_PROGRESS_INTERVAL_MS } from '../../src/api/services/watch.js';
 import { loadConfig } from '../../src/config/config.js';
-import { MOST_REQUEST_BYTES } from '../../src/config/groups/clients.js';
+import { DEFAULT_QUOTA_BYTES } from '../../src/config/groups/maintenance.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
+import {
+  MAX_MESSAGE_BYTES,
+  MIN_FREE_BYTES,
+  MOST_REQUEST_BYTES,
+  STOP_MARGIN_MS,
+} from '../../src/lib/limits.js';
+import {
+  DEFAULT_MAX_LEARNERS,
+  DEFAULT_SLOW_APPLY_MS,
+  DEFAULT_TOKEN_TTL_MS,
+  defaultMemberOptions,
+} from '../../src/member/options.js';
+import { MIN_DESCRIPTORS } from '../../src/net/descriptors.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { encodeArgs, MAX_MESSAGE_BYTES } from '../../src/transport/messages.js';
+import { encodeArgs } from '../../src/transport/messages.js';
 
 test('accepts the values of etcd for --max-request-bytes, and warns about large ones', async () => {
   for (const [given, expected, warning] of [
@@ -47,4 +63,71 @@ test('the largest write fits into one message between members, also together wit
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
   const forwarded = { term: 1, originId: 1n, proposals: [before, payload] };
   assert.ok(encodeArgs('forwardProposals', forwarded, 1).length <= MAX_MESSAGE_BYTES);
+});
+
+const read = (path: string): string =>
+  readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+
+/** The numbers that follow `label` in a file. There is at least one. */
+function numbersIn(path: string, label: string): number[] {
+  const found = [...read(path).matchAll(new RegExp(`${label}(\\d+)`, 'g'))];
+  assert.notEqual(found.length, 0, `${path} has no ${label}`);
+  return found.map(([, number]) => Number(number));
+}
+
+const { config: defaults } = await loadConfig({
+  args: [],
+  environment: {},
+  stderrIsTerminal: false,
+});
+
+test('no deployment kills a member before its own time for a stop is over', () => {
+  const stopMs = defaults.shutdownGraceMs + STOP_MARGIN_MS;
+  for (const [path, label] of [
+    ['docker-compose.yml', 'stop_grace_period: '],
+    ['config/systemd/raftkv.service', 'TimeoutStopSec='],
+    ['config/helm/templates/statefulset.yaml', 'terminationGracePeriodSeconds: '],
+  ] as const) {
+    for (const seconds of numbersIn(path, label)) {
+      assert.ok(seconds * 1000 > stopMs, `${path} allows ${seconds} s, a stop takes ${stopMs} ms`);
+    }
+  }
+});
+
+test('Docker waits longer for the health check than that waits for the member', () => {
+  const [ownSeconds = 0] = numbersIn('src/cli/healthcheck.ts', 'TIMEOUT_SECONDS = ');
+  const limits = [
+    ...numbersIn('Dockerfile', ' --timeout='),
+    ...numbersIn('docker-compose.yml', ' timeout: '),
+  ];
+  assert.ok(Math.min(...limits) > ownSeconds);
+});
+
+test('the systemd unit allows the files that a member needs', () => {
+  const [limit = 0] = numbersIn('config/systemd/raftkv.service', 'LimitNOFILE=');
+  assert.ok(limit >= MIN_DESCRIPTORS);
+});
+
+test('the volumes of the chart have room for the default quota', () => {
+  const { storage, backups } = parse(read('config/helm/values.yaml')) as {
+    storage: { size: string };
+    backups: { size: string; retention: number };
+  };
+  const bytesOf = (size: string) => Number(size.replace(/Gi$/, '')) * 2 ** 30;
+  // A member that receives a snapshot has two key spaces.
+  assert.ok(bytesOf(storage.size) > 2 * DEFAULT_QUOTA_BYTES + MIN_FREE_BYTES);
+  // The oldest backup is removed after the next one is written.
+  assert.ok(bytesOf(backups.size) > (backups.retention + 1) * DEFAULT_QUOTA_BYTES);
+});
+
+test('the defaults of the options are those that the simulator and the unit tests use', () => {
+  const { heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries } =
+    defaults;
+  const raft = { heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries };
+  assert.deepEqual({ ...defaultRaftOptions, ...raft }, defaultRaftOptions);
+  assert.equal(defaults.maxRequestBytes, defaultMemberOptions.maxRequestBytes);
+  assert.equal(defaults.maxLearners, DEFAULT_MAX_LEARNERS);
+  assert.equal(defaults.warningApplyDurationMs, DEFAULT_SLOW_APPLY_MS);
+  assert.equal(defaults.authTokenTtlSeconds * 1000, DEFAULT_TOKEN_TTL_MS);
+  assert.equal(defaults.watchProgressNotifyIntervalMs, DEFAULT_PROGRESS_INTERVAL_MS);
 });

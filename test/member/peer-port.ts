@@ -1,16 +1,12 @@
 import { GrpcClient } from '../../src/http2/client.js';
+import { MAX_MESSAGE_BYTES } from '../../src/lib/limits.js';
 import { Member } from '../../src/member/member.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../src/rpc/handlers.js';
 import { dial } from '../../src/transport/dial.js';
 import { introductionTo } from '../../src/transport/introduction.js';
-import {
-  encodeArgs,
-  MAX_MESSAGE_BYTES,
-  type RpcName,
-  type Rpcs,
-} from '../../src/transport/messages.js';
+import { encodeArgs, type RpcName, type Rpcs } from '../../src/transport/messages.js';
 import { startPeerServer } from '../../src/transport/server.js';
 import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';

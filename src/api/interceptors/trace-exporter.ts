@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
+import { FLUSH_TRACES_MS } from '../../lib/limits.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { ExportTraceServiceRequest, type Span } from '../../rpc/generated/raftkv.otlp.js';
 import { attributesOf } from './tracing.js';
@@ -11,8 +12,6 @@ const INTERVAL_MS = 5_000;
 const MAX_QUEUED = 2048;
 const MAX_BATCH = 512;
 const TIMEOUT_MS = 10_000;
-/** How long a member that stops waits for the collector. */
-const CLOSE_TIMEOUT_MS = 1_000;
 
 const asIs = (bytes: Buffer): Buffer => bytes;
 
@@ -40,10 +39,10 @@ export class TraceExporter {
     if (this.#queue.length >= MAX_BATCH) this.#send();
   };
 
-  /** Sends the remaining spans, within a second. */
+  /** Sends the remaining spans, within FLUSH_TRACES_MS. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    await Promise.race([this.#sendAll(), sleep(CLOSE_TIMEOUT_MS, null, { ref: false })]);
+    await Promise.race([this.#sendAll(), sleep(FLUSH_TRACES_MS, null, { ref: false })]);
     this.#client.close();
   }
 

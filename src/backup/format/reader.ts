@@ -48,8 +48,13 @@ const DELETION = 0x74;
 /** The highest `storageVersion` in the bucket `meta`. etcd writes it since 3.6. */
 const NEWEST_FORMAT = '3.7.0';
 
-/** Leaves room for new revisions below 2^53. The same limit applies to other counters. */
-const MAX_REVISION = 2 ** 52 + 2 ** 51;
+/** The highest revision after `--bump-revision`. */
+export const MAX_BUMPED_REVISION = 2 ** 52;
+/**
+ * Far above that, so that later backups can be restored, and with room for new revisions below
+ * 2^53. The same limit applies to other counters.
+ */
+const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
 
 /**
  * The log of the new cluster starts after this entry. The positions in the old log have no meaning

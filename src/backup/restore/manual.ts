@@ -16,7 +16,7 @@ import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
 import { LevelDisk, openDataDirectory } from '../../storage/leveldb/level-disk.js';
 import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../../storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../storage/raft-store.js';
-import { type BackupReading, withBackup } from '../format/reader.js';
+import { type BackupReading, MAX_BUMPED_REVISION, withBackup } from '../format/reader.js';
 import { restoreMember, type RestoreOptions } from './new-member.js';
 
 export { inspectBackup, verifyBackup } from '../format/reader.js';
@@ -130,9 +130,6 @@ async function fillOrEmpty(
     await directory.close();
   }
 }
-
-/** Far below the highest revision that a backup may have, so that later backups can be restored. */
-const MAX_BUMPED_REVISION = 2 ** 52;
 
 function checkRevision(revision: number, bumpRevision: number): void {
   if (bumpRevision === 0 || revision + bumpRevision <= MAX_BUMPED_REVISION) return;

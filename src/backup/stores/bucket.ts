@@ -3,6 +3,7 @@ import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AwsV4Signer } from 'aws4fetch';
 import { asError, RaftkvError } from '../../lib/errors.js';
+import { DISCARD_UPLOAD_MS } from '../../lib/limits.js';
 import { onAbort } from '../../lib/on-abort.js';
 import type { BackupStore, StoredFile } from './store.js';
 
@@ -12,8 +13,6 @@ const PART_BYTES = 8 * 1024 * 1024;
 const SILENCE_MS = 20_000;
 /** The time for a request with a body, whose progress `fetch` does not show. */
 const UPLOAD_MS = 120_000;
-/** A stop waits this long for the store to discard an incomplete upload. */
-const DISCARD_MS = 2_000;
 /** The pauses before a request is repeated. S3 expects that clients repeat after a status 5xx. */
 const RETRY_PAUSES_MS = [200, 1_000];
 
@@ -170,7 +169,7 @@ export class BackupBucket implements BackupStore {
 
   /** Never rejects: the error of the upload says what is wrong, and its parts are not listed. */
   async #discardUpload(name: string, uploadId: string): Promise<void> {
-    const signal = AbortSignal.timeout(DISCARD_MS);
+    const signal = AbortSignal.timeout(DISCARD_UPLOAD_MS);
     const request = { method: 'DELETE', name, query: { uploadId }, signal } as const;
     await this.#send(request, readText).catch(() => undefined);
   }

@@ -1,3 +1,4 @@
+import { MOST_REQUEST_BYTES } from '../../lib/limits.js';
 import {
   boolean,
   DAY,
@@ -12,8 +13,6 @@ import {
 
 const MIB = 1024 ** 2;
 
-/** A write must fit into a single message between members. */
-export const MOST_REQUEST_BYTES = 60 * MIB;
 export const MIN_PROGRESS_INTERVAL_MS = 100;
 
 export const limits = {

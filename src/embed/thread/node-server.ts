@@ -6,6 +6,7 @@ import type { ServerConfig } from '../../config/server-config.js';
 import { TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { formatPaddedId } from '../../lib/ids.js';
+import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
@@ -17,11 +18,6 @@ import type { SharedNodeOptions } from '../node-options.js';
 import { type MemberState, PROTOCOL_VERSION, TRANSFER_LEADERSHIP } from '../protocol.js';
 import { StateReader } from './member-state.js';
 import { Session } from './session.js';
-
-/** How long a member that is about to stop serves nodes that are closing too. */
-const CLOSING_WAIT_MS = 5_000;
-/** How long it then waits for calls in progress. Meanwhile new calls wait for the next process. */
-const DRAIN_WAIT_MS = 1_000;
 
 /** Serves the nodes of one member, in this process and in others. */
 export class NodeServer {

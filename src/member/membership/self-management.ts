@@ -1,11 +1,12 @@
-import type { MemberContext } from '../context.js';
 import { type MemberRecord, membersText, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
+import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
 import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
 import type { MembershipApi } from '../api.js';
+import type { MemberContext } from '../context.js';
 import type { SelfManagementOptions } from '../options.js';
 import { nextChange } from './next-change.js';
 
@@ -14,8 +15,6 @@ import { nextChange } from './next-change.js';
  * for so many election timeouts. Others wait on, because their vote and their data end with them.
  */
 const HAND_OVER_TIMEOUTS = 5;
-/** A member stops after this time in any case: platforms kill a process after about 30 s. */
-const MAX_HAND_OVER_MS = 15_000;
 /** How often a member checks whether it has handed over, in ms. */
 const HAND_OVER_POLL_MS = 20;
 

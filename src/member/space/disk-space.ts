@@ -1,9 +1,10 @@
-import type { MemberContext } from '../context.js';
 import { asError } from '../../lib/errors.js';
+import { STOP_PART } from '../../lib/limits.js';
 import type { MemberId } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { DiskSpaceStatus } from '../api.js';
+import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
 import type { DiskUsage } from './disk-usage.js';
 
@@ -12,12 +13,6 @@ import type { DiskUsage } from './disk-usage.js';
  * changes the free space less.
  */
 const RECOVERED = 1.5;
-/**
- * With less than this part of the reserve the member stops, unless the cluster needs it. Most
- * compactions of LevelDB need less than that. A member starts only with the same free space
- * (MIN_FREE_BYTES_TO_START), so that it does not stop again at once.
- */
-const STOP_PART = 0.5;
 /**
  * Voters that have not responded for this many election timeouts count as down. Before that, they
  * may be restarting.
