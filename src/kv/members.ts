@@ -3,7 +3,7 @@ import {
   MemberChange as MemberChangeCommand,
   MemberChange_Kind as Kind,
 } from '../rpc/generated/raftkv.commands.js';
-import { type Management, Member, type Incarnation } from '../rpc/generated/raftkv.store.js';
+import { type Incarnation, type Management, Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';

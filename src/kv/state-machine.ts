@@ -19,7 +19,7 @@ import { execute } from './execute.js';
 import { hashIndex, hashLeases, HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
-import { type TimelineRecord, type MemberRecord, MemberTable } from './members.js';
+import { type MemberRecord, MemberTable, type TimelineRecord } from './members.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';

@@ -2,7 +2,6 @@ import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import type { Random } from '../lib/random.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import type { Timeline } from './timeline.js';
 import type {
   AppendEntriesArgs,
   AppendEntriesReply,
@@ -25,6 +24,7 @@ import type {
   TimeoutNowArgs,
   TimeoutNowReply,
 } from './messages.js';
+import type { Timeline } from './timeline.js';
 
 /** Everything a RaftStore holds. */
 export interface Loaded {

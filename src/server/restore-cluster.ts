@@ -14,8 +14,8 @@ import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica } from '../transport/join.js';
 import { startJoiningMemberServer } from '../transport/server.js';
 import {
-  type ClusterAnswer,
   askMembers,
+  type ClusterAnswer,
   isBootstrapped,
   type Joined,
   otherPeerUrls,

@@ -1,8 +1,8 @@
 import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
-import { areDifferent, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { MemberId } from '../raft/messages.js';
 import type { IncarnationCheck } from '../raft/ports.js';
+import { areDifferent, UNNAMED_TIMELINE } from '../raft/timeline.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -70,8 +70,9 @@ export function staleIncarnationOf(
   { fromId, incarnation, knownIncarnation, timeline = UNNAMED_TIMELINE }: Introduction,
   { incarnations }: IntroducedMember,
 ): CallStatus | null {
-  if (incarnation && incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline))
+  if (incarnation && incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline)) {
     return null;
+  }
   return {
     code: Status.PERMISSION_DENIED,
     message: 'a later incarnation of one of the members is known',

@@ -145,8 +145,9 @@ test('a longer --initial-cluster does not make a second cluster', options, async
   await put(first, 'old');
 
   for (const member of added) member.start();
-  for (const member of added)
+  for (const member of added) {
     await assertRefused(member, /would bootstrap a second one.*member add/);
+  }
 
   // All start at the same time, and the member with data is the slowest.
   await first.terminate();

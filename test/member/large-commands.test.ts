@@ -1,4 +1,3 @@
-import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
@@ -11,6 +10,7 @@ import { WatchHub } from '../../src/member/watches/hub.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import { DeleteRangeRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from '../kv/memory-kv-store.js';
+import { contextWith } from './context.js';
 
 // Commands that take several turns of the event loop, between those that take none.
 

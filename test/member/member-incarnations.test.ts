@@ -1,4 +1,3 @@
-import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,6 +16,7 @@ import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js
 import type { IncarnationRecord } from '../../src/storage/raft-store.js';
 import { untilSaved } from '../raft/support/node-control.js';
 import { until } from '../until.js';
+import { contextWith } from './context.js';
 import {
   agreeingPeers,
   lead,

@@ -9,7 +9,7 @@ import * as api from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Input } from '../../src/rpc/message.js';
 import type { Scheduler } from '../../src/testing/simulation/scheduler.js';
-import { type ModelResult, type Message, ReferenceModel } from '../kv/reference-model.js';
+import { type Message, type ModelResult, ReferenceModel } from '../kv/reference-model.js';
 import { root } from '../wire/etcd-messages.js';
 import { assertInvariant } from './violation.js';
 

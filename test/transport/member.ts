@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test';
-import type { PeerCallHandler, PeerHandler, IncarnationCheck } from '../../src/raft/ports.js';
+import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import {
   type PeerServer,

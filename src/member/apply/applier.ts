@@ -1,7 +1,3 @@
-import type { LocalContext } from '../context.js';
-import type { KeySpace } from '../member-disk.js';
-import type { PendingProposals } from '../requests/proposals.js';
-import type { WatchHub } from '../watches/hub.js';
 import type { Backup } from '../../backup/format/writer.js';
 import {
   admitForwardedCommand,
@@ -22,7 +18,11 @@ import type {
   SnapshotMarker,
 } from '../../raft/messages.js';
 import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
+import type { LocalContext } from '../context.js';
+import type { KeySpace } from '../member-disk.js';
 import { checkChangeEntry } from '../membership/received-changes.js';
+import type { PendingProposals } from '../requests/proposals.js';
+import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
 

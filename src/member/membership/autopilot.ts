@@ -1,7 +1,7 @@
-import type { MemberContext } from '../context.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
+import type { MemberContext } from '../context.js';
 import {
   type Change,
   hasVacancy,

@@ -1,6 +1,6 @@
-import type { MemberContext } from '../context.js';
 import { type MemberRecord, membersText } from '../../kv/members.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
+import type { MemberContext } from '../context.js';
 
 /**
  * Keeps a copy of the list of members outside the key space. A member needs the addresses and

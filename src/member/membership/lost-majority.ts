@@ -1,7 +1,7 @@
-import type { MemberContext } from '../context.js';
 import { formatId } from '../../lib/ids.js';
 import { majorityOf } from '../../raft/node.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import type { MemberContext } from '../context.js';
 
 /** Election timeouts without a leader until the first report, and between two reports. */
 const FIRST_REPORT_TIMEOUTS = 5;

@@ -1,12 +1,12 @@
-import type { MemberContext } from '../context.js';
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
-import type { PeerClient, Incarnation, IncarnationCheck } from '../../raft/ports.js';
+import type { Incarnation, IncarnationCheck, PeerClient } from '../../raft/ports.js';
+import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
 import type { IncarnationRecord } from '../../storage/raft-store.js';
+import type { MemberContext } from '../context.js';
 import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';

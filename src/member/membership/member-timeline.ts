@@ -1,8 +1,8 @@
-import type { MemberContext } from '../context.js';
 import { TIMELINE_VERSION } from '../../kv/commands.js';
 import { formatId } from '../../lib/ids.js';
 import type { Timeline } from '../../raft/timeline.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
+import type { MemberContext } from '../context.js';
 
 /**
  * The timeline that this member belongs to. Each member of a cluster without a timeline id proposes
@@ -50,8 +50,9 @@ export class MemberTimeline {
     const published = kv()
       .members()
       .flatMap((member) => member.commandVersion || []);
-    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION)
+    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION) {
       return null;
+    }
     // An older version of this member may have skipped the entry, before it was published.
     if (this.store.incarnations.published > 0 && this.#peerId !== 0n) return this.#peerId;
     return BigInt(1 + random.below(2 ** 48 - 1));

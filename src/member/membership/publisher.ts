@@ -1,12 +1,12 @@
-import type { ReadBarrier } from '../requests/reads.js';
-import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { asError } from '../../lib/errors.js';
 import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
 import type { Propose } from '../api.js';
-import type { MemberTimeline } from './member-timeline.js';
+import type { MemberContext } from '../context.js';
+import type { ReadBarrier } from '../requests/reads.js';
 import type { MemberIncarnations } from './member-incarnations.js';
+import type { MemberTimeline } from './member-timeline.js';
 
 const RETRY_PAUSE_MS = 100;
 

@@ -1,9 +1,9 @@
-import type { MemberContext } from '../context.js';
 import { etcdClusterVersion } from '../../kv/commands.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type * as api from '../api.js';
+import type { MemberContext } from '../context.js';
 import type { DiskUsage } from '../space/disk-usage.js';
 import { problemsOf } from './problems.js';
 

@@ -1,9 +1,9 @@
 import type { MemberId } from '../../raft/messages.js';
 import type {
+  IncarnationCheck,
   PeerCallHandler,
   PeerClient,
   PeerHandler,
-  IncarnationCheck,
   Transport,
 } from '../../raft/ports.js';
 import {
