@@ -1,9 +1,17 @@
 /*
- * All uses of fields and behaviour that other packages do not document. Check them when Node.js or
- * sorted-btree is upgraded: package.json names an exact version of the latter, and the tests run
- * with each supported version of the former.
+ * The uses of fields and behaviour that Node.js and other packages do not promise. Each has a test
+ * in test/lib/private-fields.test.ts, which runs with every supported version of Node.js.
+ * package.json names exact versions of the packages. These uses cannot be in this file:
+ *
+ * - tls/channel-credentials.ts implements `_createSecureConnector` and its siblings for grpc-js.
+ * - client/grpc-channel.ts reads the reason of a failed connection from a message of grpc-js.
+ * - tls/listeners.ts expects that TLS reads the bytes which were put back into a socket.
+ * - tls/listeners.ts and tls/client-handshake.ts compare the reasons of OpenSSL.
+ * - cli/server.ts sets flags of V8.
+ * - storage/leveldb has its own list, in its README.
  */
 
+import type { Server as HttpServer, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { SecureContext, Server } from 'node:tls';
 
@@ -32,6 +40,16 @@ export function interceptHttpParser(
   // The parser reads the socket directly until it has another listener.
   socket.on('data', onData).off('data', parse);
   return parse;
+}
+
+/** For a server that never listens. Node checks the timeout only after this event. */
+export function enforceHeadersTimeout(server: HttpServer): void {
+  server.emit('listening');
+}
+
+/** Calls `listener` when the response has ended, and all of it was passed to the socket. */
+export function onResponseEnded(response: ServerResponse, listener: () => void): void {
+  response.once('prefinish', () => process.nextTick(listener));
 }
 
 /** A node of a tree of sorted-btree. */

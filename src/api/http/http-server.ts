@@ -6,11 +6,15 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Socket } from 'node:net';
-import { interceptHttpParser } from '../../lib/private-fields.js';
 import {
-  type MemoryBudget,
-  type Evictable,
+  enforceHeadersTimeout,
+  interceptHttpParser,
+  onResponseEnded,
+} from '../../lib/private-fields.js';
+import {
   type ConnectionMemory,
+  type Evictable,
+  type MemoryBudget,
   STREAM_BYTES,
 } from '../../net/memory-budget.js';
 import { addressOf } from '../../net/peer-address.js';
@@ -81,9 +85,7 @@ export class HttpServer {
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
     this.#server = createServer({ ...limits, requireHostHeader: false }, onRequest);
     this.#server.on('checkExpectation', onRequest);
-    // Node enforces the timeout for headers only after this event. The server itself does not
-    // listen.
-    this.#server.emit('listening');
+    enforceHeadersTimeout(this.#server);
   }
 
   accept(socket: Socket): void {
@@ -139,8 +141,8 @@ export class HttpServer {
     this.#busy.add(socket);
     this.#idle.delete(socket);
     socket.setTimeout(STALL_MS);
-    // The handler has ended the response. What the operating system has not taken stays in memory.
-    response.once('prefinish', () => process.nextTick(() => memory.add(socket.writableLength)));
+    // What the operating system has not taken stays in memory.
+    onResponseEnded(response, () => memory.add(socket.writableLength));
     response.once('close', () => {
       socket.setTimeout(0);
       memory.releaseAll();
