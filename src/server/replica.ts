@@ -4,8 +4,6 @@ import type { SelfManagementConfig } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, isWildcard } from '../config/urls.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
-import { asError } from '../lib/errors.js';
-import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import type { Member } from '../member/member.js';
@@ -15,10 +13,9 @@ import {
   type NewIdentity,
   WAITING_TO_JOIN,
 } from '../member/membership/joining-member.js';
-import { clusterOf, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
+import { admitReplica, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
 import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
-import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
@@ -126,12 +123,14 @@ export class Replica {
 
   /** How a member answers other replicas. */
   handlerOf(member: Member): JoinHandler {
+    const { peerTls, secret } = this.parts;
     return {
       describe: () => describeMember(member, this.#peerURLs),
       admit: async (args) => {
-        await this.#verify(args);
-        await member.membership.admit(args);
-        return clusterOf(member);
+        this.#assertUsable(args.peerURLs);
+        return admitReplica(member, args, (url) =>
+          describeReplica(url, { tls: peerTls?.client, secret }, this.#closing.signal),
+        );
       },
     };
   }
@@ -145,27 +144,12 @@ export class Replica {
     void runRediscovery({ member, peerURLs, voters, clock, logger, discovery, onFound });
   }
 
-  /**
-   * The connection of the caller proves too little: a proof of the secret can be passed on. So the
-   * replica must answer at its URLs, as a member has to. This also finds an advertised URL that is
-   * wrong.
-   */
-  async #verify({ id, peerURLs }: AdmitArgs): Promise<void> {
+  #assertUsable(peerURLs: readonly string[]): void {
     if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {
       throw new Error('its peer URLs are not valid');
     }
     if (this.#peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
       throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
-    }
-    const { peerTls, secret } = this.parts;
-    for (const url of peerURLs) {
-      const security = { tls: peerTls?.client, secret };
-      const replica = await describeReplica(url, security, this.#closing.signal).catch(
-        (thrown: unknown) => {
-          throw new Error(`it cannot be reached at ${url}: ${asError(thrown).message}`);
-        },
-      );
-      if (replica.id !== id) throw new Error(`${formatId(replica.id)} answers at its URL ${url}`);
     }
   }
 

@@ -8,7 +8,7 @@ import { majorityOf } from '../../raft/node.js';
 import type { IncarnationCheck, PeerAddress } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
 import { canBelieve, UNNAMED_TIMELINE } from '../../raft/timeline.js';
-import type { Replica } from '../../rpc/generated/raftkv.join.js';
+import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
 import { MemberError } from '../errors.js';
@@ -32,7 +32,7 @@ export interface ReplicaMember {
   readonly removedIds: ReadonlySet<bigint>;
   readonly incarnations: Pick<IncarnationCheck, 'timeline'>;
   readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
-  readonly membership: Pick<MembershipApi, 'change'>;
+  readonly membership: Pick<MembershipApi, 'admit' | 'change'>;
   status(): { readonly lastApplied: number };
   members(): readonly MemberRecord[];
   peersAndSelf(): readonly MemberRecord[];
@@ -53,6 +53,26 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     bootstrapperId: 0n,
     restore: undefined,
   };
+}
+
+/**
+ * Adds a replica that asks for it. The connection of the caller proves too little: a proof of the
+ * secret can be passed on. So the replica must answer at its URLs, as a member has to. This also
+ * finds an advertised URL that is wrong.
+ */
+export async function admitReplica(
+  member: ReplicaMember,
+  args: AdmitArgs,
+  describe: Discovery['describe'],
+): Promise<ClusterDescription> {
+  for (const url of args.peerURLs) {
+    const { id } = await describe(url).catch((thrown: unknown) => {
+      throw new Error(`it cannot be reached at ${url}: ${asError(thrown).message}`);
+    });
+    if (id !== args.id) throw new Error(`${formatId(id)} answers at its URL ${url}`);
+  }
+  await member.membership.admit(args);
+  return clusterOf(member);
 }
 
 /** The cluster as far as the member knows it, also before it has received any data. */

@@ -2,7 +2,7 @@ import type { Logger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
 import { JoiningMember, type NewIdentity } from '../../../src/member/membership/joining-member.js';
 import {
-  clusterOf,
+  admitReplica,
   describeMember,
   runRediscovery,
 } from '../../../src/member/membership/rediscovery.js';
@@ -255,12 +255,8 @@ export class Replica extends Machine {
   #handlerOf(process: MemberProcess, member: Member): JoinHandler {
     return {
       describe: () => describeMember(member, [this.url]),
-      admit: async (args) => {
-        const { id } = await this.world.addresses.describe(process, args.peerURLs[0] ?? '');
-        if (id !== args.id) throw new Error('another replica answers at its URL');
-        await member.membership.admit(args);
-        return clusterOf(member);
-      },
+      admit: (args) =>
+        admitReplica(member, args, (url) => this.world.addresses.describe(process, url)),
     };
   }
 
