@@ -1,4 +1,5 @@
-# Runs .ci/run, which also runs on your own machine. The other steps only install programs.
+# Runs .ci/run, which also runs on your own machine. It tests the upgrade from the first release,
+# and the last step that from the last one.
 name: CI
 
 on:
@@ -21,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # for the tag of the last release
+          fetch-depth: 0 # for the commits of the releases
           persist-credentials: false
       # The oldest supported version. .ci/run installs the others with micromamba.
       - uses: actions/setup-node@v4
