@@ -9,6 +9,7 @@ import { PARTIAL, replaceFile } from '../lib/files.js';
 import type { LogEntry } from '../raft/messages.js';
 import { hasData } from '../storage/data-directory.js';
 import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
+import { requireSupported } from '../member/command-version.js';
 import { DamageError, DirectoryLockedError } from '../storage/errors.js';
 import { errorCode } from '../storage/files.js';
 import { KvStoreOnDisk } from '../storage/kv-store.js';
@@ -161,6 +162,7 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
 
 async function applyAll(kv: KvStateMachine, entries: readonly LogEntry[]): Promise<void> {
   for (const { index, term, payload } of entries) {
+    requireSupported(kv.commandVersion);
     const command = payload.length === 0 ? null : decodeOrRefuse(payload);
     if (command === null || command instanceof Error) kv.applyNoop(index, term);
     else kv.beginApply(index, term, command, Infinity);

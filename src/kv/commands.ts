@@ -37,35 +37,17 @@ export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
  * The version of the commands that this build understands. Raise it with each new kind, operation
  * or field of a command, and with each change of what a command does. docs/decisions/0010 explains
  * the rule.
- *
- * Version 1 has the behaviour of etcd 3.4, version 2 that of etcd 3.7. Version 3 limits the
- * cost of a transaction. Version 4 has checkpoints of leases, and the membership changes of a
- * self-managed cluster.
  */
 export const COMMAND_VERSION = 4;
 
-/** From this version on, leases can have checkpoints. */
-export const LEASE_CHECKPOINT_VERSION = 4;
-
 /**
- * The version that has introduced `setTimeline`. The kind is not in INTRODUCED_IN, because a member
- * that never starts must not keep the cluster from having a timeline id.
+ * The version of release 0.2.0, with which every cluster begins. This build cannot apply the
+ * commands of an earlier one.
  */
-export const TIMELINE_VERSION = 4;
+export const FIRST_COMMAND_VERSION = 4;
 
-/**
- * The cluster version in etcd's sense: the release whose behaviour all members have.
- *
- * @param commandVersion of the cluster, see MemberTable
- */
-export function etcdClusterVersion(commandVersion: number): string {
-  return commandVersion < 2 ? '3.4.0' : '3.7.0';
-}
-
-/** Kinds that version 1 did not have, with the version that introduced them. Tests add others. */
-export const INTRODUCED_IN = new Map<CommandKind, number>([
-  [CommandKind.leaseCheckpoint, LEASE_CHECKPOINT_VERSION],
-]);
+/** Kinds that the first version did not have, with the version that introduced them. */
+export const INTRODUCED_IN = new Map<CommandKind, number>();
 
 /**
  * The error if not all members understand a command; otherwise null. Checked before a proposal, and
@@ -75,7 +57,7 @@ export const INTRODUCED_IN = new Map<CommandKind, number>([
  * @param commandVersion the version of the cluster, see MemberTable
  */
 export function capabilityRefusal(kind: CommandKind, commandVersion: number): KvError | null {
-  const needed = INTRODUCED_IN.get(kind) ?? 1;
+  const needed = INTRODUCED_IN.get(kind) ?? FIRST_COMMAND_VERSION;
   if (needed <= commandVersion) return null;
   return notCapable(
     `command ${kind} needs command version ${needed}, the cluster has version ${commandVersion}`,

@@ -21,7 +21,7 @@ import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
 import { sortInSteps, type StepBudget, type Steps } from './steps.js';
 import { checkLease, deleteRange, put, runTxn } from './txn.js';
-import { refusalOfTxn, TXN_COST_VERSION, withinByteLimit } from './txn-cost.js';
+import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
 /**
@@ -62,7 +62,6 @@ export function execute(
       const decoded = TxnRequest.decode(request);
       alarms.admitTxn(decoded);
       permissions?.checkTxn(decoded);
-      if (members.commandVersion < TXN_COST_VERSION) return runTxn(mvcc, decoded, budget);
       const tooCostly = refusalOfTxn(mvcc.index, decoded, false);
       if (tooCostly !== null) throw tooCostly;
       return withinByteLimit(runTxn(mvcc, decoded, budget), budget);

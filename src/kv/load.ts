@@ -1,3 +1,4 @@
+import { FIRST_COMMAND_VERSION } from './commands.js';
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
 import type { KeyString } from './key.js';
 import { KeyHistory, KeyIndex } from './key-index.js';
@@ -17,7 +18,7 @@ export const FRESH_STATE: StateRecord = {
   compactRevision: NEVER_COMPACTED,
   finishedCompactRevision: NEVER_COMPACTED,
   revisionRecords: 0,
-  commandVersion: 1,
+  commandVersion: FIRST_COMMAND_VERSION,
   timelineId: 0n,
   timelineOrigin: 0n,
 };

@@ -94,9 +94,6 @@ export type MemberChange = {
   | { readonly kind: 'announce'; readonly id: bigint; readonly management: Management | undefined }
 );
 
-/** The command version that has `demote`, `announce` and `management`. */
-export const SELF_MANAGEMENT_VERSION = 4;
-
 /** Why a membership change is not possible. */
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';

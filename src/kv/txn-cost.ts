@@ -22,8 +22,6 @@ import type { StepBudget, Steps } from './steps.js';
  * keys may have changed. These limits are part of the state machine: see COMMAND_VERSION.
  */
 
-/** The command version from which on the limits apply when a transaction is applied. */
-export const TXN_COST_VERSION = 3;
 /** Existing values that puts with `ignore_value` write again. More than any single value. */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
 /** Keys in the ranges of all conditions and operations. */

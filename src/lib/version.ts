@@ -22,6 +22,9 @@ export function withoutPatch(version: string): string {
  */
 export const ETCD_VERSION = '3.7.1';
 
+/** The cluster version and the storage version in etcd's sense. */
+export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
+
 /** What `--version` prints. The first two lines are like those of `etcdctl version`. */
 export function versionText(): string {
   const api = withoutPatch(ETCD_VERSION);

@@ -223,8 +223,6 @@ export interface MemberStatus {
   readonly revision: number;
   readonly dbSizeBytes: number;
   readonly dbSizeInUseBytes: number;
-  /** The etcd release whose behaviour all members have, without the patch release: `3.7.0`. */
-  readonly clusterVersion: string;
 }
 
 // Watches

@@ -1,4 +1,4 @@
-import { COMMAND_VERSION } from '../kv/commands.js';
+import { COMMAND_VERSION, FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import { MemberError } from './errors.js';
 
 /**
@@ -15,5 +15,23 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
     `the cluster uses commands of version ${used}, ` +
       `this build understands them up to version ${understood}: ` +
       'start this member with the version of the other members. Its data are intact',
+  );
+}
+
+/**
+ * Like `requireUpToDate`, and also refuses a version that is too old. A member of 0.2.0 has version
+ * 1 until it has received the data of its cluster, and until all initial members have started.
+ *
+ * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
+ */
+export function requireSupported(used: number, understood?: number): void {
+  requireUpToDate(used, understood);
+  if (used >= FIRST_COMMAND_VERSION) return;
+  throw new MemberError(
+    'MEMBER_CLUSTER_OUTDATED',
+    `the cluster uses commands of version ${used}, this build needs at least version ` +
+      `${FIRST_COMMAND_VERSION}: start this member with raftkv 0.2.0, and start or remove the ` +
+      'members that have never run. Upgrade when raftkv_command_version in its /metrics is ' +
+      `${FIRST_COMMAND_VERSION}. Its data are intact`,
   );
 }

@@ -3,7 +3,6 @@ import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
 import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
-import type { Environment } from './environment.js';
 import {
   DEFAULT_MAX_LEARNERS,
   DEFAULT_SLOW_APPLY_MS,
@@ -62,7 +61,7 @@ export function localContext(
     random,
     logger,
     peerClient,
-  }: Pick<Environment, 'clock' | 'random' | 'logger' | 'peerClient'>,
+  }: Pick<LocalContext, 'clock' | 'random' | 'logger'> & { readonly peerClient?: PeerClient },
 ): LocalContext {
   return {
     tokenTtlMs: DEFAULT_TOKEN_TTL_MS,

@@ -79,6 +79,8 @@ export type MemberErrorCode =
    * start.
    */
   | 'MEMBER_OUTDATED'
+  /** The cluster uses commands of a version that this build no longer has. */
+  | 'MEMBER_CLUSTER_OUTDATED'
   /** The cluster to join has another id than expected, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'
   | 'MEMBER_ID_EXISTS'

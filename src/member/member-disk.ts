@@ -1,3 +1,4 @@
+import { requireSupported } from './command-version.js';
 import { type Backup, backupChunks } from '../backup/format/writer.js';
 import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
@@ -37,7 +38,7 @@ export interface MemberDisk {
 
 export interface OpenOptions {
   readonly logger?: Logger;
-  readonly tuning?: Pick<Tuning, 'minFreedLogBytes'> | undefined;
+  readonly tuning?: Tuning | undefined;
   /** No leader will send a snapshot, although the log names other voters. */
   readonly isAlone?: boolean;
 }
@@ -81,6 +82,9 @@ export async function openMemberDisk(
     await keySpace.rewriteIfDamaged(isAlone, () => raftStore.install(log.marker, true));
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
+    const { kv } = keySpace;
+    // A member without data gets the version with a snapshot. A removed one reports its removal.
+    if (kv.member(memberId)) requireSupported(kv.commandVersion, options.tuning?.commandVersion);
     return { loaded, raftStore, keySpace, close };
   } catch (error) {
     await close();

@@ -31,7 +31,6 @@ import {
   type WatchListener,
   type WatchRequest,
 } from './api.js';
-import { requireUpToDate } from './command-version.js';
 import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
@@ -121,9 +120,7 @@ export class Member implements MemberApi {
       if (disk.keySpace.kv.removedMembers.has(options.memberId)) {
         throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
       }
-      const context = localContext(options, ports);
-      requireUpToDate(disk.keySpace.kv.commandVersion, context.commandVersion);
-      const member = new Member(context, ports, disk);
+      const member = new Member(localContext(options, ports), ports, disk);
       const { refusal } = member.#parts.incarnations;
       if (refusal) throw refusal;
       await ports.beforeStart?.(member);

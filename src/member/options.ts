@@ -7,7 +7,7 @@ export type AutoCompaction =
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 
 /** How often the leader compares the key spaces of all members, in ms. Null: never. */
-export interface ComparisonOptions {
+interface ComparisonOptions {
   /** Compares the current key spaces. */
   readonly intervalMs: number | null;
   /** Compares hashes that each member computes after a compaction. */

@@ -9,7 +9,7 @@ import { promised, type Propose } from './api.js';
 import { Applier } from './apply/applier.js';
 import { Flusher } from './apply/flusher.js';
 import { authOf, Tokens } from './auth.js';
-import { requireUpToDate } from './command-version.js';
+import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
 import { Checkpoints } from './leases/checkpoints.js';
@@ -200,7 +200,7 @@ export function wire(
   }
 
   function onCommandVersion(used: number): void {
-    if (!membership.isRemoved(memberId)) requireUpToDate(used, local.commandVersion);
+    if (!membership.isRemoved(memberId)) requireSupported(used, local.commandVersion);
     logger.info({ commandVersion: used }, 'enabled the features that all members support');
   }
 
@@ -239,7 +239,7 @@ export function wire(
     knownMembers.save();
     peerAddresses.refresh();
     node.start();
-    const published = runPublisher(context, incarnations, timeline, barrier, propose);
+    const published = runPublisher(context, incarnations, barrier, propose);
     return [
       flusher.run(),
       runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),

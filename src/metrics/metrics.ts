@@ -107,7 +107,7 @@ async function memberMetrics({
   return out.text;
 }
 
-function addVersions(out: MetricsText, { memberId, clusterVersion }: MemberStatus): void {
+function addVersions(out: MetricsText, { memberId }: MemberStatus): void {
   const info = (name: string, help: string, labels: Labels) => out.gauge(name, help, [[labels, 1]]);
   info('etcd_server_id', 'The id of this member, in hexadecimal.', {
     server_id: formatId(memberId),
@@ -116,7 +116,7 @@ function addVersions(out: MetricsText, { memberId, clusterVersion }: MemberStatu
     server_version: ETCD_VERSION,
   });
   info('etcd_cluster_version', 'The lowest etcd release whose behaviour a member has.', {
-    cluster_version: withoutPatch(clusterVersion),
+    cluster_version: withoutPatch(ETCD_VERSION),
   });
   info('raftkv_build_info', 'The versions of raftkv and Node.js.', {
     version: VERSION,

@@ -208,6 +208,8 @@ export interface IncarnationCheck {
   readonly timeline: Timeline;
   /** The latest incarnation of `peer` that this member knows of. */
   latestOf(peer: MemberId): Incarnation | undefined;
+  /** Whether `peer` is in the static list of a new cluster, and has not started in it yet. */
+  isBootstrapping(peer: MemberId): boolean;
   /**
    * Called with what the peer has introduced itself with: its incarnation, the latest incarnation
    * of this member that it knows of, and its timeline. This member may stop if a later incarnation

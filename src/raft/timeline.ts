@@ -15,9 +15,6 @@ export interface Timeline {
   readonly isOpen: boolean;
 }
 
-/** The timeline of a member whose version of raftkv does not know timelines. */
-export const UNNAMED_TIMELINE: Timeline = { id: 0n, origin: 0n, isOpen: false };
-
 /** Whether two members certainly belong to different timelines. */
 export function areDifferent(one: Timeline, other: Timeline): boolean {
   if (one.isOpen || other.isOpen) return false;

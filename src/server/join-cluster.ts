@@ -1,3 +1,4 @@
+import { isSameCluster } from '../member/membership/discovery.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
@@ -5,10 +6,10 @@ import { asError } from '../lib/errors.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
-import { requireUpToDate } from '../member/command-version.js';
+import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import { majorityOf } from '../raft/node.js';
-import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../raft/timeline.js';
+import type { Timeline } from '../raft/timeline.js';
 import type {
   ClusterDescription,
   ClusterDescription_Member,
@@ -83,7 +84,8 @@ export async function joinCluster(
 /**
  * For a member without data and --initial-cluster-state new: checks that the other members in
  * --initial-cluster do not belong to a running cluster.
- * @throws MemberError MEMBER_DATA_LOST, MEMBER_REMOVED or MEMBER_CANNOT_JOIN
+ * @throws MemberError MEMBER_DATA_LOST, MEMBER_REMOVED, MEMBER_CANNOT_JOIN, or that of
+ *   `requireSupported`
  */
 export function requireNewCluster(config: ServerConfig, answers: readonly ClusterAnswer[]): void {
   const { memberId, clusterId, members } = requireBootstrap(config);
@@ -92,6 +94,7 @@ export function requireNewCluster(config: ServerConfig, answers: readonly Cluste
   const isRunning = outnumber(running, members);
   for (const { description } of answers) {
     const isSame = description.clusterId === clusterId;
+    if (isSame) requireSupported(description.commandVersion);
     const own = description.members.find(
       ({ id, peerURLs }) => id === memberId || hasSameUrls(peerURLs, ownUrls),
     );
@@ -205,14 +208,12 @@ const HOW_TO_JOIN =
  */
 export async function latestDescription(
   urls: readonly string[],
-  { clusterId, timeline }: { readonly clusterId: bigint; readonly timeline: Timeline },
+  cluster: { readonly clusterId: bigint; readonly timeline: Timeline },
   security: PeerSecurity,
   logger: Logger,
 ): Promise<ClusterDescription | null> {
-  const answers = (await askMembers(urls, security, logger)).filter(
-    ({ description }) =>
-      description.clusterId === clusterId &&
-      !areDifferent(timeline, description.timeline ?? UNNAMED_TIMELINE),
+  const answers = (await askMembers(urls, security, logger)).filter(({ description }) =>
+    isSameCluster(description, cluster),
   );
   // Each membership change adds a member or a removed id.
   const changes = ({ members, removedIds }: ClusterDescription) =>

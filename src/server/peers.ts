@@ -5,7 +5,7 @@ import type { Member } from '../member/member.js';
 import { clusterOf } from '../member/membership/rediscovery.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
-import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
+import { canBelieve } from '../raft/timeline.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
@@ -121,7 +121,7 @@ export class PeerNetwork {
     );
     if (found === null) return null;
     const isRemoved = found.removedIds.includes(memberId);
-    if (isRemoved && canBelieve(timeline, found.timeline ?? UNNAMED_TIMELINE)) this.onRemoved();
+    if (isRemoved && found.timeline && canBelieve(timeline, found.timeline)) this.onRemoved();
     return found.members;
   }
 

@@ -2,7 +2,7 @@ import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { IncarnationCheck } from '../raft/ports.js';
-import { areDifferent, UNNAMED_TIMELINE } from '../raft/timeline.js';
+import { areDifferent } from '../raft/timeline.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -30,6 +30,7 @@ export function introductionTo(
     knownIncarnation,
     isForEntries,
     timeline: incarnations.timeline,
+    skipsVersion1: true,
   };
 }
 
@@ -37,17 +38,25 @@ const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
   'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
 
+/** The two would apply the beginning of the log with different command versions. */
+const MIXED_BOOTSTRAP =
+  'members of raftkv 0.2.0 and of a later release cannot bootstrap a cluster together; ' +
+  'see docs/how-to/upgrade.md, "A cluster that runs command version 1"';
+
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(
-  { clusterId, fromId, toId, timeline = UNNAMED_TIMELINE }: Introduction,
+  { clusterId, fromId, toId, timeline, skipsVersion1 }: Introduction,
   { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) {
     return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };
   }
-  if (areDifferent(own.incarnations.timeline, timeline)) {
+  if (!timeline || areDifferent(own.incarnations.timeline, timeline)) {
     return { code: Status.FAILED_PRECONDITION, message: OTHER_TIMELINE };
+  }
+  if (!skipsVersion1 && own.incarnations.isBootstrapping(fromId)) {
+    return { code: Status.FAILED_PRECONDITION, message: MIXED_BOOTSTRAP };
   }
   if (fromId === memberId && toId === memberId) {
     return {
@@ -67,12 +76,14 @@ export function mismatchOf(
  * member may stop if a later incarnation of it exists.
  */
 export function staleIncarnationOf(
-  { fromId, incarnation, knownIncarnation, timeline = UNNAMED_TIMELINE }: Introduction,
+  { fromId, incarnation, knownIncarnation, timeline }: Introduction,
   { incarnations }: IntroducedMember,
 ): CallStatus | null {
-  if (incarnation && incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline)) {
-    return null;
-  }
+  const isAccepted =
+    incarnation &&
+    timeline &&
+    incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline);
+  if (isAccepted) return null;
   return {
     code: Status.PERMISSION_DENIED,
     message: 'a later incarnation of one of the members is known',

@@ -8,7 +8,7 @@ import { LimitedLog } from '../lib/logger.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
-import { canBelieve, UNNAMED_TIMELINE } from '../raft/timeline.js';
+import { canBelieve } from '../raft/timeline.js';
 import {
   type ClusterDescription,
   type Introduction,
@@ -184,7 +184,7 @@ function streamHandler(
   return (call, context) => {
     const { peerAddress, peerCertificate = null } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
-      const { fromId, isForEntries, timeline = UNNAMED_TIMELINE } = introduction;
+      const { fromId, isForEntries, timeline } = introduction;
       const refusal =
         mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
       if (stream.isOver) return;
@@ -200,7 +200,7 @@ function streamHandler(
       // The caller would stop, and does not learn the timeline of this member.
       const isDoubtful =
         rejection.message === REMOVED &&
-        !canBelieve(timeline, transport.options.incarnations.timeline);
+        !(timeline && canBelieve(timeline, transport.options.incarnations.timeline));
       stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));

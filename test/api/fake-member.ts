@@ -208,7 +208,6 @@ export class FakeMember implements MemberApi {
       revision: this.revision,
       dbSizeBytes: 25_000,
       dbSizeInUseBytes: 16_000,
-      clusterVersion: '3.7.0',
     };
   }
 

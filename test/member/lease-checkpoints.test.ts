@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { LEASE_CHECKPOINT_VERSION } from '../../src/kv/commands.js';
 import { Member } from '../../src/member/member.js';
 import type { MemberOptions } from '../../src/member/options.js';
 import { until } from '../until.js';
@@ -65,7 +64,6 @@ test('a backup contains the remaining time of leases, and a renewal clears it', 
   await cluster.jump(10 * HOUR_SECONDS);
   const { member } = await restoredFrom(t, cluster.member);
   // Before any member has published its version.
-  assert.equal(member.commandVersion, LEASE_CHECKPOINT_VERSION);
   assert.equal(await hoursLeft(member, id), 14);
   await member.leaseKeepAlive(id);
   assert.equal(await hoursLeft(member, id), 24);
@@ -112,13 +110,4 @@ test('short leases, and leases that are renewed in time, cause no writes', async
     await member.leaseKeepAlive(id);
   }
   assert.equal(member.consensus.commitIndex, before);
-});
-
-test('proposes no checkpoint until all members understand them', async (t) => {
-  const tuning = { commandVersion: LEASE_CHECKPOINT_VERSION - 1 };
-  const cluster = await startCluster(t, { tuning });
-  const { id, ttlSeconds } = await cluster.member.leaseGrant(HOUR_SECONDS, 0n);
-  await cluster.jump(600);
-  assert.equal((await cluster.member.leaseKeepAlive(id)).ttlSeconds, ttlSeconds);
-  assert.equal(Member.inspect(cluster.member).proposer.failedCount, 0);
 });

@@ -118,12 +118,10 @@ test('a cluster changes over by a rolling restart, and a member can change back'
   assert.deepEqual(isManaged(), [true, true, true, false]);
 });
 
-test('nothing is managed until all members understand the changes', async () => {
-  const deployment = await Deployment.start(undefined, 3, 1, { isUpgraded: true });
+test('members of a static cluster become managed when they are started so', async () => {
+  const deployment = await Deployment.start(undefined, 3);
   const { sim, voters } = deployment;
   for (const host of voters) {
-    const admission = sim.member(host).membership.admit({ id: 7n, peerURLs: [] });
-    await assert.rejects(admission, { code: 'KV_NOT_CAPABLE' });
     await deployment.stop([host]);
     host.selfManagement = PERSISTENT;
     await deployment.restart([host]);

@@ -2,37 +2,22 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { CommandKind, encodeCommand, TIMELINE_VERSION } from '../../src/kv/commands.js';
-import type { Member } from '../../src/member/member.js';
+import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Incarnation } from '../../src/raft/ports.js';
 import { areDifferent, canBelieve, type Timeline } from '../../src/raft/timeline.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
-import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
-import { until } from '../until.js';
-import {
-  agreeingPeers,
-  lead,
-  LONG_ELECTION_TIMEOUT,
-  memberHome,
-  peers,
-  startLeader,
-  write,
-} from './support.js';
+import { lead, LONG_ELECTION_TIMEOUT, memberHome, peers, startLeader } from './support.js';
 
 const THREE = [1n, 2n, 3n];
 const PEER: Incarnation = { number: 1, id: 5n };
 const LATER: Incarnation = { number: 99, id: 99n };
-const OLDER_VERSION = { tuning: { commandVersion: TIMELINE_VERSION - 1 } };
 
 const timeline = (id: bigint, origin = 0n): Timeline => ({ id, origin, isOpen: false });
 const OPEN: Timeline = { id: 0n, origin: 0n, isOpen: true };
 
 const setTimeline = (id: bigint): Buffer =>
   encodeCommand(CommandKind.setTimeline, 1, 1, SetTimeline.encode({ id }));
-
-const publish = (member: Member, id: bigint, commandVersion: number) =>
-  write(member, CommandKind.publishMember, MemberMessage.encode({ id, commandVersion }));
 
 test('which timelines differ, and whose word can stop a member', () => {
   for (const [what, own, peer, isDifferent, isBelieved] of [
@@ -42,10 +27,10 @@ test('which timelines differ, and whose word can stop a member', () => {
     ['an empty member', OPEN, timeline(1n, 7n), false, true],
     ['an empty peer', timeline(1n), OPEN, false, false],
     ['just restored, and an old peer', timeline(0n, 7n), timeline(1n), true, false],
-    ['just restored, and a peer of an older version', timeline(0n, 7n), timeline(0n), true, false],
+    ['just restored, and a peer without an id', timeline(0n, 7n), timeline(0n), true, false],
     ['restored from different files', timeline(0n, 7n), timeline(0n, 8n), true, false],
     ['restored late, or again', timeline(0n, 7n), timeline(1n, 7n), false, false],
-    ['down at the end of an upgrade', timeline(0n), timeline(1n), false, true],
+    ['has not applied the id yet', timeline(0n), timeline(1n), false, true],
   ] as const) {
     assert.deepEqual(
       [areDifferent(own, peer), areDifferent(peer, own), canBelieve(own, peer)],
@@ -83,36 +68,6 @@ test('a member keeps its id without its key space, also if peers never start', a
   await member.stop();
   rmSync(join(home.path, 'kv-0'), { recursive: true });
   assert.equal((await home.start()).member.timelineId, member.timelineId);
-});
-
-test('a cluster of an older version gets its id when the last member is upgraded', async (t) => {
-  const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
-  await publish(old, 2n, TIMELINE_VERSION - 1);
-  await old.stop();
-  const { member: early } = await home.start(agreeingPeers);
-  await until('the incarnation is published', () => early.isPublished);
-  assert.equal(early.timelineId, 0n);
-  await early.stop();
-
-  const { member: downgraded } = await home.start(agreeingPeers, OLDER_VERSION);
-  await until('the incarnation is published', () => downgraded.isPublished);
-  await publish(downgraded, 2n, TIMELINE_VERSION);
-  await downgraded.stop();
-  const { member: last } = await home.start(agreeingPeers);
-  await until('the cluster has an id', () => last.timelineId !== 0n);
-});
-
-test('data of an older version accept a timeline only if it knows their incarnation', async (t) => {
-  const { member: old, home } = await startLeader(t, OLDER_VERSION, {}, THREE);
-  await old.stop();
-  const { member } = await home.start(agreeingPeers);
-  const { incarnations } = member;
-  assert.equal(incarnations.onIntroduction(2n, PEER, undefined, timeline(11n)), false);
-  assert.equal(incarnations.onIntroduction(2n, PEER, { number: 1, id: 3n }, timeline(11n)), false);
-  assert.equal(incarnations.onIntroduction(2n, PEER, old.incarnations.own, timeline(22n)), true);
-  // The older version may have skipped the entry with the id.
-  await until('the member has an id', () => member.timelineId !== 0n);
-  assert.equal(member.timelineId, 22n);
 });
 
 test('no peer stops a member that has a leader, and none of another timeline', async (t) => {

@@ -1,3 +1,9 @@
+import { loadState, stateWrite } from '../../src/kv/load.js';
+import type { KvStore } from '../../src/kv/ports.js';
+import { LeaseCheckpoints } from '../../src/rpc/generated/raftkv.commands.js';
+import { kvDatabase } from '../../src/storage/disk.js';
+import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
+import { introductionTo, mismatchOf } from '../../src/transport/introduction.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -5,6 +11,7 @@ import {
   COMMAND_VERSION,
   CommandKind,
   encodeCommand,
+  FIRST_COMMAND_VERSION,
   INTRODUCED_IN,
 } from '../../src/kv/commands.js';
 import { lowestVersion } from '../../src/lib/version.js';
@@ -14,9 +21,10 @@ import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserve
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { until } from '../until.js';
-import { memberHome, put, startLeader } from './support.js';
+import { memberHome, put, startLeader, write } from './support.js';
 
 const LATER_KIND = 60;
+const NEXT = COMMAND_VERSION + 1;
 
 test('members ignore a committed command that they do not know, and log it', async (t) => {
   const home = await memberHome(t, [1n]);
@@ -45,15 +53,14 @@ test('members ignore a committed command that they do not know, and log it', asy
 });
 
 test('a new kind of command is refused until all members understand it', async (t) => {
-  INTRODUCED_IN.set(CommandKind.compact, 2);
+  INTRODUCED_IN.set(CommandKind.compact, NEXT);
   t.after(() => INTRODUCED_IN.delete(CommandKind.compact));
-  const { member, home } = await startLeader(t, { tuning: { commandVersion: 1 } });
+  const { member, home } = await startLeader(t);
   assert.equal((await put(member, 'key')).revision, 2);
-  assert.equal(member.status().clusterVersion, '3.4.0');
   const compaction = CompactionRequest.encode({ revision: 2 });
   await assert.rejects(member.compact(compaction), {
     code: 'KV_NOT_CAPABLE',
-    message: /cluster has version 1; upgrade/,
+    message: new RegExp(`cluster has version ${COMMAND_VERSION}; upgrade`),
   });
   // A member that understands the command proposes it all the same. No member may execute it.
   const payload = encodeCommand(CommandKind.compact, 1, 1, compaction);
@@ -63,18 +70,17 @@ test('a new kind of command is refused until all members understand it', async (
   assert.equal(member.compactRevision, -1);
   await member.stop();
 
-  const upgraded = await home.start(undefined, { tuning: { commandVersion: 2 } });
+  const upgraded = await home.start(undefined, { tuning: { commandVersion: NEXT } });
   await until('the incarnation is published', () => upgraded.member.isPublished);
-  assert.equal(upgraded.member.commandVersion, 2);
-  assert.equal(upgraded.member.status().clusterVersion, '3.7.0');
+  assert.equal(upgraded.member.commandVersion, NEXT);
   await upgraded.member.compact(compaction);
   await upgraded.member.stop();
 
   // The way back is closed, and nothing was changed.
-  await assert.rejects(home.start(undefined, { tuning: { commandVersion: 1 } }), {
+  await assert.rejects(home.start(), {
     code: 'MEMBER_OUTDATED',
   });
-  const { member: last } = await home.start(undefined, { tuning: { commandVersion: 3 } });
+  const { member: last } = await home.start(undefined, { tuning: { commandVersion: NEXT + 1 } });
   await until('the history is compacted', () => last.compactRevision === 2);
 });
 
@@ -83,7 +89,7 @@ test('a member that is too old for its cluster stops before the next command, an
   const published = MemberMessage.encode({
     id: 1n,
     name: 'm1',
-    commandVersion: COMMAND_VERSION + 1,
+    commandVersion: NEXT,
     incarnation: member.incarnations.own,
   });
   const { lastIndex } = member.consensus.log;
@@ -109,8 +115,47 @@ test('a member that is too old for its cluster stops before the next command, an
   assert.equal(again.member.revision, 1);
   await again.member.stop();
 
-  const newer = await home.start(undefined, { tuning: { commandVersion: COMMAND_VERSION + 1 } });
+  const newer = await home.start(undefined, { tuning: { commandVersion: NEXT } });
   await until('it is applied', () => newer.member.revision === 2);
+});
+
+test('a new cluster records the time of leases before all its members have started', async (t) => {
+  const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
+  assert.equal(member.commandVersion, FIRST_COMMAND_VERSION);
+  await write(member, CommandKind.leaseCheckpoint, LeaseCheckpoints.encode({}));
+});
+
+test('data with an earlier command version are refused, and stay as they are', async (t) => {
+  const { member, home } = await startLeader(t);
+  await member.stop();
+  const withStore = async <T>(use: (store: KvStore) => Promise<T>): Promise<T> => {
+    const store = await KvStoreOnDisk.open(home.disk, kvDatabase(0), { create: false });
+    return use(store).finally(() => store.close());
+  };
+  const state = { ...(await withStore(loadState)), commandVersion: 1 };
+  await withStore((store) => store.write([stateWrite(state)]));
+  await assert.rejects(home.start(), {
+    code: 'MEMBER_CLUSTER_OUTDATED',
+    message: /version 1, .* start this member with raftkv 0\.2\.0, and start or remove/,
+  });
+  assert.deepEqual(await withStore(loadState), state);
+});
+
+test('refuses a member of 0.2.0 only until it has started in a new static cluster', async (t) => {
+  const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
+  const incarnation = { number: 1, id: 5n };
+  const mismatch = (memberId: bigint, skipsVersion1: boolean) => {
+    const peer = { clusterId: member.clusterId, memberId, incarnations: member.incarnations };
+    return mismatchOf({ ...introductionTo(1n, false, peer), skipsVersion1 }, member)?.message;
+  };
+  assert.match(mismatch(2n, false) ?? '', /cannot bootstrap a cluster together/);
+  assert.equal(mismatch(2n, true), undefined);
+  const published = MemberMessage.encode({ id: 2n, commandVersion: COMMAND_VERSION, incarnation });
+  await write(member, CommandKind.publishMember, published);
+  assert.equal(mismatch(2n, false), undefined);
+  // A member that is added gets the version with a snapshot.
+  await member.membership.change({ kind: 'add', id: 4n, peerURLs: ['http://m4'], isLearner: true });
+  assert.equal(mismatch(4n, false), undefined);
 });
 
 test('the cluster version is the lowest version of its members', () => {

@@ -89,17 +89,6 @@ test('limits the keys that a transaction visits, also deleted ones', async (t) =
   await assert.rejects(txn(member, { success: firstKeys }), TOO_COSTLY);
 });
 
-test('applies the log of an older cluster as before', async (t) => {
-  const { member } = await startLeader(t, { tuning: { commandVersion: 2 } });
-  await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
-  const unused = nested(
-    [],
-    times(3000, () => del('k', 'l')),
-  );
-  await appendUnchecked(member, [putOp('x'), unused]);
-  assert.equal(Member.inspect(member).applier.kv.liveKeys, 2001);
-});
-
 /**
  * Sends writes at once. Resolves to the number of those that were refused because of the others.
  */

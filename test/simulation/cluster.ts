@@ -1,3 +1,4 @@
+import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
 import { crc32 } from '../../src/lib/crc32.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
@@ -261,7 +262,9 @@ export class Cluster {
       raft: profile.raft,
       tuning: {
         ...profile.tuning,
-        ...(profile.isUpgraded && isInitialMember && boot === 1 && { commandVersion: 1 }),
+        ...(profile.isUpgraded &&
+          isInitialMember &&
+          boot === 1 && { commandVersion: FIRST_COMMAND_VERSION }),
         ...tuning,
       },
     };

@@ -133,10 +133,16 @@ test('a member with a full disk raises no alarm while another voter restarts', a
 });
 
 test('a member stops when a snapshot shows that it is too old for its cluster', async () => {
-  const { sim, cluster, leader } = await start();
+  const { sim, cluster } = await start();
+  for (const host of sim.members) {
+    cluster.crash(host, 'power');
+    cluster.boot(host, { commandVersion: COMMAND_VERSION + 1 });
+  }
+  const leader = await sim.electAny();
+  await sim.until('the upgrade', () => sim.member(leader).commandVersion > COMMAND_VERSION);
   const learner = await addLearner(sim, leader);
   // No later entry reveals the version instead.
   sim.member(leader).peerHandler.forwardProposals = async () => null;
-  cluster.boot(learner, { commandVersion: COMMAND_VERSION - 1 });
+  cluster.boot(learner);
   await assert.rejects(sim.pass(5_000), /m4: .*the cluster uses commands of version/);
 });

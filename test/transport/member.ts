@@ -22,6 +22,7 @@ export const ANY_INCARNATION: IncarnationCheck = {
   own: { number: 1, id: 1n },
   timeline: { id: 1n, origin: 0n, isOpen: false },
   latestOf: () => undefined,
+  isBootstrapping: () => false,
   onIntroduction: () => true,
 };
 

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { upgradeAndRollBack } from './rolling.js';
+import { upgradeIncompleteCluster } from './version-one.js';
 
 const USAGE = `npm run test:upgrade -- COMMIT
 
@@ -21,6 +22,7 @@ if (commit === undefined || commit.startsWith('-') || others.length > 0) {
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-earlier-'));
 process.once('exit', () => rmSync(folder, { recursive: true }));
 const builds = { earlier: build(commit), later: join(root, 'bin', 'raftkv') };
+await upgradeIncompleteCluster(builds.earlier, builds.later);
 await upgradeAndRollBack(builds);
 
 /** Returns the path of the program. */

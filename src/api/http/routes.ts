@@ -1,7 +1,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import { ETCD_VERSION } from '../../lib/version.js';
+import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../../lib/version.js';
 import type { MemberApi } from '../../member/api.js';
 import type { Gateway } from '../gateway/gateway.js';
 import { admit, DEFAULT_ACCESS, type HttpAccess } from './access.js';
@@ -38,14 +38,13 @@ type Route = (query: URLSearchParams, response: ServerResponse) => Promise<void>
  * gateway.
  */
 export function httpRoutes(options: HttpRoutesOptions): RequestListener {
-  const { gateway, member, version, console } = options;
+  const { gateway, version, console } = options;
   const routes = routesOf(options);
   routes.set('/version', async (_query, response) => {
-    const { clusterVersion } = member.status();
     const versions = {
       etcdserver: ETCD_VERSION,
-      etcdcluster: clusterVersion,
-      storage: clusterVersion,
+      etcdcluster: ETCD_CLUSTER_VERSION,
+      storage: ETCD_CLUSTER_VERSION,
     };
     sendJson(response, 200, { ...versions, raftkv: version });
   });

@@ -1,7 +1,12 @@
 import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
-import { ETCD_VERSION, VERSION as RAFTKV_VERSION, withoutPatch } from '../../lib/version.js';
+import {
+  ETCD_CLUSTER_VERSION,
+  ETCD_VERSION,
+  VERSION as RAFTKV_VERSION,
+  withoutPatch,
+} from '../../lib/version.js';
 import type { MemberApi } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { problemsOf } from '../../member/status/problems.js';
@@ -66,7 +71,7 @@ export function maintenanceService(
       }),
       unary(MaintenanceService.Downgrade, logger, async (request) => {
         await checkDowngrade(member, request);
-        const version = withoutPatch(member.status().clusterVersion);
+        const version = withoutPatch(ETCD_VERSION);
         return encoder.encode(member.revision, DowngradeResponse.encode({ version }));
       }),
     ]),
@@ -100,7 +105,7 @@ function encodeStatus(member: MemberApi): Buffer {
     errors: status.leaderId === null ? [NO_LEADER.message, ...errors] : errors,
     dbSizeInUse: status.dbSizeInUseBytes,
     isLearner: status.isLearner,
-    storageVersion: status.clusterVersion,
+    storageVersion: ETCD_CLUSTER_VERSION,
     dbSizeQuota: quotaBytes ?? 0,
     downgradeInfo: { enabled: false, targetVersion: '' },
     raftkvVersion: RAFTKV_VERSION,
@@ -168,7 +173,7 @@ export function snapshotHandler(
     if (open >= MAX_SNAPSHOTS) throw new StatusError(TOO_MANY_REQUESTS);
     open++;
     try {
-      await sendBackup(await member.openBackup(), member.status().clusterVersion, send);
+      await sendBackup(await member.openBackup(), send);
     } finally {
       open--;
     }
@@ -179,7 +184,8 @@ export function snapshotHandler(
  * As in etcd, `remaining_bytes` counts the database only: it is 0 in its last response, and in the
  * one with the SHA-256 that follows. Closes the backup, whatever happens.
  */
-async function sendBackup(backup: Backup, version: string, send: SendResponse): Promise<void> {
+async function sendBackup(backup: Backup, send: SendResponse): Promise<void> {
+  const version = ETCD_CLUSTER_VERSION;
   try {
     let bytes = await backup.nextChunk();
     let remainingBytes = bytes === null ? 0 : databaseBytesOf(bytes);

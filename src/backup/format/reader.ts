@@ -8,7 +8,6 @@ import {
   SETTINGS_KEY,
   userKey,
 } from '../../kv/auth/auth-store.js';
-import { LEASE_CHECKPOINT_VERSION } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import type { KeyString } from '../../kv/key.js';
 import { checkpointOf, encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
@@ -123,7 +122,6 @@ export class EtcdBackup {
   readonly #leases = new Set<bigint>();
   #revisionRecords = 0;
   #hasRoot = false;
-  #hasCheckpoints = false;
   /**
    * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
    * later change deletes the key.
@@ -173,8 +171,6 @@ export class EtcdBackup {
       // keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#revisionRecords,
-      // A renewal must be able to clear a checkpoint, also before all members have started.
-      commandVersion: this.#hasCheckpoints ? LEASE_CHECKPOINT_VERSION : FRESH_STATE.commandVersion,
     };
   }
 
@@ -246,7 +242,6 @@ export class EtcdBackup {
     }
     this.#leases.add(id);
     const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
-    this.#hasCheckpoints ||= remainingSeconds > 0;
     const grantIndex = FIRST_ENTRY.index;
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };

@@ -49,7 +49,7 @@ export interface ApplierEvents {
   onMembers(command: Command | null): void;
   /** Called after each command that may have set the id of the timeline. */
   onTimeline(): void;
-  /** Called when the command version of the cluster has increased. */
+  /** Called when the command version of the cluster has changed. */
   onCommandVersion(version: number): void;
 }
 
@@ -237,7 +237,7 @@ export class Applier implements StateMachine {
 
   #checkCommandVersion(): void {
     const { commandVersion } = this.kv;
-    if (commandVersion <= this.#commandVersion) return;
+    if (commandVersion === this.#commandVersion) return;
     this.#commandVersion = commandVersion;
     this.events.onCommandVersion(commandVersion);
   }

@@ -1,5 +1,5 @@
 import type { MemberContext } from '../context.js';
-import { CommandKind, LEASE_CHECKPOINT_VERSION } from '../../kv/commands.js';
+import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseCheckpoints } from '../../rpc/generated/raftkv.commands.js';
 import type { Propose } from '../api.js';
@@ -53,10 +53,8 @@ export class Checkpoints {
 
   /** Proposes the checkpoints that are due, one command at a time. Called periodically. */
   step(): void {
-    const { clock, kv } = this.context;
-    const now = clock.now();
+    const now = this.context.clock.now();
     if (now < this.#nextScanAt || this.#isRecording) return;
-    if (kv().commandVersion < LEASE_CHECKPOINT_VERSION) return;
     const due = this.#scan(now);
     if (due.length === 0) return;
     for (const lease of due) this.#proposed.add(lease);

@@ -1,5 +1,5 @@
 import { asError } from '../../lib/errors.js';
-import { areDifferent, type Timeline, UNNAMED_TIMELINE } from '../../raft/timeline.js';
+import { areDifferent, type Timeline } from '../../raft/timeline.js';
 import type { Replica } from '../../rpc/generated/raftkv.join.js';
 
 /** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
@@ -66,6 +66,6 @@ interface ClusterIdentity {
 
 /** The cluster id is not enough: each restore with the same flags has the same one. */
 export function isSameCluster(one: ClusterIdentity, other: ClusterIdentity): boolean {
-  if (one.clusterId !== other.clusterId) return false;
-  return !areDifferent(one.timeline ?? UNNAMED_TIMELINE, other.timeline ?? UNNAMED_TIMELINE);
+  if (one.clusterId !== other.clusterId || !one.timeline || !other.timeline) return false;
+  return !areDifferent(one.timeline, other.timeline);
 }

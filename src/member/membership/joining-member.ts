@@ -1,5 +1,6 @@
+import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
 import { chooseBeginning, type Restorer } from '../../backup/restore/offers.js';
-import { type MemberRecord, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
+import type { MemberRecord } from '../../kv/members.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
@@ -300,7 +301,8 @@ function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>
     peerURLs,
     clientURLs: [],
     isLearner: false,
-    commandVersion: SELF_MANAGEMENT_VERSION,
+    // A member of 0.2.0 would otherwise run version 1 until all have started.
+    commandVersion: FIRST_COMMAND_VERSION,
     management: { isTemporary: true, isStopping: false },
   };
 }

@@ -111,6 +111,17 @@ export class MemberIncarnations implements IncarnationCheck {
     return latest;
   }
 
+  isBootstrapping(peer: bigint): boolean {
+    const { consensus, kv } = this.context;
+    const { firstIndex } = consensus.log;
+    const record = kv().member(peer);
+    // A restored log begins after entry 1. From a shorter one, the peer would get a snapshot.
+    if (firstIndex > 2 || record === undefined || record.commandVersion) return false;
+    return (
+      consensus.log.configurationAt(firstIndex - 1).voters.includes(peer) && !this.latestOf(peer)
+    );
+  }
+
   onIntroduction(
     peer: bigint,
     incarnation: Incarnation,
@@ -123,7 +134,7 @@ export class MemberIncarnations implements IncarnationCheck {
       return false;
     };
     if (consensus.isStopped) return false;
-    if (this.#isOfOtherTimeline(timeline, knownIncarnation)) {
+    if (areDifferent(this.timeline, timeline)) {
       return refuse('refused a member of another timeline');
     }
     if (isSuperseded(this.own, knownIncarnation)) {
@@ -133,20 +144,7 @@ export class MemberIncarnations implements IncarnationCheck {
     if (isSuperseded(incarnation, this.latestOf(peer))) {
       return refuse('refused a member, because a later incarnation of it is known');
     }
-    this.memberTimeline.onPeer(timeline);
     return true;
-  }
-
-  /**
-   * Only data of an older version have a published incarnation and no timeline id. If their cluster
-   * has got an id since, every member with that id knows this incarnation.
-   */
-  #isOfOtherTimeline(peer: Timeline, knownIncarnation: Incarnation | undefined): boolean {
-    const { memberId } = this.context;
-    if (areDifferent(this.timeline, peer)) return true;
-    const published = this.knownMembers.list().find(({ id }) => id === memberId)?.incarnation;
-    if (this.timeline.id !== 0n || peer.id === 0n || published === undefined) return false;
-    return knownIncarnation === undefined || isSuperseded(knownIncarnation, published);
   }
 
   /**

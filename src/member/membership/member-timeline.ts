@@ -1,4 +1,3 @@
-import { TIMELINE_VERSION } from '../../kv/commands.js';
 import { formatId } from '../../lib/ids.js';
 import type { Timeline } from '../../raft/timeline.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
@@ -12,9 +11,6 @@ import type { MemberContext } from '../context.js';
  * committed can be replaced. It is then stored beside the log, and never changes.
  */
 export class MemberTimeline {
-  /** The id of a peer that has one. */
-  #peerId = 0n;
-
   constructor(
     private readonly context: MemberContext,
     private readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'timeline' | 'saveTimeline'>,
@@ -32,29 +28,9 @@ export class MemberTimeline {
   /** Called when the key space may have received the id. */
   save(): void {
     const { kv, logger } = this.context;
-    const { fail } = this;
     const { timeline } = kv();
     if (this.store.timeline.id !== 0n || timeline.id === 0n) return;
     logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a timeline id');
-    this.store.saveTimeline(timeline).catch(fail);
-  }
-
-  /** Called with the timeline of each peer whose connection is accepted. */
-  onPeer({ id }: Timeline): void {
-    this.#peerId ||= id;
-  }
-
-  /** The id to propose. Null if the cluster has one, or a member that would ignore it. */
-  proposal(): bigint | null {
-    const { commandVersion, random, kv } = this.context;
-    const published = kv()
-      .members()
-      .flatMap((member) => member.commandVersion || []);
-    if (this.own.id !== 0n || Math.min(commandVersion, ...published) < TIMELINE_VERSION) {
-      return null;
-    }
-    // An older version of this member may have skipped the entry, before it was published.
-    if (this.store.incarnations.published > 0 && this.#peerId !== 0n) return this.#peerId;
-    return BigInt(1 + random.below(2 ** 48 - 1));
+    this.store.saveTimeline(timeline).catch(this.fail);
   }
 }

@@ -1,11 +1,6 @@
 import type { MemberContext } from '../context.js';
 import { type Command } from '../../kv/commands.js';
-import { notCapable } from '../../kv/errors.js';
-import {
-  memberChangeMessage,
-  type MemberRecord,
-  SELF_MANAGEMENT_VERSION,
-} from '../../kv/members.js';
+import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
@@ -94,9 +89,6 @@ export class Membership implements MembershipApi {
     const { kv } = this.context;
     if (kv().members().length === 0) {
       throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');
-    }
-    if (kv().commandVersion < SELF_MANAGEMENT_VERSION) {
-      throw notCapable('a replica can join only when all members run a version that has --join');
     }
     // Until its first start it has no data that would be worth waiting for.
     const management = { isTemporary: true, isStopping: false };

@@ -6,7 +6,6 @@ import type { Propose } from '../api.js';
 import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { MemberIncarnations } from './member-incarnations.js';
-import type { MemberTimeline } from './member-timeline.js';
 
 const RETRY_PAUSE_MS = 100;
 
@@ -20,23 +19,21 @@ const STOP_POLL_MS = 50;
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  *
  * It also sets the id of the timeline if there is none. That comes first, so that a data directory
- * that has recorded an incarnation knows its timeline. In an upgrade it comes last: the publication
- * of the last member shows that all understand the command.
+ * that has recorded an incarnation knows its timeline.
  */
 export async function runPublisher(
   context: MemberContext,
   incarnations: MemberIncarnations,
-  timeline: MemberTimeline,
   barrier: ReadBarrier,
   propose: Propose,
 ): Promise<void> {
   const { memberId, name, clientURLs, commandVersion } = context;
-  const { clock, logger, consensus, kv } = context;
+  const { clock, random, logger, consensus, kv } = context;
   const proposed = (kind: CommandKind, request: Uint8Array) =>
     new Promise<Error | null>((resolve) => propose(kind, request, {}, resolve));
   const setTimeline = async (): Promise<Error | null> => {
-    const id = timeline.proposal();
-    if (consensus.isStopped || id === null) return null;
+    if (consensus.isStopped || incarnations.timeline.id !== 0n) return null;
+    const id = BigInt(1 + random.below(2 ** 48 - 1));
     return proposed(CommandKind.setTimeline, SetTimeline.encode({ id }));
   };
   const publish = async (): Promise<Error | null> => {
@@ -46,12 +43,12 @@ export async function runPublisher(
     return proposed(CommandKind.publishMember, MemberMessage.encode(own));
   };
 
-  while (!consensus.isStopped && (!incarnations.isPublished || timeline.proposal() !== null)) {
+  while (!consensus.isStopped && !incarnations.isPublished) {
     // A member that has joined must receive the log first.
     if (kv().member(memberId)) {
       const error = (await catchUp(context, barrier)) ?? (await setTimeline()) ?? (await publish());
-      if (error === null && timeline.proposal() === null) return;
-      if (error) logger.debug({ err: error }, 'publication failed, trying again');
+      if (error === null) return;
+      logger.debug({ err: error }, 'publication failed, trying again');
     }
     await clock.sleep(RETRY_PAUSE_MS);
   }

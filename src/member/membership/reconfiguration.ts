@@ -8,7 +8,6 @@ import {
   type MemberList,
   type MemberRecord,
   problemOf,
-  SELF_MANAGEMENT_VERSION,
 } from '../../kv/members.js';
 import type { Configuration } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
@@ -142,17 +141,13 @@ export class ReconfigurationQueue {
       return { case: 'done', value: true };
     }
 
-    const isSelfManaged = isOfSelfManagement(change);
-    // No correct member asks for this. Members of an earlier version could not apply it.
-    if (isSelfManaged && kv.commandVersion < SELF_MANAGEMENT_VERSION) {
-      return { case: 'refusal', value: 'MEMBER_UNHEALTHY' };
-    }
     const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
     if (refusal) {
       const oldest = clock.now() - electionTimeoutMs;
       const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
       return mayPass ? null : { case: 'refusal', value: refusal };
     }
+    const isSelfManaged = change.kind === 'add' && change.management !== undefined;
     const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : this.context.maxLearners;
     const problem = problemOf(change, membership, maxLearners);
     if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
@@ -189,11 +184,6 @@ export class ReconfigurationQueue {
     // Only an operator may take a risk.
     return checkReconfiguration(change, view, strictReconfigCheck || change.reason !== undefined);
   }
-}
-
-function isOfSelfManagement(change: MemberChange): boolean {
-  if (change.kind === 'add') return change.management !== undefined;
-  return change.kind === 'demote' || change.kind === 'announce';
 }
 
 /** What a leader knows of the members. */

@@ -7,7 +7,7 @@ import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { majorityOf } from '../../raft/node.js';
 import type { IncarnationCheck, PeerAddress } from '../../raft/ports.js';
 import type { RaftStatus } from '../../raft/status.js';
-import { canBelieve, UNNAMED_TIMELINE } from '../../raft/timeline.js';
+import { canBelieve } from '../../raft/timeline.js';
 import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../api.js';
@@ -125,10 +125,8 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (consensus.isStopped) return;
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
-      const isBelieved = canBelieve(
-        member.incarnations.timeline,
-        cluster.timeline ?? UNNAMED_TIMELINE,
-      );
+      const isBelieved =
+        cluster.timeline && canBelieve(member.incarnations.timeline, cluster.timeline);
       if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }

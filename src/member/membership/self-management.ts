@@ -1,4 +1,4 @@
-import { type MemberRecord, membersText, SELF_MANAGEMENT_VERSION } from '../../kv/members.js';
+import { type MemberRecord, membersText } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
@@ -65,7 +65,7 @@ export class SelfManagement {
     const { selfManagement, consensus, logger } = this.context;
     this.#isStopping = true;
     this.#staysMember = staysMember;
-    if (selfManagement && this.#canAnnounce) {
+    if (selfManagement && this.#own) {
       await this.#waitForAutopilot(selfManagement);
       return;
     }
@@ -80,10 +80,6 @@ export class SelfManagement {
 
   get #own(): MemberRecord | undefined {
     return this.context.kv().member(this.context.memberId);
-  }
-
-  get #canAnnounce(): boolean {
-    return this.#own !== undefined && this.context.kv().commandVersion >= SELF_MANAGEMENT_VERSION;
   }
 
   get #announcement(): Management | undefined {
@@ -103,7 +99,7 @@ export class SelfManagement {
 
   /** Never rejects. The caller repeats it. */
   async #announce(): Promise<void> {
-    if (this.#isAnnouncing || this.#isAnnounced || !this.#canAnnounce) return;
+    if (this.#isAnnouncing || this.#isAnnounced || !this.#own) return;
     const { memberId: id, logger } = this.context;
     this.#isAnnouncing = true;
     try {
@@ -118,10 +114,9 @@ export class SelfManagement {
   /** True also while that is not known. */
   async #isDueVote(): Promise<boolean> {
     const { consensus } = this.context;
-    // A rolling upgrade must go on, because the cluster manages itself only after it.
-    if (!this.#canAnnounce) return false;
+    if (!this.#own) return false;
     if (!this.#isAnnounced) return true;
-    if (!this.#own?.isLearner) return false;
+    if (!this.#own.isLearner) return false;
     const leader =
       consensus.leaderId === null ? undefined : await this.statusOf(consensus.leaderId);
     return leader?.role !== 'leader' || leader.hasVacancy;

@@ -1,4 +1,3 @@
-import { etcdClusterVersion } from '../../kv/commands.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
@@ -28,7 +27,7 @@ export class StatusReporter {
   status(): api.MemberStatus {
     const { memberId, clusterId, consensus } = this.context;
     const { usage } = this;
-    const { revision, bytes, commandVersion } = this.context.kv();
+    const { revision, bytes } = this.context.kv();
     const { dbSizeBytes } = usage;
     return {
       memberId,
@@ -42,7 +41,6 @@ export class StatusReporter {
       revision,
       dbSizeBytes,
       dbSizeInUseBytes: Math.min(dbSizeBytes, bytes + BESIDE_RECORDS_BYTES),
-      clusterVersion: etcdClusterVersion(commandVersion),
     };
   }
 
