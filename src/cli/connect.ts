@@ -135,6 +135,16 @@ export function request<Request, Response extends object, Declared extends Flags
   });
 }
 
+/** Prints `simple` with -w simple, and otherwise the response. Returns like `writeOut`. */
+export function writeResponse<Response extends object>(
+  globals: Globals,
+  { response: type }: Pick<Method<unknown, Response>, 'response'>,
+  response: Response,
+  simple: Output,
+): Promise<boolean> {
+  return writeOut(globals.format === 'simple' ? simple : printMessage(globals, type, response));
+}
+
 /** With -w json or -w fields. @param json replaces the message in JSON */
 export function printMessage(
   globals: Globals,

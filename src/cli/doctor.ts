@@ -1,6 +1,6 @@
 import * as fs from 'node:fs';
 import { open } from 'node:fs/promises';
-import { connect, createServer } from 'node:net';
+import { connect } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { ClientError, hasReason } from '../client/errors.js';
 import { parseS3Url } from '../config/backups.js';
@@ -29,8 +29,15 @@ import {
 import type { Globals, Invocation } from './command.js';
 import { explainEndpoint, Failure } from './failure.js';
 import { globalFlags } from './globals.js';
-import { checkKeyFiles, ownClientTls, ownEndpoint, readConfig } from './installation.js';
+import {
+  type CertificateEnd,
+  checkKeyFiles,
+  ownClientTls,
+  ownEndpoint,
+  readConfig,
+} from './installation.js';
 import { humanBytes } from './print.js';
+import { requireFreePort } from './processes.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -42,19 +49,12 @@ export interface Finding {
   readonly advice: string;
 }
 
-const ok = (check: string, found: string): Finding => ({ check, level: 'ok', found, advice: '' });
-const warning = (check: string, found: string, advice: string): Finding => ({
-  check,
-  level: 'warning',
-  found,
-  advice,
-});
-const error = (check: string, found: string, advice: string): Finding => ({
-  check,
-  level: 'error',
-  found,
-  advice,
-});
+const finding =
+  (level: Finding['level']) =>
+  (check: string, found: string, advice = ''): Finding => ({ check, level, found, advice });
+const ok = finding('ok');
+const warning = finding('warning');
+const error = finding('error');
 
 /** Runs a check. What it throws is an error. */
 async function attempt(
@@ -82,7 +82,7 @@ export async function examine(call: Invocation): Promise<readonly Finding[]> {
     const read = await readConfig(call);
     const memberId = (await identityAtStart(read.config))?.memberId ?? null;
     found = { config: read.config, memberId };
-    const warnings = read.warnings.map((found) => warning('configuration', found, ''));
+    const warnings = read.warnings.map((found) => warning('configuration', found));
     const id = memberId === null ? 'has not joined yet' : formatId(memberId);
     return [ok('configuration', `member ${read.config.name} (${id})`), ...warnings];
   });
@@ -159,15 +159,7 @@ function readLimits(): string {
 
 const RENEW_BEFORE_MS = 30 * 86_400_000;
 
-function judgeCertificate({
-  option,
-  path,
-  expiresAt,
-}: {
-  option: string;
-  path: string;
-  expiresAt: number;
-}): Finding {
+function judgeCertificate({ option, path, expiresAt }: CertificateEnd): Finding {
   const found = `${option} ${path} expires at ${new Date(expiresAt).toISOString()}`;
   if (expiresAt - Date.now() > RENEW_BEFORE_MS) return ok('certificates', found);
   return warning(
@@ -290,11 +282,7 @@ async function checkPorts(config: ServerConfig): Promise<readonly Finding[]> {
       `find the process with \`ss -ltnp sport = :${port}\`, or use another address`,
       async () => {
         if (socketPath !== null) return [];
-        const server = createServer();
-        await new Promise<void>((done, fail) =>
-          server.once('error', fail).listen(port, host, done),
-        );
-        server.close();
+        await requireFreePort(host, port);
         return [ok('port', `${url} is free`)];
       },
     ),
@@ -359,7 +347,7 @@ async function checkCluster(
   try {
     cluster = await viewCluster(globals);
   } catch (thrown) {
-    if (thrown instanceof Failure) return [error('cluster', thrown.message, '')];
+    if (thrown instanceof Failure) return [error('cluster', thrown.message)];
     const found = `${globals.endpoints.join()}: ${explainEndpoint(thrown)}`;
     const advice = isRejection(thrown) ? '' : 'start the members, or set --endpoints';
     return [unavailable('cluster', found, advice)];

@@ -35,6 +35,10 @@ export class Failure extends Error {
   }
 }
 
+export function badArguments(message: string): Failure {
+  return new Failure(ExitCode.badArguments, message);
+}
+
 /** etcdctl treats an authentication error as a connection error. */
 const LOGIN_FAILURE = /: authentication failed, /;
 

@@ -4,7 +4,7 @@ import { optionKeys, options } from '../config/options.js';
 import { serverHelp } from '../config/reference.js';
 import { type Command, nameOf } from './command.js';
 import { commands } from './commands/index.js';
-import { ExitCode, Failure } from './failure.js';
+import { badArguments } from './failure.js';
 import { globalFlags } from './globals.js';
 import { writeOut } from './stdio.js';
 
@@ -94,10 +94,7 @@ async function complete(argv: readonly string[]): Promise<void> {
   const [first = '', shell = ''] = argv;
   const isScript = first === 'completion';
   if (isScript && !SHELLS.includes(shell)) {
-    throw new Failure(
-      ExitCode.badArguments,
-      `completion: expected one of ${SHELLS.join(', ')}, found "${shell}"`,
-    );
+    throw badArguments(`completion: expected one of ${SHELLS.join(', ')}, found "${shell}"`);
   }
   if (shell === 'fish') {
     await writeOut([

@@ -1,7 +1,7 @@
 import { didYouMean } from '../config/names.js';
 import { type Command, type Globals, nameOf } from './command.js';
 import { commands } from './commands/index.js';
-import { ExitCode, explain, Failure } from './failure.js';
+import { badArguments, ExitCode, explain, Failure } from './failure.js';
 import { acceptedFlags, readGlobals } from './globals.js';
 import { parseCommandLine } from './parse.js';
 import { ignorePipeErrors, note } from './stdio.js';
@@ -25,10 +25,7 @@ async function run(argv: readonly string[]): Promise<number> {
   // Node.js replaces invalid UTF-8 in arguments by U+FFFD, which would be another key.
   const lost = argv.find((word) => word.includes('\uFFFD'));
   if (lost !== undefined) {
-    throw new Failure(
-      ExitCode.badArguments,
-      `${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`,
-    );
+    throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);
   }
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
   if (isForHelp || argv.includes('--help') || argv.includes('-h')) {
@@ -102,8 +99,5 @@ function checkArguments({ usage, examples }: Command, args: readonly string[]): 
   const most = usage.endsWith('...]') ? Infinity : least + (usage.match(/\[/g)?.length ?? 0);
   if (args.length >= least && args.length <= most) return;
   const problem = args.length < least ? 'too few arguments' : 'too many arguments';
-  throw new Failure(
-    ExitCode.badArguments,
-    `${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`,
-  );
+  throw badArguments(`${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`);
 }

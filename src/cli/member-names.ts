@@ -3,7 +3,7 @@ import { ClusterService, type Member } from '../rpc/generated/etcdserverpb.js';
 import { shownName } from './cluster-view.js';
 import type { Command } from './command.js';
 import { withClient } from './connect.js';
-import { ExitCode, Failure } from './failure.js';
+import { badArguments, type Failure } from './failure.js';
 import { idOf, isId } from './values.js';
 
 /**
@@ -17,18 +17,14 @@ export function findMemberId(members: readonly Member[], text: string): bigint |
   const found = members.filter(({ ID, name }) => ID === id || (name !== '' && name === text));
   if (found.length <= 1) return found[0]?.ID ?? id;
   const choices = found.map(({ ID, peerURLs }) => `${formatId(ID)} at ${peerURLs.join()}`);
-  throw new Failure(
-    ExitCode.badArguments,
+  throw badArguments(
     `${text} fits ${found.length} members; use the ID of one: ${choices.join(', ')}`,
   );
 }
 
 export function unknownMember(members: readonly Member[], text: string): Failure {
   const names = members.map(shownName).sort().join(', ');
-  return new Failure(
-    ExitCode.badArguments,
-    `no member has the name or ID "${text}"; the members are ${names}`,
-  );
+  return badArguments(`no member has the name or ID "${text}"; the members are ${names}`);
 }
 
 /** Lets a command whose first argument is the ID of a member accept its name too. */

@@ -1,4 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { constants } from 'node:os';
 
 /**
@@ -16,6 +18,13 @@ export function interruption(
     });
   }
   return interrupt.signal;
+}
+
+/** Rejects with the system's error if a process could not listen there. */
+export async function requireFreePort(host: string, port: number): Promise<void> {
+  const server = createServer().listen(port, host);
+  await once(server, 'listening');
+  await once(server.close(), 'close');
 }
 
 export interface Program {

@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { Login } from '../client/types.js';
-import { ExitCode, Failure } from './failure.js';
+import { badArguments, ExitCode, Failure } from './failure.js';
 import type { Output } from './print.js';
 
 /**
@@ -65,7 +65,7 @@ async function readPassword(prompt: string): Promise<string> {
     if (isTTY) note('');
     return line;
   }
-  throw new Failure(ExitCode.badArguments, 'expected a password on stdin');
+  throw badArguments('expected a password on stdin');
 }
 
 /** Reads a new password, twice on a terminal. */
@@ -77,7 +77,7 @@ export async function readNewPassword(user: string): Promise<string> {
   ) {
     return first;
   }
-  throw new Failure(ExitCode.badArguments, 'given passwords are different');
+  throw badArguments('given passwords are different');
 }
 
 /** Parses `--user` and `--password`. Prompts for a missing password. Undefined without a user. */

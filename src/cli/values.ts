@@ -1,7 +1,7 @@
 import { keyOf } from '../client/messages.js';
 import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { parseGoDuration, parseGoInteger } from '../config/go-flags.js';
-import { ExitCode, Failure } from './failure.js';
+import { badArguments, ExitCode, Failure } from './failure.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */
 
@@ -36,7 +36,7 @@ export function isId(text: string): boolean {
 /** A lease or member id in hexadecimal. */
 export function idOf(text = ''): bigint {
   if (isId(text)) return BigInt(`0x${text}`);
-  throw new Failure(ExitCode.badArguments, `bad ID "${text}", expecting ID in Hex`);
+  throw badArguments(`bad ID "${text}", expecting ID in Hex`);
 }
 
 /** Ids of leases are signed. */
@@ -63,10 +63,7 @@ export function rangeFields(
 ): RangeFields {
   const { prefix, 'from-key': fromKey = false } = flags;
   if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {
-    throw new Failure(
-      ExitCode.badArguments,
-      'range_end, `--prefix` and `--from-key` exclude each other, choose one',
-    );
+    throw badArguments('range_end, `--prefix` and `--from-key` exclude each other, choose one');
   }
   // Keys cannot be empty: a zero byte is the lowest key.
   if (key === '' && (prefix || fromKey)) return { key: '\0', rangeEnd: '\0' };

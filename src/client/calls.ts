@@ -22,7 +22,7 @@ const MAX_PAUSE_MS = 200;
 const FIRST_ATTEMPT_PART = 1 / 3;
 const MIN_ATTEMPT_MS = 200;
 
-const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
+export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
 
 /** What all attempts of a call have in common. */
 interface Request<T> {

@@ -1,8 +1,7 @@
 import type { Clock } from '../lib/clock.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
-import type { ChannelError } from './channel.js';
-import { type Channel } from './channel.js';
+import type { Channel, ChannelError } from './channel.js';
 import { ClientError, unreachable } from './errors.js';
 
 /** If an endpoint has not connected after this time, the client also connects to the next one. */

@@ -1,5 +1,5 @@
 import * as grpc from '@grpc/grpc-js';
-import { onAbort } from '../lib/on-abort.js';
+import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
 import type { TlsSource } from '../tls/certificate-files.js';
@@ -101,35 +101,24 @@ export class GrpcChannel implements Channel {
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      if (this.#isOver(call)) {
-        reject(CANCELLED);
-        return;
-      }
+      if (this.#isOver(call)) return reject(CANCELLED);
       const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
         release();
-        if (response !== undefined) {
-          resolve(response);
-        } else if (failure?.code === grpc.status.CANCELLED && !this.#isOver(call))
+        if (response !== undefined) return resolve(response);
+        const { code = Status.INTERNAL, details = 'the response is missing' } = failure ?? {};
         // etcd 3.7 cancels a call at its deadline, sometimes before the timer of the client.
-        {
-          reject(
-            new ChannelError(
-              Status.DEADLINE_EXCEEDED,
-              'the server has ended the call at its deadline',
-            ),
-          );
-        } else {
-          reject(
-            new ChannelError(
-              failure?.code ?? Status.INTERNAL,
-              failure?.details ?? 'the response is missing',
-            ),
-          );
-        }
+        const isLate = failure?.code === grpc.status.CANCELLED && !this.#isOver(call);
+        reject(
+          isLate
+            ? new ChannelError(
+                Status.DEADLINE_EXCEEDED,
+                'the server has ended the call at its deadline',
+              )
+            : new ChannelError(code, details),
+        );
       };
-      const { path } = call;
       const active = this.#client.makeUnaryRequest(
-        path,
+        call.path,
         asIs,
         asIs,
         request,
@@ -190,11 +179,7 @@ export class GrpcChannel implements Channel {
    * removes the listeners.
    */
   #cancelAtEnd(active: Cancelable, { signal }: ChannelCall): () => void {
-    const signals = [this.#closed.signal, ...(signal ? [signal] : [])];
-    const removeListeners = signals.map((one) => onAbort(one, () => cancelTwice(active)));
-    return () => {
-      for (const removeListener of removeListeners) removeListener();
-    };
+    return onAnyAbort([this.#closed.signal, signal], () => cancelTwice(active));
   }
 
   #unreachable(why: string): ClientError {
@@ -214,15 +199,7 @@ export class GrpcChannel implements Channel {
       };
       const { path } = MaintenanceService.Status;
       const options = { deadline: Date.now() + CONNECTION_ERROR_MS };
-      this.#client.makeUnaryRequest(
-        path,
-        asIs,
-        asIs,
-        Buffer.alloc(0),
-        new grpc.Metadata(),
-        options,
-        onEnd,
-      );
+      this.#client.makeUnaryRequest(path, asIs, asIs, Buffer.alloc(0), options, onEnd);
     });
   }
 }

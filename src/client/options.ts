@@ -1,4 +1,4 @@
-import { is, isObject, problemWithOptions, type Rule, rule, type Rules } from '../lib/options.js';
+import { is, isObject, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { ClientError } from './errors.js';
 import type {
   CallOptions,
@@ -12,10 +12,9 @@ import type {
 /* The options that the calls of a client accept. */
 
 /** @throws ClientError CLIENT_BAD_ARGUMENT */
-export function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
-  const problem = problemWithOptions(owner, options, rules);
-  if (problem !== null) throw new ClientError('CLIENT_BAD_ARGUMENT', problem, { endpoint: '' });
-}
+export const checkOptions = optionsCheck(
+  (problem) => new ClientError('CLIENT_BAD_ARGUMENT', problem, { endpoint: '' }),
+);
 
 export const CALL: Rules<CallOptions> = {
   signal: is.signal,

@@ -1,10 +1,6 @@
 import { is, isObject, rule, type Rules } from '../lib/options.js';
-import { AlarmType, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
-import { Status } from '../rpc/status.js';
 import { CLUSTER_CLIENT, ClusterClient, type ClusterClientOptions } from './cluster-client.js';
-import { ClientError } from './errors.js';
 import { type ChannelSecurity, GrpcChannel } from './grpc-channel.js';
-import { nameIn } from './messages.js';
 import { checkOptions } from './options.js';
 import { sourceOf, TLS, type TlsOptions } from './tls-options.js';
 
@@ -55,50 +51,4 @@ function securityOf(tls: TlsOptions): ChannelSecurity {
     verifies: tls.insecureSkipVerify !== true,
     serverName: tls.serverName,
   };
-}
-
-/** The health of one endpoint. */
-export interface Health {
-  readonly endpoint: string;
-  readonly healthy: boolean;
-  /** Milliseconds, with fractions. */
-  readonly tookMs: number;
-  /** Null when healthy. */
-  readonly error: ClientError | null;
-}
-
-/**
- * Checks a member with a linearizable read, as `etcdctl endpoint health`. "Permission denied" also
- * proves a quorum. A member of a cluster with alarms is not healthy.
- */
-export async function checkHealth(
-  endpoint: string,
-  options: Omit<RemoteClientOptions, 'endpoints'> = {},
-): Promise<Health> {
-  const client = new RemoteClient({ ...options, endpoints: [endpoint] });
-  const started = performance.now();
-  try {
-    await client.get('health').catch((thrown: unknown) => {
-      if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) {
-        throw thrown;
-      }
-    });
-    const tookMs = performance.now() - started;
-    const { alarms } = await client.call(
-      MaintenanceService.Alarm,
-      {},
-      { isIdempotent: true, requireLeader: false },
-    );
-    const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
-    const error =
-      active === ''
-        ? null
-        : new ClientError('CLIENT_REJECTED', `Active Alarm(s): ${active}`, { endpoint });
-    return { endpoint, healthy: error === null, tookMs, error };
-  } catch (thrown) {
-    if (!(thrown instanceof ClientError)) throw thrown;
-    return { endpoint, healthy: false, tookMs: performance.now() - started, error: thrown };
-  } finally {
-    client.close();
-  }
 }

@@ -1,6 +1,6 @@
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
-import { onAbort } from '../lib/on-abort.js';
+import { onAnyAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
 import {
   type WatchCreateRequest,
@@ -11,7 +11,7 @@ import {
 import { Event_EventType } from '../rpc/generated/mvccpb.js';
 import type { Input } from '../rpc/message.js';
 import { EtcdError, Status } from '../rpc/status.js';
-import type { Calls } from './calls.js';
+import { type Calls, NO_HEADER } from './calls.js';
 import { ChannelError, type ChannelStream } from './channel.js';
 import { aborted, ClientError } from './errors.js';
 import { keyOf } from './messages.js';
@@ -105,12 +105,8 @@ export class ResumingWatcher implements Watcher {
     });
     // Callers that do not await `created` get the error from the iteration.
     this.created.catch(() => undefined);
-    const removeListeners = [closed, ...(options.signal ? [options.signal] : [])].map((signal) =>
-      onAbort(signal, () => this.close()),
-    );
-    void this.#run().finally(() => {
-      for (const removeListener of removeListeners) removeListener();
-    });
+    const removeListeners = onAnyAbort([closed, options.signal], () => this.close());
+    void this.#run().finally(removeListeners);
   }
 
   requestProgress(): void {
@@ -176,11 +172,7 @@ export class ResumingWatcher implements Watcher {
 
   /** @throws an error that ends the stream */
   #onReply(reply: WatchReply, bytes: number): void {
-    const {
-      header = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 },
-      created,
-      canceled,
-    } = reply;
+    const { header = NO_HEADER, created, canceled } = reply;
     if (canceled) throw cancellation(reply);
     if (created) {
       this.#failures = 0;

@@ -2,8 +2,8 @@ import {
   is,
   isBytes,
   isObject,
+  optionsCheck,
   problemWith,
-  problemWithOptions,
   type Rule,
   rule,
   type Rules,
@@ -17,10 +17,7 @@ import type { Call } from './types.js';
  */
 
 /** @throws CoordinationError COORDINATION_BAD_ARGUMENT */
-export function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
-  const problem = problemWithOptions(owner, options, rules);
-  if (problem !== null) throw badArgument(problem);
-}
+export const checkOptions = optionsCheck(badArgument);
 
 /**
  * @param what for example `the key of put`

@@ -3,7 +3,7 @@ import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
 import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
-import { onAbort } from '../lib/on-abort.js';
+import { onAnyAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
 import type { Closing } from './closing.js';
 import { closed } from './errors.js';
@@ -37,7 +37,7 @@ export class Operation {
   readonly signal: AbortSignal;
   readonly #context: Context;
   readonly #deadline: number;
-  readonly #removeListeners: readonly (() => void)[] = [];
+  readonly #removeListeners: (() => void) | undefined;
 
   /**
    * @param others signals that end the operation, in addition to those of the caller and the
@@ -50,14 +50,14 @@ export class Operation {
   ) {
     this.#context = context;
     this.#deadline = context.clock.now() + timeoutMs;
-    const signals = [...(signal === undefined ? [] : [signal]), ...others, context.signal];
     // Hot path: most calls have no signal.
-    if (signals.length === 1) {
+    if (signal === undefined && others.length === 0) {
       this.signal = context.signal;
     } else {
       const first = new AbortController();
       this.signal = first.signal;
-      this.#removeListeners = signals.map((one) => onAbort(one, () => first.abort(one.reason)));
+      const signals = [signal, ...others, context.signal];
+      this.#removeListeners = onAnyAbort(signals, ({ reason }) => first.abort(reason));
     }
   }
 
@@ -87,7 +87,7 @@ export class Operation {
   }
 
   end(): void {
-    for (const removeListener of this.#removeListeners) removeListener();
+    this.#removeListeners?.();
   }
 }
 

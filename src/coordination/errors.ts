@@ -55,6 +55,10 @@ export function closed(maybeApplied = false): CoordinationError {
   });
 }
 
+export function timedOut(why: string): CoordinationError {
+  return new CoordinationError('COORDINATION_TIMEOUT', why, { retryable: true });
+}
+
 export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
 }

@@ -1,6 +1,6 @@
 import { compare } from '../client/messages.js';
 import { prefixRange } from '../client/ranges.js';
-import type { Bytes, KeyValue } from '../client/types.js';
+import type { Bytes, GetRequestOptions, KeyValue } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { isBytes } from '../lib/options.js';
@@ -54,6 +54,11 @@ export interface KeySelector {
 }
 
 export { prefixRange };
+
+/** The options of a read of the `limit` oldest keys of a range. */
+export function oldestIn({ rangeEnd }: KeySelector, limit: number): GetRequestOptions {
+  return { rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit };
+}
 
 /** Converts `key` or `{ prefix }`. */
 export function rangeOf(keys: Key | Prefix): KeySelector {

@@ -15,7 +15,7 @@ import { asError } from '../lib/errors.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
 import { silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { is, problemWithOptions, type Rule, rule, type Rules } from '../lib/options.js';
+import { is, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
@@ -59,6 +59,8 @@ export interface ReadyOptions {
   /** Ends the wait. */
   readonly signal?: AbortSignal | undefined;
 }
+
+const checkOptions = optionsCheck((problem) => new ConfigError(problem));
 
 const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
@@ -281,12 +283,6 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
 function leaderOf({ id, leader, term }: NodeStatus): LeaderChange {
   return { id: leader, isSelf: leader === id, term };
-}
-
-/** @throws ConfigError */
-function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
-  const problem = problemWithOptions(owner, options, rules);
-  if (problem !== null) throw new ConfigError(problem);
 }
 
 /** @throws ConfigError */

@@ -8,7 +8,7 @@ import {
 import { aborted, ClientError } from '../client/errors.js';
 import type { Clock } from '../lib/clock.js';
 import { type Bounded, Deadlines } from '../lib/deadlines.js';
-import { onAbort } from '../lib/on-abort.js';
+import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import { type CallStatus, CANCELLED, DEADLINE_PASSED, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
 import { EtcdError, Status } from '../rpc/status.js';
 import type { MemberConnection, Receiver } from './member-connection.js';
@@ -56,11 +56,9 @@ export class LinkChannel implements Channel {
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (!this.isConnected) {
       const over = new AbortController();
-      const removeListeners = [this.#closed.signal, ...(signal ? [signal] : [])].map((one) =>
-        onAbort(one, () => over.abort(null)),
-      );
+      const removeListeners = onAnyAbort([this.#closed.signal, signal], () => over.abort(null));
       await this.#link.until(() => this.isConnected, timeoutMs, over.signal);
-      for (const removeListener of removeListeners) removeListener();
+      removeListeners();
     }
     this.#requireConnection(signal);
   }

@@ -3,7 +3,7 @@
  */
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
-import type { SharedNodeOptions, MemberPlan } from './node-options.js';
+import type { MemberPlan, SharedNodeOptions } from './node-options.js';
 import type { MembershipChange, NodeStatus } from './status.js';
 
 /**

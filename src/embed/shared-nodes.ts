@@ -1,5 +1,5 @@
 import { unlessAborted } from '../client/errors.js';
-import type { SharedNodeOptions, MemberPlan } from './node-options.js';
+import type { MemberPlan, SharedNodeOptions } from './node-options.js';
 import { requireSameOptions } from './same-options.js';
 
 interface SharedNode<Node> {

@@ -160,9 +160,8 @@ export class ChangeLog {
   before(key: KeyString, revision: number): Buffer | null {
     if (!this.reachesBefore(revision)) return null;
     const history = this.#mvcc.index.find(key);
-    const position = history?.positionAt(revision - 1) ?? -1;
-    if (history === undefined || position < 0 || history.version(position) === 0) return null;
-    return this.#mvcc.read(history, position);
+    const position = history?.livePositionAt(revision - 1) ?? -1;
+    return history === undefined || position < 0 ? null : this.#mvcc.read(history, position);
   }
 
   /** About the size of what before() returns, without a read. */

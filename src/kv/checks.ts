@@ -9,9 +9,9 @@ import {
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { DELIMITED, tagOf, WireReader } from '../rpc/wire.js';
-import { KvError } from './errors.js';
+import { emptyOperation, KvError } from './errors.js';
 import { compareKeys, FROM_KEY, type KeyString } from './key.js';
-import { KeySet } from './key-set.js';
+import { bySize, KeySet } from './key-set.js';
 
 /*
  * Validates requests without reading the key space. The gRPC services call these functions before
@@ -149,7 +149,7 @@ function checkOperation({ request }: RequestOp, maxOps: number): void {
     case 'requestTxn':
       return checkOperations(request.value, maxOps);
     case undefined:
-      throw new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
+      throw emptyOperation();
   }
 }
 
@@ -213,16 +213,14 @@ class BranchChanges {
    * @param other must not be used afterwards
    */
   addUnchecked(other: BranchChanges): void {
-    const [larger, smaller] =
-      this.#puts.size < other.#puts.size ? [other.#puts, this.#puts] : [this.#puts, other.#puts];
+    const [smaller, larger] = bySize(this.#puts, other.#puts);
     this.#puts = larger;
     for (const key of smaller.keysArray()) larger.set(key, true);
     this.#deletes.addAll(other.#deletes);
   }
 
   #hasSamePut(nested: BranchChanges): boolean {
-    const [larger, smaller] =
-      this.#puts.size < nested.#puts.size ? [nested.#puts, this.#puts] : [this.#puts, nested.#puts];
+    const [smaller, larger] = bySize(this.#puts, nested.#puts);
     return smaller.keysArray().some((key) => larger.has(key));
   }
 

@@ -74,6 +74,11 @@ export function keyNotFound(): KvError {
   );
 }
 
+/** etcd reports it with this code. */
+export function emptyOperation(): KvError {
+  return new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
+}
+
 export function leaseNotFound(lease: bigint): KvError {
   return new KvError(
     'KV_LEASE_NOT_FOUND',

@@ -54,9 +54,13 @@ export class KeySet {
 
   /** Adds all keys of `other`, which must not be used afterwards. */
   addAll(other: KeySet): void {
-    const [larger, smaller] =
-      this.size < other.size ? [other.#ends, this.#ends] : [this.#ends, other.#ends];
+    const [smaller, larger] = bySize(this.#ends, other.#ends);
     this.#ends = larger;
     for (const [key, rangeEnd] of smaller.toArray()) this.add({ key, rangeEnd });
   }
+}
+
+/** The smaller one first. */
+export function bySize<T extends { readonly size: number }>(a: T, b: T): [T, T] {
+  return a.size < b.size ? [a, b] : [b, a];
 }

@@ -30,10 +30,6 @@ export const NEVER_COMPACTED = -1;
  * committed command that has changed a key.
  */
 export class Mvcc {
-  readonly index: KeyIndex;
-  readonly records: RevisionStore;
-  /** Contains the attached keys, so put() and delete() update it. */
-  readonly leases: LeaseTable;
   #revision: number;
   /** Reads below this revision fail. Only the command `compact` changes it. It never decreases. */
   compactRevision: number;
@@ -47,15 +43,13 @@ export class Mvcc {
   readonly #pins = new Map<number, number>();
 
   constructor(
-    index: KeyIndex,
-    records: RevisionStore,
-    leases: LeaseTable,
+    readonly index: KeyIndex,
+    readonly records: RevisionStore,
+    /** Contains the attached keys, so put() and delete() update it. */
+    readonly leases: LeaseTable,
     revision: number,
     compactRevision: number,
   ) {
-    this.index = index;
-    this.records = records;
-    this.leases = leases;
     this.#revision = revision;
     this.compactRevision = compactRevision;
   }
@@ -179,11 +173,8 @@ export class Mvcc {
     for (let position = 0; position < count; position++) {
       this.records.remove(history.main(position), history.sub(position), history.bytes(position));
     }
-    if (count <= history.newest) {
-      history.removeOldest(count);
-      return;
-    }
-    this.index.remove(key);
+    if (count <= history.newest) history.removeOldest(count);
+    else this.index.remove(key);
   }
 
   /** Protects a revision from compaction until unpin() has been called as often as pin(). */

@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { EMPTY } from '../rpc/message.js';
 import { DamagedStoreError } from './errors.js';
 import type { KeyString } from './key.js';
 import type { KvWrite, Revision } from './ports.js';
@@ -19,10 +20,8 @@ const REMOVAL_BYTES = 256;
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
 
-const NO_VALUE = Buffer.alloc(0);
-
 export function encodeDeletion(key: KeyString, main: number): Buffer {
-  return encodeKeyValue(key, 0, main, 0, NO_VALUE, 0n);
+  return encodeKeyValue(key, 0, main, 0, EMPTY, 0n);
 }
 
 /** The size of a record in the store, including its revision. */

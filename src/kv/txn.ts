@@ -1,12 +1,11 @@
 import type {
   DeleteRangeRequest,
   PutRequest,
-  RangeRequest,
   RequestOp,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { isConditionTrue } from './conditions.js';
-import { compacted, futureRevision, keyNotFound, KvError, leaseNotFound } from './errors.js';
+import { compacted, emptyOperation, futureRevision, keyNotFound, leaseNotFound } from './errors.js';
 import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import { type LeaseTable, NO_LEASE } from './lease-table.js';
@@ -27,11 +26,9 @@ interface Branch {
 /** The revisions at the start of a transaction. */
 type Revisions = Pick<Mvcc, 'revision' | 'compactRevision'>;
 
-type Operation =
-  | { readonly kind: 'range'; readonly request: RangeRequest }
-  | { readonly kind: 'put'; readonly request: PutRequest }
-  | { readonly kind: 'deleteRange'; readonly request: DeleteRangeRequest }
-  | { readonly kind: 'txn'; readonly branch: Branch };
+/** An operation that is no transaction. */
+type Simple = Exclude<NonNullable<RequestOp['request']>, { case: 'requestTxn' }>;
+type Operation = Simple | { readonly case: 'requestTxn'; readonly value: Branch };
 
 /**
  * Executes a transaction at the next revision. If it throws, the caller must roll back the changes.
@@ -44,12 +41,8 @@ export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): St
   mvcc.counts.txns++;
   const branch = yield* selectBranch(mvcc, request, mvcc.revision, budget);
   checkOperations(mvcc, branch, mvcc);
-  return yield* (yield* execute(
-    mvcc,
-    branch,
-    new ReplyLimit(MAX_TXN_REPLY_BYTES),
-    budget,
-  )).finish();
+  const body = yield* execute(mvcc, branch, new ReplyLimit(MAX_TXN_REPLY_BYTES), budget);
+  return yield* body.finish();
 }
 
 /**
@@ -101,24 +94,12 @@ function* selectBranch(
   }
   const operations: Operation[] = [];
   for (const { request: operation } of succeeded ? request.success : request.failure) {
-    switch (operation?.case) {
-      case 'requestRange':
-        operations.push({ kind: 'range', request: operation.value });
-        break;
-      case 'requestPut':
-        operations.push({ kind: 'put', request: operation.value });
-        break;
-      case 'requestDeleteRange':
-        operations.push({ kind: 'deleteRange', request: operation.value });
-        break;
-      case 'requestTxn':
-        operations.push({
-          kind: 'txn',
-          branch: yield* selectBranch(mvcc, operation.value, at, budget),
-        });
-        break;
-      case undefined:
-        throw new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
+    if (operation === undefined) throw emptyOperation();
+    if (operation.case === 'requestTxn') {
+      const value = yield* selectBranch(mvcc, operation.value, at, budget);
+      operations.push({ case: 'requestTxn', value });
+    } else {
+      operations.push(operation);
     }
   }
   return { succeeded, operations };
@@ -131,14 +112,14 @@ function* selectBranch(
  */
 function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   for (const operation of branch.operations) {
-    if (operation.kind === 'txn') {
-      checkOperations(mvcc, operation.branch, start);
-    } else if (operation.kind === 'put') {
-      const { key, ignoreValue, ignoreLease, lease } = operation.request;
+    if (operation.case === 'requestTxn') {
+      checkOperations(mvcc, operation.value, start);
+    } else if (operation.case === 'requestPut') {
+      const { key, ignoreValue, ignoreLease, lease } = operation.value;
       checkLease(mvcc.leases, lease);
       if ((ignoreValue || ignoreLease) && mvcc.findLive(key) === undefined) throw keyNotFound();
-    } else if (operation.kind === 'range' && operation.request.revision !== 0) {
-      const { revision } = operation.request;
+    } else if (operation.case === 'requestRange' && operation.value.revision !== 0) {
+      const { revision } = operation.value;
       if (revision > start.revision) throw futureRevision(revision, start.revision);
       if (revision < start.compactRevision) throw compacted(revision, start.compactRevision);
     }
@@ -153,13 +134,13 @@ function* execute(
 ): Steps<TxnBody> {
   const body = new TxnBody(branch.succeeded);
   for (const operation of branch.operations) {
-    if (operation.kind === 'txn') {
-      body.addNested(yield* execute(mvcc, operation.branch, limit, budget));
+    if (operation.case === 'requestTxn') {
+      body.addNested(yield* execute(mvcc, operation.value, limit, budget));
     } else {
       if (budget.isOver) yield;
       const response = yield* executeOperation(mvcc, operation, limit, budget);
       // The header contains the revision after the operation, so this must follow it.
-      body.addResponse(operation.kind, mvcc.visibleRevision, response);
+      body.addResponse(operation.case, mvcc.visibleRevision, response);
     }
   }
   return body;
@@ -167,17 +148,17 @@ function* execute(
 
 function* executeOperation(
   mvcc: Mvcc,
-  operation: Exclude<Operation, { kind: 'txn' }>,
+  operation: Simple,
   limit: ReplyLimit,
   budget: StepBudget,
 ): Steps<Buffer> {
-  if (operation.kind === 'range') {
-    return yield* readRange(mvcc, operation.request, mvcc.visibleRevision, limit, budget);
+  if (operation.case === 'requestRange') {
+    return yield* readRange(mvcc, operation.value, mvcc.visibleRevision, limit, budget);
   }
-  if (operation.kind === 'deleteRange') {
-    return yield* deleteRange(mvcc, operation.request, budget, limit);
+  if (operation.case === 'requestDeleteRange') {
+    return yield* deleteRange(mvcc, operation.value, budget, limit);
   }
-  const body = put(mvcc, operation.request, budget);
+  const body = put(mvcc, operation.value, budget);
   limit.spend(body.length);
   return body;
 }
@@ -225,7 +206,7 @@ function* readOnlyTxn(
   const body = new TxnBody(branch.succeeded);
   for (const read of branch.succeeded ? success : failure) {
     if (budget.isOver) yield;
-    body.addResponse('range', start.revision, yield* read);
+    body.addResponse('requestRange', start.revision, yield* read);
   }
   return yield* body.finish();
 }

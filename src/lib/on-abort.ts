@@ -21,6 +21,17 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   return those.add(listener);
 }
 
+/** Like `onAbort`, for each of the signals that are given. */
+export function onAnyAbort(
+  signals: readonly (AbortSignal | undefined)[],
+  listener: (signal: AbortSignal) => void,
+): () => void {
+  const removeListeners = signals.map((one) => one && onAbort(one, () => listener(one)));
+  return () => {
+    for (const removeListener of removeListeners) removeListener?.();
+  };
+}
+
 class Waiting {
   readonly #signal: AbortSignal;
   readonly #listeners = new Set<() => void>();

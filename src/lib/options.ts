@@ -65,7 +65,7 @@ export function problemWith(what: string, value: unknown, { accepts, expected }:
  * What is wrong with the options of `owner`, for the message of an error. Null: nothing.
  * @param options `undefined` is correct
  */
-export function problemWithOptions(
+function problemWithOptions(
   owner: string,
   options: unknown,
   rules: Readonly<Record<string, Rule>>,
@@ -83,6 +83,14 @@ export function problemWithOptions(
     }
   }
   return null;
+}
+
+/** Returns a function that checks the options of `owner`, and throws the error of `errorOf`. */
+export function optionsCheck(errorOf: (problem: string) => Error) {
+  return (owner: string, options: unknown, rules: Readonly<Record<string, Rule>>): void => {
+    const problem = problemWithOptions(owner, options, rules);
+    if (problem !== null) throw errorOf(problem);
+  };
 }
 
 /** Longer strings are not shown: they may be data or secrets. */

@@ -477,3 +477,16 @@ export class WireWriter {
     this.#bytes = larger;
   }
 }
+
+/** The size of a length-delimited field whose tag takes one byte. */
+export function delimitedSize(length: number): number {
+  return 1 + varintSize(length) + length;
+}
+
+/** Writes a length-delimited field whose tag takes one byte. Returns the position after it. */
+export function writeDelimited(target: Buffer, at: number, tag: number, bytes: Uint8Array): number {
+  target[at] = tag;
+  const start = writeVarint(target, at + 1, bytes.length);
+  target.set(bytes, start);
+  return start + bytes.length;
+}

@@ -4,7 +4,7 @@ import type { Coordinator } from '../coordination/index.js';
 import { LinkChannel } from '../embed/link-channel.js';
 import type { Clock } from '../lib/clock.js';
 import { RaftkvError } from '../lib/errors.js';
-import { is, problemWithOptions, type Rule, type Rules } from '../lib/options.js';
+import { is, optionsCheck, type Rules } from '../lib/options.js';
 import { defaultMemberOptions } from '../member/options.js';
 import { SimulationClock } from './simulation/clock.js';
 import { Links, type NetworkFaults, perfectNetwork } from './simulation/links.js';
@@ -78,11 +78,8 @@ export interface TimeLimit {
   readonly limitMs?: number;
 }
 
-/** @throws TestingError TESTING_BAD_CALL */
-function checkOptions(owner: string, options: unknown, rules: Record<string, Rule>): void {
-  const problem = problemWithOptions(owner, options, rules);
-  if (problem !== null) throw new TestingError('TESTING_BAD_CALL', problem);
-}
+const badCall = (problem: string) => new TestingError('TESTING_BAD_CALL', problem);
+const checkOptions = optionsCheck(badCall);
 
 function limitOf(options: TimeLimit = {}): number {
   checkOptions('a wait', options, { limitMs: is.number });
@@ -144,20 +141,13 @@ export class TestCluster implements AsyncDisposable {
 
   #build(count: number, options: TestClusterOptions): TestMember[] {
     const scheduler = this.#scheduler;
-    const raft = {
-      ...defaultMemberOptions.raft,
-      ...(options.electionTimeoutMs !== undefined && {
-        electionTimeoutMs: options.electionTimeoutMs,
-      }),
-      ...(options.heartbeatIntervalMs !== undefined && {
-        heartbeatIntervalMs: options.heartbeatIntervalMs,
-      }),
-    };
-    const network = new Network({
-      scheduler,
-      links: this.#links,
-      silenceMs: raft.electionTimeoutMs,
-    });
+    const defaults = defaultMemberOptions.raft;
+    const {
+      electionTimeoutMs = defaults.electionTimeoutMs,
+      heartbeatIntervalMs = defaults.heartbeatIntervalMs,
+    } = options;
+    const raft = { ...defaults, electionTimeoutMs, heartbeatIntervalMs };
+    const network = new Network({ scheduler, links: this.#links, silenceMs: electionTimeoutMs });
     const machines = Array.from(
       { length: count },
       (_, index) => new Machine(index, `n${index + 1}`),
@@ -180,7 +170,6 @@ export class TestCluster implements AsyncDisposable {
         scheduler,
         network,
         random: this.#random.fork(name),
-        onFailure: (error) => scheduler.fail(error),
       });
     });
   }
@@ -251,7 +240,7 @@ export class TestCluster implements AsyncDisposable {
    */
   crash(member: MemberName): void {
     const found = this.#member(member);
-    if (!found.isUp) throw new TestingError('TESTING_BAD_CALL', `${found.name} is down already`);
+    if (!found.isUp) throw badCall(`${found.name} is down already`);
     found.crash();
   }
 
@@ -261,7 +250,7 @@ export class TestCluster implements AsyncDisposable {
    */
   restart(member: MemberName): void {
     const found = this.#member(member);
-    if (found.isUp) throw new TestingError('TESTING_BAD_CALL', `${found.name} is up already`);
+    if (found.isUp) throw badCall(`${found.name} is up already`);
     found.boot();
   }
 
@@ -277,9 +266,7 @@ export class TestCluster implements AsyncDisposable {
   async run<T>(work: Promise<T>, options?: TimeLimit): Promise<T> {
     const limitMs = limitOf(options);
     let isSettled = false;
-    const note = (): void => {
-      isSettled = true;
-    };
+    const note = () => (isSettled = true);
     work.then(note, note);
     await this.#drive(limitMs, () => isSettled);
     if (!isSettled) {
@@ -325,10 +312,7 @@ export class TestCluster implements AsyncDisposable {
 
   async #drive(ms: number, done: () => boolean): Promise<'done' | 'limit' | 'idle'> {
     if (this.#isRunning) {
-      throw new TestingError(
-        'TESTING_BAD_CALL',
-        'time is passing already: await the call that lets it pass first',
-      );
+      throw badCall('time is passing already: await the call that lets it pass first');
     }
     this.#isRunning = true;
     try {
@@ -359,7 +343,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   #connect(member: MemberName | undefined): ClusterClient {
-    if (this.#isClosed) throw new TestingError('TESTING_BAD_CALL', 'the cluster is closed');
+    if (this.#isClosed) throw badCall('the cluster is closed');
     const reachable = member === undefined ? this.#members : [this.#member(member)];
     const { clock } = this;
     const channels = reachable.map(
@@ -373,9 +357,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   #member(name: MemberName): TestMember {
-    const found = this.#members[this.#position(name)];
-    if (found === undefined) throw new TypeError('a position is within the members');
-    return found;
+    return this.#members[this.#position(name)] as TestMember;
   }
 
   #position(name: MemberName): number {
@@ -383,9 +365,6 @@ export class TestCluster implements AsyncDisposable {
     if (Number.isInteger(position) && position >= 0 && position < this.#members.length) {
       return position;
     }
-    throw new TestingError(
-      'TESTING_BAD_CALL',
-      `there is no member ${name}; there are ${this.members.join(', ')}`,
-    );
+    throw badCall(`there is no member ${name}; there are ${this.members.join(', ')}`);
   }
 }

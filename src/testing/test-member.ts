@@ -22,11 +22,6 @@ export interface TestMemberParts {
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly random: SeededRandom;
-  /**
-   * Called when a member stops with an error. Simulated disks do not fail here, so this is a bug in
-   * raftkv.
-   */
-  readonly onFailure: (error: Error) => void;
 }
 
 /** A machine of a test cluster with its disk. It runs a member while it is up. */
@@ -58,13 +53,14 @@ export class TestMember {
 
   /** Starts a member on the machine. It is ready when it has read its disk. */
   boot(): void {
-    const { machine, options, scheduler, network, random, onFailure } = this.#parts;
+    const { machine, options, scheduler, network, random } = this.#parts;
     machine.start();
     const { boot } = machine;
     const own = random.fork(`boot ${boot}`);
+    // Simulated disks do not fail here, so this is a bug in raftkv.
     const fail = (error: unknown): void => {
       if (machine.runs(boot)) {
-        onFailure(new Error(`member ${this.name} has stopped`, { cause: error }));
+        scheduler.fail(new Error(`member ${this.name} has stopped`, { cause: error }));
       }
     };
     const ports = {

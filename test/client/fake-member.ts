@@ -50,3 +50,7 @@ export const fail =
 
 /** Never answers. */
 export const silence: FakeHandler = () => undefined;
+
+export const ok =
+  (response: object) => (_request: unknown, callback: (error: null, response: object) => void) =>
+    callback(null, { header: { revision: '7' }, ...response });

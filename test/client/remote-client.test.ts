@@ -3,18 +3,13 @@ import { once } from 'node:events';
 import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import { status as Status } from '@grpc/grpc-js';
-import { checkHealth, RemoteClient } from '../../src/client/remote-client.js';
-import { fail, FakeMember, silence } from './fake-member.js';
+import { RemoteClient } from '../../src/client/remote-client.js';
+import { FakeMember, ok, silence } from './fake-member.js';
 
 /* The client with a gRPC server in the same process. */
 
 /** No process listens on port 1. */
 const NOBODY = '127.0.0.1:1';
-
-const ok =
-  (response: object) => (_request: unknown, callback: (error: null, response: object) => void) =>
-    callback(null, { header: { revision: '7' }, ...response });
 
 test('sends writes to the reachable endpoints, and omits an absent range end', async (t) => {
   const ends: unknown[] = [];
@@ -107,22 +102,4 @@ test('rejects invalid endpoints at once', () => {
     );
   }
   assert.throws(() => new RemoteClient({ endpoints: [] }), { code: 'CLIENT_BAD_ENDPOINT' });
-});
-
-test('a member is healthy if a linearizable read succeeds or is denied, and without alarms', async (t) => {
-  const noAlarm = { 'Maintenance/Alarm': ok({}) };
-  const errorOf = async (answers: Parameters<typeof FakeMember.start>[1]) => {
-    const { endpoint } = await FakeMember.start(t, answers);
-    return (await checkHealth(endpoint)).error?.message;
-  };
-  assert.equal(await errorOf({ 'KV/Range': ok({}), ...noAlarm }), undefined);
-  const denied = fail(Status.PERMISSION_DENIED, 'etcdserver: permission denied');
-  assert.equal(await errorOf({ 'KV/Range': denied, ...noAlarm }), undefined);
-  const late = 'etcdserver: request timed out';
-  assert.equal(await errorOf({ 'KV/Range': fail(Status.UNAVAILABLE, late) }), late);
-  const alarms = ok({ alarms: [{ memberID: '1', alarm: 'NOSPACE' }] });
-  assert.equal(
-    await errorOf({ 'KV/Range': ok({}), 'Maintenance/Alarm': alarms }),
-    'Active Alarm(s): NOSPACE ',
-  );
 });

@@ -4,7 +4,7 @@ import { type Permission, Permission_Type as Type } from '../../rpc/generated/au
 import { type AuthRoleGetResponse, AuthService } from '../../rpc/generated/etcdserverpb.js';
 import type { Command } from '../command.js';
 import { request } from '../connect.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments } from '../failure.js';
 import { toggle, value } from '../flags.js';
 import { readNewPassword } from '../stdio.js';
 import { type RangeFields, rangeFields } from '../values.js';
@@ -77,7 +77,7 @@ const userCommands = [
         return { name: given, password: call.flags['new-user-password'] };
       }
       const [, name = '', password] = /^([^:]*)(?::([\s\S]*))?$/.exec(given) ?? [];
-      if (name === '') throw new Failure(ExitCode.badArguments, 'empty user name is not allowed');
+      if (name === '') throw badArguments('empty user name is not allowed');
       return { name, password: password ?? (await readNewPassword(name)) };
     },
     simple: (_, call) => {
@@ -200,8 +200,7 @@ const roleCommands = [
       const [name = '', type = '', ...range] = call.args;
       const permType = Object.entries(Type).find(([known]) => known === type.toUpperCase())?.[1];
       if (permType === undefined) {
-        throw new Failure(
-          ExitCode.badArguments,
+        throw badArguments(
           `invalid permission type: ${type}; choose one of read, write, readwrite`,
         );
       }

@@ -1,4 +1,5 @@
 import { ClientError } from '../../client/errors.js';
+import { nameIn } from '../../client/messages.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { formatGoDuration } from '../../config/go-flags.js';
 import { asError } from '../../lib/errors.js';
@@ -15,9 +16,10 @@ import {
 } from '../../rpc/generated/etcdserverpb.js';
 import type { MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
+import { shownName } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
-import { printMessage, request, withClient, withEndpoint } from '../connect.js';
-import { ExitCode, explainEndpoint, Failure } from '../failure.js';
+import { request, withClient, withEndpoint, writeResponse } from '../connect.js';
+import { badArguments, ExitCode, explainEndpoint, Failure } from '../failure.js';
 import { integer, parsed, toggle } from '../flags.js';
 import { withMemberName } from '../member-names.js';
 import { fieldLines, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
@@ -39,10 +41,7 @@ export function peerUrlsOf(text: string): string[] {
     (url) => !/^(https?:\/\/(\[[\da-f:.%]+\]|[^:[\]@/]+):\d{1,5}|unixs?:\/\/.+)$/i.test(url),
   );
   if (wrong === undefined) return urls;
-  throw new Failure(
-    ExitCode.badArguments,
-    `--peer-urls: expected URLs such as http://h4:2380, found "${wrong}"`,
-  );
+  throw badArguments(`--peer-urls: expected URLs such as http://h4:2380, found "${wrong}"`);
 }
 
 /** The environment variables to start a new member with. */
@@ -51,9 +50,7 @@ export function joiningSettings(
   { ID, peerURLs }: Member,
   members: readonly Member[],
 ): Record<string, string> {
-  // A member without a name has not started yet.
-  const nameOf = (other: Member): string =>
-    other.ID === ID ? name : other.name || formatId(other.ID);
+  const nameOf = (other: Member): string => (other.ID === ID ? name : shownName(other));
   return {
     RAFTKV_NAME: name,
     RAFTKV_INITIAL_CLUSTER: members
@@ -85,16 +82,14 @@ const memberCommands = [
     method: ClusterService.MemberList,
     request: (call) => ({ linearizable: call.flags.consistency === 'linearizable' }),
     simple: ({ members }, { globals }) => {
-      const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
-        return [
-          formatId(ID),
-          name === '' ? 'unstarted' : 'started',
-          name,
-          peerURLs.join(),
-          clientURLs.join(),
-          `${isLearner}`,
-        ];
-      });
+      const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
+        formatId(ID),
+        name === '' ? 'unstarted' : 'started',
+        name,
+        peerURLs.join(),
+        clientURLs.join(),
+        `${isLearner}`,
+      ]);
       return printRows(globals, MEMBER_COLUMNS, rows);
     },
   }),
@@ -249,6 +244,12 @@ const STATUS: readonly (readonly [
 ];
 const STATUS_COLUMNS = STATUS.map(([head]) => head);
 
+/** Returns a function that returns the time since this call, as Go prints it. */
+function stopwatch(): () => string {
+  const started = performance.now();
+  return () => formatGoDuration(performance.now() - started);
+}
+
 interface Health {
   readonly endpoint: string;
   readonly health: boolean;
@@ -260,8 +261,8 @@ interface Health {
  * Checks a member with a linearizable read, as etcdctl does. "Permission denied" also proves a
  * quorum. A member of a cluster with alarms is not healthy.
  */
-async function checkHealth(globals: Globals, endpoint: string): Promise<Health> {
-  const started = performance.now();
+export async function checkHealth(globals: Globals, endpoint: string): Promise<Health> {
+  const took = stopwatch();
   try {
     const alarms = await withEndpoint(globals, endpoint, async (client) => {
       await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
@@ -271,18 +272,12 @@ async function checkHealth(globals: Globals, endpoint: string): Promise<Health> 
       });
       return (await client.call(MaintenanceService.Alarm, {})).alarms;
     });
-    const took = formatGoDuration(performance.now() - started);
-    if (alarms.length === 0) return { endpoint, health: true, took };
-    return {
-      endpoint,
-      health: false,
-      took,
-      error: `Active Alarm(s): ${alarms.map((one) => `${alarmName(one)} `).join('')}`,
-    };
+    if (alarms.length === 0) return { endpoint, health: true, took: took() };
+    const names = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
+    return { endpoint, health: false, took: took(), error: `Active Alarm(s): ${names}` };
   } catch (thrown) {
     if (!(thrown instanceof ClientError)) throw thrown;
-    const took = formatGoDuration(performance.now() - started);
-    return { endpoint, health: false, took, error: explainEndpoint(thrown) };
+    return { endpoint, health: false, took: took(), error: explainEndpoint(thrown) };
   }
 }
 
@@ -367,13 +362,10 @@ const endpointCommands: readonly Command[] = [
   }),
 ];
 
-function alarmName({ alarm }: AlarmMember): string {
-  return Object.entries(AlarmType).find(([, type]) => type === alarm)?.[0] ?? String(alarm);
-}
-
 function alarmLines(alarms: readonly AlarmMember[]): string[] {
   return alarms.map(
-    (one) => `${one.memberID === 0n ? '' : `memberID:${one.memberID} `}alarm:${alarmName(one)}\n`,
+    ({ memberID, alarm }) =>
+      `${memberID === 0n ? '' : `memberID:${memberID} `}alarm:${nameIn(AlarmType, alarm)}\n`,
   );
 }
 
@@ -404,12 +396,7 @@ const maintenanceCommands: readonly Command[] = [
           alarms.push(...disarmed.alarms);
         }
         const response = { header: undefined, alarms };
-        const isSimple = globals.format === 'simple';
-        await writeOut(
-          isSimple
-            ? alarmLines(alarms)
-            : printMessage(globals, MaintenanceService.Alarm.response, response),
-        );
+        await writeResponse(globals, MaintenanceService.Alarm, response, alarmLines(alarms));
       }),
   }),
   defineCommand({
@@ -428,8 +415,7 @@ const maintenanceCommands: readonly Command[] = [
       let exitCode: number = ExitCode.ok;
       const endpoints = await endpointsOf(call);
       for (const [position, endpoint] of endpoints.entries()) {
-        const started = performance.now();
-        const took = (): string => formatGoDuration(performance.now() - started);
+        const took = stopwatch();
         try {
           await withProgress(
             `Defragmenting ${endpoint} (${position + 1} of ${endpoints.length})`,
@@ -454,7 +440,7 @@ const maintenanceCommands: readonly Command[] = [
     defineCommand({
       usage: 'move-leader <name or ID>',
       description:
-        'Transfers leadership to a member. ' + 'One of the --endpoints must be the current leader.',
+        'Transfers leadership to a member. One of the --endpoints must be the current leader.',
       examples: ['raftkv move-leader n2  # before the leader is restarted'],
       async run({ args, globals }) {
         const targetID = idOf(args[0]);
@@ -471,20 +457,14 @@ const maintenanceCommands: readonly Command[] = [
               });
             if (leader === 0n || header?.memberId !== leader) return false;
             const response = await client.call(MaintenanceService.MoveLeader, { targetID });
-            const line =
-              `Leadership transferred from ${formatId(leader)} to ` + `${formatId(targetID)}\n`;
-            const isSimple = globals.format === 'simple';
-            return writeOut(
-              isSimple
-                ? [line]
-                : printMessage(globals, MaintenanceService.MoveLeader.response, response),
-            );
+            const [from, to] = [leader, targetID].map(formatId);
+            const line = `Leadership transferred from ${from} to ${to}\n`;
+            return writeResponse(globals, MaintenanceService.MoveLeader, response, [line]);
           });
           if (hasMoved) return;
         }
         const given = globals.endpoints.join(' ');
-        throw new Failure(
-          ExitCode.badArguments,
+        throw badArguments(
           `no leader endpoint given at [${given}]; list all members in --endpoints`,
         );
       },

@@ -86,12 +86,10 @@ const doctor = defineCommand({
     const { examine } = await import('../doctor.js');
     const findings = await examine(call);
     const isWell = findings.every(({ level }) => level !== 'error');
-    const lines = findings.map(({ check, level, found, advice }) => {
-      return (
-        `${level.padEnd(7)}  ${check.padEnd(14)}  ` +
-        `${found}${advice === '' ? '' : `; ${advice}`}\n`
-      );
-    });
+    const lines = findings.map(
+      ({ check, level, found, advice }) =>
+        `${level.padEnd(7)}  ${check.padEnd(14)}  ${found}${advice && `; ${advice}`}\n`,
+    );
     await writeOut(
       call.globals.format === 'json' ? [`${toJson({ ok: isWell, findings })}\n`] : lines,
     );

@@ -1,14 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import * as fs from 'node:fs';
-import { createServer } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
 import { defineCommand } from '../command.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments, ExitCode, Failure } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
-import { interruption } from '../processes.js';
+import { interruption, requireFreePort } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
 
 const READY_TIMEOUT_MS = 60_000;
@@ -63,17 +62,13 @@ async function prepare(
 ): Promise<void> {
   for (const { clientPort, peerPort } of layouts) {
     for (const port of [clientPort, peerPort]) {
-      const server = createServer();
-      await new Promise<void>((done, fail) =>
-        server.once('error', fail).listen(port, '127.0.0.1', done),
-      ).catch(() => {
+      await requireFreePort('127.0.0.1', port).catch(() => {
         const other = 'raftkv dev --base-port 23790 --data-dir .raftkv-dev2';
         throw new Failure(
           ExitCode.error,
           `port ${port} is in use, perhaps by another raftkv dev; for a second cluster: ${other}`,
         );
       });
-      await new Promise((done) => server.close(done));
     }
   }
   const { inspectBackup, restoreBackup } = await import('../../backup/restore/manual.js');
@@ -132,21 +127,17 @@ class Child {
   /**
    * Whether it leads, and its term. Null without an answer. Unlike a gRPC call this needs no user.
    */
-  async state(): Promise<{
-    readonly hasLeader: boolean;
-    readonly isLeader: boolean;
-    readonly term: number;
-  } | null> {
+  async state() {
     try {
       const url = `http://127.0.0.1:${this.layout.clientPort}/metrics`;
       const page = await (await fetch(url, { signal: AbortSignal.timeout(1_000) })).text();
       const metric = (name: string): number =>
         Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
-      const [hasLeader, isLeader] = [
-        metric('etcd_server_has_leader') === 1,
-        metric('etcd_server_is_leader') === 1,
-      ];
-      return { hasLeader, isLeader, term: metric('raftkv_raft_term') };
+      return {
+        hasLeader: metric('etcd_server_has_leader') === 1,
+        isLeader: metric('etcd_server_is_leader') === 1,
+        term: metric('raftkv_raft_term'),
+      };
     } catch {
       return null; // it does not listen yet
     }
@@ -239,7 +230,7 @@ export const dev = defineCommand({
     const directory = resolve(flags['data-dir']);
     const layouts = planLayouts(flags.members, directory, flags['base-port']);
     if (layouts.length === 0) {
-      throw new Failure(ExitCode.badArguments, '--members: expected 1 or more');
+      throw badArguments('--members: expected 1 or more');
     }
     await prepare(directory, layouts, flags);
     const interrupted = interruption();

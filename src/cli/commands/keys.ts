@@ -15,8 +15,8 @@ import {
 import type { KeyValue } from '../../rpc/generated/mvccpb.js';
 import type { Input } from '../../rpc/message.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
-import { printMessage, request, withClient } from '../connect.js';
-import { ExitCode, Failure } from '../failure.js';
+import { request, withClient, writeResponse } from '../connect.js';
+import { badArguments, ExitCode, Failure } from '../failure.js';
 import { type Flag, type Flags, integer, parsed, toggle } from '../flags.js';
 import { hexEscaped, type Output } from '../print.js';
 import { note, readStdin, writeOut } from '../stdio.js';
@@ -139,8 +139,7 @@ const get = defineCommand({
     const isValueOnly = call.flags['print-value-only'];
     const print: Print = (kvs) => keyLines(kvs, call.globals, isValueOnly);
     if (format === 'simple' ? range.countOnly : isValueOnly) {
-      throw new Failure(
-        ExitCode.badArguments,
+      throw badArguments(
         '--count-only needs -w json or fields, --print-value-only needs -w simple',
       );
     }
@@ -151,12 +150,7 @@ const get = defineCommand({
         return printRange(read, range, print);
       }
       const response = await read(range);
-      const isSimple = format === 'simple';
-      await writeOut(
-        isSimple
-          ? print(response.kvs)
-          : printMessage(call.globals, KVService.Range.response, response),
-      );
+      await writeResponse(call.globals, KVService.Range, response, print(response.kvs));
       return response.count;
     });
     return call.flags['must-exist'] && count === 0 ? ExitCode.error : ExitCode.ok;
@@ -179,10 +173,7 @@ export async function putFields(
   const ignoreValue = call.flags['ignore-value'];
   const given = text === undefined && !ignoreValue ? await read() : Buffer.from(text ?? '');
   if (ignoreValue ? text !== undefined : text === undefined && given.length === 0) {
-    throw new Failure(
-      ExitCode.badArguments,
-      'put needs a value as argument or from stdin, or --ignore-value',
-    );
+    throw badArguments('put needs a value as argument or from stdin, or --ignore-value');
   }
   return {
     key: keyOf(key),
@@ -222,10 +213,7 @@ const put = request({
     const message = await putFields(call, readStdin);
     if (call.flags.ttl === null) return message;
     if (message.lease !== 0n || message.ignoreLease === true) {
-      throw new Failure(
-        ExitCode.badArguments,
-        '--ttl, --lease and --ignore-lease exclude each other',
-      );
+      throw badArguments('--ttl, --lease and --ignore-lease exclude each other');
     }
     // If the put fails, the lease has no keys and expires.
     const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: call.flags.ttl });
@@ -293,11 +281,8 @@ function compaction(name: string, description: string): Command {
       withClient(globals, async (client) => {
         const revision = text === 'now' ? await currentRevision(client) : parseWholeNumber(text);
         const response = await client.call(KVService.Compact, { revision, physical });
-        await writeOut(
-          globals.format === 'simple'
-            ? [`compacted revision ${revision}\n`]
-            : printMessage(globals, KVService.Compact.response, response),
-        );
+        const line = `compacted revision ${revision}\n`;
+        await writeResponse(globals, KVService.Compact, response, [line]);
       }),
   });
 }

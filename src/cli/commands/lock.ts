@@ -1,18 +1,14 @@
-import { keyOf } from '../../client/messages.js';
-import { prefixEnd } from '../../client/ranges.js';
+import { prefixRange } from '../../client/ranges.js';
 import type { RemoteClient } from '../../client/remote-client.js';
+import { oldestIn } from '../../coordination/values.js';
 import { onAbort } from '../../lib/on-abort.js';
-import {
-  KVService,
-  RangeRequest_SortOrder as SortOrder,
-  RangeRequest_SortTarget as SortTarget,
-} from '../../rpc/generated/etcdserverpb.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
-import { printMessage, withCoordinator } from '../connect.js';
-import { ExitCode, Failure } from '../failure.js';
+import { withCoordinator, writeResponse } from '../connect.js';
+import { badArguments, ExitCode, Failure } from '../failure.js';
 import { parsed, toggle } from '../flags.js';
 import { interruption, type Program, startProgram } from '../processes.js';
-import { note, writeOut } from '../stdio.js';
+import { note } from '../stdio.js';
 import { ttlSecondsOf } from '../values.js';
 import { keyLines } from './keys.js';
 
@@ -30,19 +26,9 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
  * is closed.
  */
 async function printOwner(client: RemoteClient, name: string, globals: Globals): Promise<boolean> {
-  const prefix = `${name}/`;
-  const oldest = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND, limit: 1 };
-  const response = await client.call(KVService.Range, {
-    key: keyOf(prefix),
-    rangeEnd: keyOf(prefixEnd(prefix)),
-    ...oldest,
-  });
-  const isSimple = globals.format === 'simple';
-  return writeOut(
-    isSimple
-      ? keyLines(response.kvs, globals)
-      : printMessage(globals, KVService.Range.response, response),
-  );
+  const range = prefixRange(`${name}/`);
+  const response = await client.get(range.key, oldestIn(range, 1));
+  return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
 }
 
 export const lock = defineCommand({
@@ -144,10 +130,7 @@ export const elect = defineCommand({
     const [name = '', proposal] = call.args;
     const isListening = call.flags.listen;
     if (isListening === (proposal !== undefined)) {
-      throw new Failure(
-        ExitCode.badArguments,
-        'elect takes either a proposal, to campaign, or -l, to observe',
-      );
+      throw badArguments('elect takes either a proposal, to campaign, or -l, to observe');
     }
     const ttlMs = call.flags.ttl * 1000;
     const interrupted = interruption();

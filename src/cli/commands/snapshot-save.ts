@@ -5,8 +5,8 @@ import { isatty } from 'node:tty';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withClient } from '../connect.js';
-import { ExitCode, explain, Failure } from '../failure.js';
+import { withClient, withEndpoint } from '../connect.js';
+import { badArguments, ExitCode, explain, Failure } from '../failure.js';
 import { value } from '../flags.js';
 import { interruption } from '../processes.js';
 import { withProgress } from '../progress.js';
@@ -37,11 +37,11 @@ export const save = defineCommand({
   async run({ args: [path = ''], flags, globals }) {
     const [dataDir, walDir] = [flags['data-dir'], flags['wal-dir']];
     if (dataDir === '' && walDir !== '') {
-      throw new Failure(ExitCode.badArguments, '--wal-dir needs --data-dir');
+      throw badArguments('--wal-dir needs --data-dir');
     }
     if (path === '-') {
       if (dataDir !== '') {
-        throw new Failure(ExitCode.badArguments, '--data-dir needs a file, not -');
+        throw badArguments('--data-dir needs a file, not -');
       }
       return explained(globals, () => saveToStdout(globals));
     }
@@ -84,7 +84,7 @@ async function saveToFile(globals: Globals, path: string, signal: AbortSignal): 
 /** What was written cannot be taken back, so only the exit code says whether it is complete. */
 async function saveToStdout(globals: Globals): Promise<void> {
   if (isatty(STDOUT)) {
-    throw new Failure(ExitCode.badArguments, 'a snapshot is binary; redirect it to a file or pipe');
+    throw badArguments('a snapshot is binary; redirect it to a file or pipe');
   }
   const hash = createHash('sha256');
   let tail: Buffer = Buffer.alloc(0);
@@ -143,11 +143,10 @@ async function latestEndpoints(
   if (globals.endpoints.length === 1) return globals.endpoints;
   const results = await Promise.allSettled(
     globals.endpoints.map(async (endpoint) => {
-      const endpoints = [endpoint];
-      const { header, isLearner } = await withClient({ ...globals, endpoints }, (client) =>
+      const { header, isLearner } = await withEndpoint(globals, endpoint, (client) =>
         client.call(MaintenanceService.Status, {}, options),
       );
-      return { endpoints, isLearner, ...header };
+      return { endpoint, isLearner, ...header };
     }),
   );
   const answers = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
@@ -157,8 +156,8 @@ async function latestEndpoints(
   );
   if (latest === undefined) throw (results[0] as PromiseRejectedResult).reason;
   const stranger = answers.find(({ clusterId }) => clusterId !== latest.clusterId);
-  if (stranger === undefined) return latest.endpoints;
-  const both = [...latest.endpoints, ...stranger.endpoints].join(' and ');
+  if (stranger === undefined) return [latest.endpoint];
+  const both = `${latest.endpoint} and ${stranger.endpoint}`;
   throw new Failure(ExitCode.error, `${both} belong to different clusters; use only one of them`);
 }
 

@@ -3,7 +3,7 @@ import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { parseUrls } from '../../config/urls.js';
 import { type Command, defineCommand } from '../command.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { humanBytes, printRows } from '../print.js';
 import { withProgress } from '../progress.js';
@@ -24,20 +24,17 @@ const status = defineCommand({
   flags: { 'skip-hash-check': skipHashCheck },
   examples: ['raftkv snapshot status backup.db -w table'],
   hasTable: true,
-  async run(call) {
-    const [path = ''] = call.args;
+  async run({ args: [path = ''], flags, globals }) {
     const { inspectBackup } = await backups();
     const { hash, revision, totalKey } = await inspectBackup(path, {
-      skipHashCheck: call.flags['skip-hash-check'],
+      skipHashCheck: flags['skip-hash-check'],
     });
     const { size } = await stat(path);
-    if (call.globals.format === 'json') {
+    if (globals.format === 'json') {
       await writeOut([`${JSON.stringify({ hash, revision, totalKey, totalSize: size })}\n`]);
     } else {
       const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
-      await writeOut(
-        printRows(call.globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]),
-      );
+      await writeOut(printRows(globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]));
     }
   },
 });
@@ -72,22 +69,18 @@ const restore = defineCommand({
     'raftkv snapshot restore backup.db --bump-revision 1000000000 --mark-compacted  # for ' +
       'clients that store revisions: their caches and watches start again',
   ],
-  async run(call) {
-    const [backup = ''] = call.args;
-    const name = call.flags.name;
-    const dataDir = call.flags['data-dir'] || `${name}.raftkv`;
-    const walDir = call.flags['wal-dir'] || null;
-    const bumpRevision = call.flags['bump-revision'];
-    if (bumpRevision < 0 || bumpRevision > 0 !== call.flags['mark-compacted']) {
-      throw new Failure(
-        ExitCode.badArguments,
-        '--bump-revision needs a positive number and --mark-compacted',
-      );
+  async run({ args: [backup = ''], flags }) {
+    const { name } = flags;
+    const dataDir = flags['data-dir'] || `${name}.raftkv`;
+    const walDir = flags['wal-dir'] || null;
+    const bumpRevision = flags['bump-revision'];
+    if (bumpRevision < 0 || bumpRevision > 0 !== flags['mark-compacted']) {
+      throw badArguments('--bump-revision needs a positive number and --mark-compacted');
     }
-    const members = parseInitialCluster(call.flags['initial-cluster']);
+    const members = parseInitialCluster(flags['initial-cluster']);
     const urls = parseUrls(
       '--initial-advertise-peer-urls',
-      call.flags['initial-advertise-peer-urls'],
+      flags['initial-advertise-peer-urls'],
     ).map(({ url }) => url);
     const own = members.find((member) => member.name === name);
     if (own?.peerURLs.toSorted().join() !== urls.toSorted().join()) {
@@ -97,10 +90,6 @@ const restore = defineCommand({
       );
     }
     const { restoreBackup } = await backups();
-    const options = {
-      clusterToken: call.flags['initial-cluster-token'],
-      skipHashCheck: call.flags['skip-hash-check'],
-    };
     const { size } = await stat(backup);
     const revision = await withProgress('Restoring', (report) =>
       restoreBackup({
@@ -111,7 +100,8 @@ const restore = defineCommand({
         members,
         bumpRevision,
         onProgress: (writtenBytes) => report(writtenBytes, size),
-        ...options,
+        clusterToken: flags['initial-cluster-token'],
+        skipHashCheck: flags['skip-hash-check'],
       }),
     );
     note(`restored ${backup}, revision ${revision}, as member ${name} in ${dataDir}`);

@@ -3,7 +3,7 @@ import { is } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';
 import { type Context, type Operation, run, within } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { timedOut } from '../errors.js';
 import { get, swap } from '../kv.js';
 import type { Call } from '../types.js';
 
@@ -73,8 +73,7 @@ export class Counter {
 
   #waitFor(earlier: Promise<void>, { signal, leftMs }: Operation): Promise<void> {
     const message = `earlier additions to counter ${this.#key} have not ended within the timeout`;
-    const timeout = () =>
-      new CoordinationError('COORDINATION_TIMEOUT', message, { retryable: true });
+    const timeout = () => timedOut(message);
     return within(this.#context, leftMs, timeout, (late) =>
       run(this.#context, { signal }, (wait) => unlessAborted(earlier, wait.signal), late),
     );

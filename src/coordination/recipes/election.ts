@@ -5,7 +5,7 @@ import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Context, iterate, type Operation, run, untilClosed } from '../context.js';
 import { CoordinationError, leaseLost } from '../errors.js';
 import type { Call, Cancellable } from '../types.js';
-import { isCreatedAt, prefixRange } from '../values.js';
+import { isCreatedAt, oldestIn, prefixRange } from '../values.js';
 import { acquire, type Lock } from './lock.js';
 import { exclusive } from './lock-queue.js';
 import { untilEvent } from './watch.js';
@@ -163,12 +163,7 @@ async function* observe(
   name: string,
 ): AsyncGenerator<ElectedLeader | undefined, void, void> {
   const range = prefixRange(exclusive(name).prefix);
-  const oldest = {
-    rangeEnd: range.rangeEnd,
-    sortTarget: 'CREATE',
-    sortOrder: 'ASCEND',
-    limit: 1,
-  } as const;
+  const oldest = oldestIn(range, 1);
   /** The revision of the last yielded value. 0: no leader. */
   let yielded: number | null = null;
   for (;;) {

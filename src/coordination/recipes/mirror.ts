@@ -5,7 +5,7 @@ import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import type { Codec } from '../codecs.js';
 import { type Context, Operation, run } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
 import { prefixRange, toEntry } from '../values.js';
 import {
@@ -15,6 +15,7 @@ import {
   type PutEvent,
   type Step,
   toEvent,
+  toPut,
 } from './watch.js';
 
 /** The time between two progress requests of `waitFor`. It doubles up to the second value. */
@@ -175,8 +176,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       let nextRequestAt = clock.now();
       while (this.#incoming !== null || this.#revision < revision) {
         if (operation.leftMs <= 0) {
-          const message = `the mirror has not reached revision ${revision} within ${timeoutMs} ms`;
-          throw new CoordinationError('COORDINATION_TIMEOUT', message, { retryable: true });
+          throw timedOut(`the mirror has not reached revision ${revision} within ${timeoutMs} ms`);
         }
         // If no key changes, only a progress notification reports the new revision. It also wakes
         // this loop, so a request in each round would keep client and member busy.
@@ -256,8 +256,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       if (!after.entries.has(key)) events.push({ type: 'delete', key, revision, previous });
     }
     for (const [key, entry] of after.entries) {
-      if (before.entries.get(key)?.revision === entry.revision) continue;
-      events.push({ type: 'put', key, value: entry.value, revision: entry.revision, entry });
+      if (before.entries.get(key)?.revision !== entry.revision) events.push(toPut(entry));
     }
     this.#content = after;
     this.#incoming = null;

@@ -101,10 +101,9 @@ export async function once<R>(
   if (claim === null) return { ran: false };
   try {
     const value = await work(claim);
-    const { aborted: wasLost, reason } = claim.lease.signal as {
-      aborted: boolean;
-      reason: unknown;
-    };
+    const { signal } = claim.lease;
+    const wasLost = signal.aborted;
+    const reason: unknown = signal.reason;
     // Also after a loss. Otherwise work that blocks the event loop would run on every client.
     const wasClaimed = await recordAsDone(context, claim, options);
     if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);

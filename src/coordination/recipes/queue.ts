@@ -7,7 +7,7 @@ import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import type { Codec } from '../codecs.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
 import type { Call } from '../types.js';
-import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
+import { decodeValue, encodeValue, isCreatedAt, oldestIn, prefixRange } from '../values.js';
 import { WAIT, type WaitOptions, waitUntil } from './watch.js';
 
 /**
@@ -51,17 +51,11 @@ export class Queue<in out T> {
   async take(options: WaitOptions = {}): Promise<T> {
     checkOptions('take', options, WAIT);
     const range = prefixRange(`${this.name}/`);
-    const { key, rangeEnd } = range;
-    const oldest = {
-      rangeEnd,
-      sortTarget: 'CREATE',
-      sortOrder: 'ASCEND',
-      limit: READ_ITEMS,
-    } as const;
+    const oldest = oldestIn(range, READ_ITEMS);
     const awaited = { what: `queue ${this.name} had nothing`, range, filter: { noDelete: true } };
     return waitUntil<T>(this.context, options, awaited, async (operation) => {
       for (;;) {
-        const { header, kvs } = await this.context.client.get(key, oldest, operation.request);
+        const { header, kvs } = await this.context.client.get(range.key, oldest, operation.request);
         if (kvs.length === 0) return { nothingAt: header.revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.

@@ -5,7 +5,7 @@ import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions, PREFIX_OR_KEY } from '../arguments.js';
 import type { Codec } from '../codecs.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { timedOut } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type KeySelector, prefixRange, toEntry } from '../values.js';
 
@@ -104,7 +104,7 @@ export function watch<T>(
   });
 }
 
-function toPut<T>(entry: Entry<T>): PutEvent<T> {
+export function toPut<T>(entry: Entry<T>): PutEvent<T> {
   return { type: 'put', key: entry.key, value: entry.value, revision: entry.revision, entry };
 }
 
@@ -236,10 +236,7 @@ export async function waitUntil<T>(
   const { waitMs = Infinity, timeoutMs = context.defaultTimeoutMs, signal } = options;
   const until = context.clock.now() + waitMs;
   const leftMs = (): number => until - context.clock.now();
-  const timeoutError = () =>
-    new CoordinationError('COORDINATION_TIMEOUT', `${awaited.what} within ${waitMs} ms`, {
-      retryable: true,
-    });
+  const timeoutError = () => timedOut(`${awaited.what} within ${waitMs} ms`);
   for (;;) {
     const result = await run(context, { signal, timeoutMs: Math.max(timeoutMs, leftMs()) }, read);
     if ('found' in result) return result.found;

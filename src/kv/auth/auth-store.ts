@@ -49,7 +49,7 @@ export class AuthStore {
     for (const record of records) {
       if (record.kind === 'user') this.#users.set(record.user.name, record.user);
       else if (record.kind === 'role') this.#roles.set(record.role.name, record.role);
-      else this.#setSettings(record.settings);
+      else this.#settings = record.settings;
     }
   }
 
@@ -101,8 +101,7 @@ export class AuthStore {
   }
 
   setEnabled(isEnabled: boolean): void {
-    this.#setSettings({ ...this.#settings, isEnabled });
-    this.#writeSettings();
+    this.#changeSettings({ isEnabled });
     if (!isEnabled) this.listener?.onTokensRevoked(null);
     this.listener?.onChanged();
   }
@@ -133,8 +132,7 @@ export class AuthStore {
    */
   raiseRevision(): void {
     this.#ranges.clear();
-    this.#setSettings({ ...this.#settings, revision: this.#settings.revision + 1 });
-    this.#writeSettings();
+    this.#changeSettings({ revision: this.revision + 1 });
     this.listener?.onChanged();
   }
 
@@ -167,11 +165,8 @@ export class AuthStore {
     return ranges;
   }
 
-  #setSettings(settings: AuthSettings): void {
-    this.#settings = settings;
-  }
-
-  #writeSettings(): void {
+  #changeSettings(change: Partial<AuthSettings>): void {
+    this.#settings = { ...this.#settings, ...change };
     this.#write(SETTINGS_KEY, AuthSettings.encode(this.#settings));
   }
 

@@ -1,11 +1,14 @@
+import { EMPTY } from '../../rpc/message.js';
 import {
   bigVarintSize,
   DELIMITED,
+  delimitedSize,
   tagOf,
   VARINT,
   varintSize,
   WireReader,
   writeBigVarint,
+  writeDelimited,
   writeVarint,
 } from '../../rpc/wire.js';
 import type { KeyString } from '../key.js';
@@ -22,8 +25,6 @@ const MOD_REVISION = tagOf(3, VARINT);
 const VERSION = tagOf(4, VARINT);
 const VALUE = tagOf(5, DELIMITED);
 const LEASE = tagOf(6, VARINT);
-
-const NO_VALUE: Buffer = Buffer.alloc(0);
 
 /** mvccpb.KeyValue, with the key as a string. */
 export interface StoredKeyValue {
@@ -48,7 +49,7 @@ export function encodeKeyValue(
   let size = 2 + varintSize(key.length) + key.length + varintSize(modRevision);
   if (version > 0) {
     size += 2 + varintSize(createRevision) + varintSize(version);
-    if (value.length > 0) size += 1 + varintSize(value.length) + value.length;
+    if (value.length > 0) size += delimitedSize(value.length);
     if (lease !== 0n) size += 1 + bigVarintSize(lease);
   }
   const target = Buffer.allocUnsafe(size);
@@ -65,12 +66,7 @@ export function encodeKeyValue(
   if (version > 0) {
     target[position++] = VERSION;
     position = writeVarint(target, position, version);
-    if (value.length > 0) {
-      target[position++] = VALUE;
-      position = writeVarint(target, position, value.length);
-      target.set(value, position);
-      position += value.length;
-    }
+    if (value.length > 0) position = writeDelimited(target, position, VALUE, value);
     if (lease !== 0n) {
       target[position++] = LEASE;
       writeBigVarint(target, position, lease);
@@ -86,7 +82,7 @@ export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   let createRevision = 0;
   let modRevision = 0;
   let version = 0;
-  let value = NO_VALUE;
+  let value = EMPTY;
   let lease = 0n;
   while (!reader.atEnd()) {
     const tag = reader.tag('KeyValue');

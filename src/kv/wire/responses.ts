@@ -1,4 +1,13 @@
-import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
+import {
+  DELIMITED,
+  delimitedSize,
+  tagOf,
+  VARINT,
+  varintSize,
+  WireWriter,
+  writeDelimited,
+  writeVarint,
+} from '../../rpc/wire.js';
 import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 
 /*
@@ -7,13 +16,16 @@ import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 
 export const EMPTY_BODY: Buffer = Buffer.alloc(0);
 
+/** `kvs` of RangeResponse, and `prev_kv` of PutResponse. */
+const KV_TAG = tagOf(2, DELIMITED);
+
 /** RangeResponse. `kvs` are encoded KeyValues. */
 export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: number): Buffer {
   let size = (more ? 2 : 0) + (count > 0 ? 1 + varintSize(count) : 0);
-  for (const kv of kvs) size += 1 + varintSize(kv.length) + kv.length;
+  for (const kv of kvs) size += delimitedSize(kv.length);
   const body = allocateBody(size);
   let position = 0;
-  for (const kv of kvs) position = writeMessage(body, position, 2, kv);
+  for (const kv of kvs) position = writeDelimited(body, position, KV_TAG, kv);
   if (more) {
     body[position++] = tagOf(3, VARINT);
     body[position++] = 1;
@@ -79,8 +91,8 @@ export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
 /** PutResponse. */
 export function encodePutBody(prevKv: Buffer | null): Buffer {
   if (prevKv === null) return EMPTY_BODY;
-  const body = Buffer.allocUnsafe(1 + varintSize(prevKv.length) + prevKv.length);
-  writeMessage(body, 0, 2, prevKv);
+  const body = Buffer.allocUnsafe(delimitedSize(prevKv.length));
+  writeDelimited(body, 0, KV_TAG, prevKv);
   return body;
 }
 
@@ -127,8 +139,8 @@ export function* encodeInSteps<T>(
   return yield* joinInSteps([...parts, writer.finish()]);
 }
 
-/** Field numbers of the oneof in ResponseOp. */
-const RESPONSE_OP_FIELD = { range: 1, put: 2, deleteRange: 3, txn: 4 } as const;
+/** Field numbers of the oneof in ResponseOp, by the kind of the request. */
+const RESPONSE_OP_FIELD = { requestRange: 1, requestPut: 2, requestDeleteRange: 3, requestTxn: 4 };
 
 const SUCCEEDED = Buffer.from([tagOf(2, VARINT), 1]);
 
@@ -145,14 +157,14 @@ export class TxnBody {
   }
 
   /** @param revision for the header of the operation, which contains nothing else */
-  addResponse(kind: 'range' | 'put' | 'deleteRange', revision: number, body: Uint8Array): void {
+  addResponse(kind: keyof typeof RESPONSE_OP_FIELD, revision: number, body: Uint8Array): void {
     this.#add(responsePrefix(RESPONSE_OP_FIELD[kind], revision, body.length));
     this.#add(body);
   }
 
   /** A nested transaction has an empty header, as in etcd. */
   addNested(body: TxnBody): void {
-    this.#add(responsePrefix(RESPONSE_OP_FIELD.txn, 0, body.#size));
+    this.#add(responsePrefix(RESPONSE_OP_FIELD.requestTxn, 0, body.#size));
     for (const part of body.#parts) this.#add(part);
   }
 
@@ -172,9 +184,9 @@ export class TxnBody {
  */
 function responsePrefix(field: number, revision: number, bodyBytes: number): Buffer {
   const headerBytes = revision === 0 ? 0 : 1 + varintSize(revision);
-  const memberBytes = 1 + varintSize(headerBytes) + headerBytes + bodyBytes;
-  const operationBytes = 1 + varintSize(memberBytes) + memberBytes;
-  const prefix = Buffer.allocUnsafe(1 + varintSize(operationBytes) + operationBytes - bodyBytes);
+  const memberBytes = delimitedSize(headerBytes) + bodyBytes;
+  const operationBytes = delimitedSize(memberBytes);
+  const prefix = Buffer.allocUnsafe(delimitedSize(operationBytes) - bodyBytes);
   prefix[0] = tagOf(3, DELIMITED);
   let position = writeVarint(prefix, 1, operationBytes);
   prefix[position++] = tagOf(field, DELIMITED);
@@ -186,11 +198,4 @@ function responsePrefix(field: number, revision: number, bodyBytes: number): Buf
     writeVarint(prefix, position, revision);
   }
   return prefix;
-}
-
-function writeMessage(target: Buffer, position: number, field: number, message: Buffer): number {
-  target[position++] = tagOf(field, DELIMITED);
-  position = writeVarint(target, position, message.length);
-  target.set(message, position);
-  return position + message.length;
 }

@@ -1,4 +1,12 @@
-import { DELIMITED, tagOf, VARINT, varintSize, WireWriter, writeVarint } from '../../rpc/wire.js';
+import { WatchResponse } from '../../rpc/generated/etcdserverpb.js';
+import {
+  DELIMITED,
+  delimitedSize,
+  tagOf,
+  VARINT,
+  WireWriter,
+  writeDelimited,
+} from '../../rpc/wire.js';
 
 /*
  * Encodes WatchResponse without its header, in parts: the watch id, then events or a notice.
@@ -18,13 +26,7 @@ export interface WatchNotice {
 
 /** A response without events. */
 export function encodeWatchNotice(watchId: bigint, notice: WatchNotice): Buffer {
-  return new WireWriter()
-    .int64(2, watchId)
-    .bool(3, notice.created ?? false)
-    .bool(4, notice.canceled ?? false)
-    .int53(5, notice.compactRevision ?? 0)
-    .string(6, notice.cancelReason ?? '')
-    .finish();
+  return WatchResponse.encode({ watchId, ...notice });
 }
 
 /** The field `fragment`: more events of the same revision follow in the next response. */
@@ -35,18 +37,13 @@ const EVENTS_TAG = tagOf(11, DELIMITED);
 /** The size of encoded events in a response. */
 export function eventsSize(events: readonly Buffer[]): number {
   let size = 0;
-  for (const event of events) size += 1 + varintSize(event.length) + event.length;
+  for (const event of events) size += delimitedSize(event.length);
   return size;
 }
 
 /** The field `events`. Returns the position after it. */
 export function writeEvents(target: Buffer, position: number, events: readonly Buffer[]): number {
-  for (const event of events) {
-    target[position++] = EVENTS_TAG;
-    position = writeVarint(target, position, event.length);
-    target.set(event, position);
-    position += event.length;
-  }
+  for (const event of events) position = writeDelimited(target, position, EVENTS_TAG, event);
   return position;
 }
 
@@ -57,21 +54,15 @@ const PREV_KV_TAG = tagOf(3, DELIMITED);
 
 /** Encodes an mvccpb.Event. Both KeyValues are already encoded. */
 export function encodeEvent(isDelete: boolean, kv: Buffer, prevKv: Buffer | null): Buffer {
-  let size = (isDelete ? 2 : 0) + 1 + varintSize(kv.length) + kv.length;
-  if (prevKv !== null) size += 1 + varintSize(prevKv.length) + prevKv.length;
+  let size = (isDelete ? 2 : 0) + delimitedSize(kv.length);
+  if (prevKv !== null) size += delimitedSize(prevKv.length);
   const event = Buffer.allocUnsafe(size);
   let position = 0;
   if (isDelete) {
     event[position++] = TYPE_TAG;
     event[position++] = DELETE_TYPE;
   }
-  event[position++] = KV_TAG;
-  position = writeVarint(event, position, kv.length);
-  event.set(kv, position);
-  if (prevKv === null) return event;
-  position += kv.length;
-  event[position++] = PREV_KV_TAG;
-  position = writeVarint(event, position, prevKv.length);
-  event.set(prevKv, position);
+  position = writeDelimited(event, position, KV_TAG, kv);
+  if (prevKv !== null) writeDelimited(event, position, PREV_KV_TAG, prevKv);
   return event;
 }
