@@ -1,4 +1,3 @@
-import { requireSupported } from './command-version.js';
 import { type Backup, backupChunks } from '../backup/format/writer.js';
 import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
@@ -17,6 +16,7 @@ import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
 import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
 import { snapshotChunks, SnapshotWriter } from '../storage/snapshot.js';
+import { requireSupported } from './command-version.js';
 import { MemberError } from './errors.js';
 import type { MemberOptions, Tuning } from './options.js';
 import { OpenView, OpenViews } from './space/open-views.js';

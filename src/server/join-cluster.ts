@@ -1,4 +1,3 @@
-import { isSameCluster } from '../member/membership/discovery.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
@@ -8,6 +7,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
+import { isSameCluster } from '../member/membership/discovery.js';
 import { majorityOf } from '../raft/node.js';
 import type { Timeline } from '../raft/timeline.js';
 import type {

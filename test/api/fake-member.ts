@@ -8,7 +8,6 @@ import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
   type AuthApi,
-  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseRenewed,
@@ -18,6 +17,7 @@ import {
   type MemberRecord,
   type MemberStatus,
   promised,
+  type RequestContext,
 } from '../../src/member/api.js';
 import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';

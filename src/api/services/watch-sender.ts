@@ -7,8 +7,8 @@ import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
 import { etcd } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
-import { EventResponses, type EventStyle } from './watch-responses.js';
-import { WholeResponses } from './whole-responses.js';
+import type { EventResponses, EventStyle } from './watch-responses.js';
+import type { WholeResponses } from './whole-responses.js';
 
 /** The limit for the events of one revision, for a watch without `fragment`. */
 const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;

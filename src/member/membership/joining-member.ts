@@ -1,5 +1,5 @@
-import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
 import { chooseBeginning, type Restorer } from '../../backup/restore/offers.js';
+import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
 import type { MemberRecord } from '../../kv/members.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
