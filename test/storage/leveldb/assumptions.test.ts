@@ -51,13 +51,13 @@ async function newDatabase(t: TestContext) {
     level,
     location,
     pathsOf,
-    pathOf(kind: string): string {
+    pathOf: (kind: string): string => {
       assert.equal(pathsOf(kind).length, 1, `there is one file ${kind}`);
       return pathsOf(kind)[0]!;
     },
     numbersOf: (kind: string) => pathsOf(kind).map((path) => Number(/(\d+)\D*$/.exec(path)![1])),
     /** Gives each key a table of its own. */
-    async putInTables(keys: string, value = 'value'): Promise<void> {
+    putInTables: async (keys: string, value = 'value'): Promise<void> => {
       for (const key of keys) {
         await level.put(key, value);
         await level.compactRange('\0', '\0');
