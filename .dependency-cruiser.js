@@ -10,8 +10,7 @@ const MAY_IMPORT = {
   raft: ['rpc', 'lib'],
   kv: ['rpc', 'lib'],
   storage: ['raft', 'kv', 'rpc', 'lib'],
-  // Of the member, only what the rule `backup-knows-no-member` allows.
-  backup: ['member', 'config', 'storage', 'raft', 'kv', 'rpc', 'lib'],
+  backup: ['config', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   member: ['backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   http2: ['net', 'rpc', 'lib'],
   transport: ['http2', 'raft', 'tls', 'net', 'rpc', 'lib'],
@@ -103,12 +102,6 @@ export default {
       to: { path: `^node_modules/${name}/` },
     })),
     {
-      name: 'data-only-in-the-exact-leveldb',
-      comment: 'Import classic-level: `level` loads any 3.x that the application has.',
-      from: { pathNot: '/directory-lock\\.ts$' },
-      to: { path: '^node_modules/level/' },
-    },
-    {
       name: 'only-ports-of-raft',
       from: { path: inFolders(['storage', 'transport']) },
       to: { path: '^src/raft/', pathNot: '/(ports|messages|timeline|entry-codec|errors)\\.ts$' },
@@ -123,12 +116,6 @@ export default {
       comment: 'The rest of src/backup uses the configuration, files and the network.',
       from: { path: [inFolders(['member', 'api']), BACKUP_CORE] },
       to: { path: inFolders(['backup', 'config']), pathNot: BACKUP_CORE },
-    },
-    {
-      name: 'backup-knows-no-member',
-      comment: 'The backup of a stopped member applies its log, so it checks the version too.',
-      from: { path: inFolders(['backup']) },
-      to: { path: inFolders(['member']), pathNot: '/command-version\\.ts$' },
     },
     {
       name: 'commands-open-no-database',

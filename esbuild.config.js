@@ -25,15 +25,15 @@ rmSync(FOLDER, { recursive: true, force: true });
 mkdirSync(FOLDER, { recursive: true });
 const commands = await buildPrograms({
   entryPoints: { main: 'src/cli/main.ts' },
-  // The first two load native code. grpc-js needs the third only for a service that raftkv does
-  // not offer.
-  external: ['classic-level', 'level', '@grpc/proto-loader'],
+  // The first loads native code. `level` must be in the bundle: see src/storage/leveldb/README.md.
+  // grpc-js needs the second only for a service that raftkv does not offer.
+  external: ['classic-level', '@grpc/proto-loader'],
 });
 // The source of a program stays in memory. So a member's program omits the other commands, and
 // the packages that few members use.
 const members = await buildPrograms({
   entryPoints: { server: 'src/cli/server.ts', 'member-thread': 'src/embed/thread/main.ts' },
-  external: ['classic-level', 'level', '@grpc/grpc-js', 'yaml'],
+  external: ['classic-level', '@grpc/grpc-js', 'yaml'],
 });
 await build({
   ...PROGRAM,

@@ -44,7 +44,7 @@ export async function compiled(root) {
     outfile: join(folder, 'dist/program/member-thread.cjs'),
     bundle: true,
     format: 'cjs',
-    external: ['classic-level', 'level', '@grpc/grpc-js', 'yaml'],
+    external: ['classic-level', '@grpc/grpc-js', 'yaml'],
   });
   await Promise.all([modulesBuilt, threadBuilt]);
   return folder;

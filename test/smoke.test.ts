@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { connect } from '../src/client.js';
 import { Cluster } from './cluster/harness.js';
@@ -45,4 +46,12 @@ test('three processes serve puts, reads, watches and locks, also after the leade
   await client.close();
   await watching;
   assert.deepEqual(events, ['synced', 'hello', 'still here']);
+});
+
+test('the programs load their own LevelDB, and not the one that `level` finds', () => {
+  for (const name of ['main', 'server', 'member-thread']) {
+    const file = new URL(`../dist/program/${name}.cjs`, import.meta.url);
+    const loaded = readFileSync(file, 'utf8').match(/require\(\s*"(classic-)?level"/g) ?? [];
+    assert.deepEqual([...new Set(loaded.map((call) => call.split('"')[1]))], ['classic-level']);
+  }
 });

@@ -2,11 +2,10 @@ import { constants } from 'node:fs';
 import { access, cp, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
-import { decodeOrRefuse } from '../kv/commands.js';
+import { COMMAND_VERSION, decodeOrRefuse, FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import { KvStateMachine, MAX_UNFLUSHED_BYTES } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
-import { requireSupported } from '../member/command-version.js';
 import type { LogEntry } from '../raft/messages.js';
 import { hasData } from '../storage/data-directory.js';
 import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
@@ -162,7 +161,13 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
 
 async function applyAll(kv: KvStateMachine, entries: readonly LogEntry[]): Promise<void> {
   for (const { index, term, payload } of entries) {
-    requireSupported(kv.commandVersion);
+    const { commandVersion } = kv;
+    if (commandVersion < FIRST_COMMAND_VERSION || commandVersion > COMMAND_VERSION) {
+      throw new ConfigError(
+        `the log has commands of version ${commandVersion}, which this build cannot apply; ` +
+          'save the backup with the release of raftkv that has used this data directory',
+      );
+    }
     const command = payload.length === 0 ? null : decodeOrRefuse(payload);
     if (command === null || command instanceof Error) kv.applyNoop(index, term);
     else kv.beginApply(index, term, command, Infinity);

@@ -213,6 +213,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--backup-interval=1h', /--backup-interval is set, but no backups .* without --backup-dir/],
     ['--restore-from=s3://key:hidden@b/', /^(?!.*hidden).*expected a path or s3:/],
     ['--wal-dir=default.raftkv/kv-0', /is reserved by the data in --data-dir/],
+    ['--wal-dir=default.raftkv/raft-1', /is reserved by the data in --data-dir/],
     ['--election-timeout=400', /400 ms is too short for --heartbeat-interval 100 ms; .*500 ms/],
     [
       '--election-timeout=51s',

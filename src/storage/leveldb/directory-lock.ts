@@ -16,8 +16,6 @@ export const LOCK_NAME = 'lock';
  * system holds for the first. So there are two databases: the threads of a process share the one
  * that keeps other processes out, and the other one keeps threads apart.
  *
- * They have no data and nothing parses their files, so any version that `level` loads will do.
- *
  * @throws DirectoryLockedError
  */
 export async function lockDirectory(directory: string): Promise<() => Promise<void>> {

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
+import { Level } from 'level';
 import { makeDirectory, replaceFile, syncFile } from '../../lib/files.js';
 import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
@@ -124,14 +124,15 @@ export class LevelDisk implements Disk {
     const isLog = isRaftDatabase(name);
     const open = async (): Promise<BufferLevel> => {
       const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
-      const level = new ClassicLevel<Buffer, Buffer>(location, {
+      const level = new Level<Buffer, Buffer>(location, {
         ...COMMON,
         ...tuning,
         writeBufferSize: isLog ? tuning.writeBufferSize : varied(tuning.writeBufferSize),
         createIfMissing: create,
       });
       await level.open();
-      return level;
+      // In Node.js, this is the class of `classic-level`.
+      return level as BufferLevel;
     };
     try {
       if (create) {
