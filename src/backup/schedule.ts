@@ -21,6 +21,7 @@ const GRACE_PART = 0.2;
 const MIN_GRACE_MS = 5_000;
 const MAX_GRACE_MS = 600_000;
 
+/** src/metrics/metrics.ts gives these values their names. */
 export interface BackupCounts {
   completed: number;
   failed: number;
@@ -185,7 +186,6 @@ export class ScheduledBackups {
     written: ScheduledBackup,
   ): Promise<void> {
     const { retention } = this.plan;
-    if (retention === 0) return;
     const files = obsoleteBackups(earlier, written, retention).map(({ name }) => name);
     for (const name of files) await store.remove(name);
     if (files.length > 0) this.ports.logger.info({ files }, 'removed old backups');

@@ -33,10 +33,12 @@ export const backupLocation: Kind<string | null> = {
   },
 };
 
-interface BackupOptions {
+/** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */
+const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
+export type ScheduleKey = (typeof SCHEDULE_KEYS)[number];
+
+interface BackupOptions extends Readonly<Record<ScheduleKey, number>> {
   readonly backupDir: string | null;
-  readonly backupIntervalMs: number;
-  readonly backupRetention: number;
   readonly restoreFrom: string | null;
 }
 
@@ -73,7 +75,7 @@ export function requireBackupDir(
   isGiven: (key: keyof BackupOptions) => boolean,
   nameOf: NameOf,
 ): void {
-  const given = (['backupIntervalMs', 'backupRetention'] as const).find(isGiven);
+  const given = SCHEDULE_KEYS.find(isGiven);
   if (backupDir !== null || given === undefined) return;
   throw new ConfigError(
     `${nameOf(given)} is set, but no backups are written without ${nameOf('backupDir')}; ` +

@@ -1,7 +1,7 @@
 import { relative } from 'node:path';
 import { MOST_REQUEST_BYTES } from '../lib/limits.js';
 import type { TlsPlan } from '../tls/port-tls.js';
-import { type BackupPlan, resolveBackups } from './backups.js';
+import { type BackupPlan, resolveBackups, type ScheduleKey } from './backups.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
 import { parseGoDuration } from './go-flags.js';
 import { MIN_PROGRESS_INTERVAL_MS } from './groups/clients.js';
@@ -76,8 +76,7 @@ type ResolvedKey =
   | 'compactHashCheckEnabled'
   | 'compactHashCheckTimeMs'
   | 'backupDir'
-  | 'backupIntervalMs'
-  | 'backupRetention';
+  | ScheduleKey;
 
 type AutoCompaction =
   | { readonly mode: 'periodic'; readonly retentionMs: number }

@@ -85,12 +85,14 @@ export function backupsOfSeries(files: readonly StoredFile[], series: string): S
  * the clock was changed, and so does each backup with a higher revision.
  *
  * @param backups of one series, oldest first
+ * @param count 0: all stay
  */
 export function obsoleteBackups(
   backups: readonly ScheduledBackup[],
   written: ScheduledBackup,
   count: number,
 ): ScheduledBackup[] {
+  if (count === 0) return [];
   const others = backups.filter(({ name }) => name !== written.name);
   const byTime = [...others, written];
   const byRevision = byTime.toSorted((a, b) => a.revision - b.revision);
