@@ -17,7 +17,7 @@ const MAY_IMPORT = {
   client: ['tls', 'rpc', 'lib'],
   coordination: ['client', 'rpc', 'lib'],
   api: ['coordination', 'client', 'http2', 'member', 'backup', 'kv', 'tls', 'net', 'rpc', 'lib'],
-  metrics: ['api', 'transport', 'member', 'storage', 'raft', 'kv', 'net', 'rpc', 'lib'],
+  metrics: ['api', 'transport', 'member', 'backup', 'storage', 'raft', 'kv', 'net', 'rpc', 'lib'],
   config: ['tls', 'lib'],
   server: [
     'config',

@@ -3,6 +3,7 @@ import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
+import type { BackupCounts } from '../backup/schedule.js';
 import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
@@ -17,16 +18,8 @@ import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
 
 /** The backups that a member writes to `--backup-dir`. */
-interface BackupFigures {
-  readonly completed: number;
-  readonly failed: number;
-  /** Start of the latest backup, in milliseconds since 1970; null: there is none. */
-  readonly latestTime: number | null;
-  readonly latestBytes: number;
-}
-
 interface Backups {
-  readonly counts: BackupFigures;
+  readonly counts: BackupCounts;
   readonly intervalMs: number;
 }
 

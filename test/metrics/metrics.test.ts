@@ -47,7 +47,7 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
   ]);
 });
 
-const nothing: MemberMeters = {
+const initialMeters: MemberMeters = {
   recentLeaders: [],
   leaderChanges: 0,
   lateHeartbeats: 0,
@@ -79,10 +79,10 @@ const nothing: MemberMeters = {
 
 /** With these, a member has the metrics that are missing while their feature is off. */
 const everything: MemberMeters = {
-  ...nothing,
+  ...initialMeters,
   quotaBytes: 1,
   memory: { usedBytes: 0, maxBytes: 1 },
-  disk: { ...nothing.disk, freeBytes: 1 },
+  disk: { ...initialMeters.disk, freeBytes: 1 },
   failureTolerance: 1,
 };
 
@@ -92,7 +92,7 @@ function pageOf(calls: CallMeters) {
     member: { status: () => member.status(), meters: () => everything },
     disk: new DiskMeters(),
     backups: {
-      counts: { completed: 0, failed: 0, latestTime: null, latestBytes: 0 },
+      counts: { completed: 1, failed: 0, latestTime: null, latestBytes: 0 },
       intervalMs: 1000,
     },
     certificates: () => Promise.resolve([]),
@@ -100,7 +100,7 @@ function pageOf(calls: CallMeters) {
     calls,
     clientRequests: new Map(),
     logins: { failed: 0 },
-    connections: new ConnectionBudget(Infinity),
+    connections: new ConnectionBudget(1),
     budget: new MemoryBudget(),
     health: { successes: 0, failures: 0 },
   });
@@ -150,6 +150,22 @@ test('the dashboard and the alerts use only metrics that a member has', async ()
     (name) => !names.has(name) && !names.has(name.replace(/_(bucket|sum|count)$/, '')),
   );
   assert.deepEqual(missing, []);
+});
+
+/** The names that a page quotes. `a_{b,c}` stands for `a_b` and `a_c`; other braces hold labels. */
+function namesIn(page: string): string[] {
+  return [...page.matchAll(/`(\w+_)\{([\w,]+)\}(\w*)|`(\w+)/g)].flatMap(
+    ([, start = '', choices = '', end = '', plain]) =>
+      plain ?? choices.split(',').map((choice) => start + choice + end),
+  );
+}
+
+test('docs/reference/metrics-and-logs.md lists the metrics of raftkv, and no others', async () => {
+  const text = await pageOf(new CallMeters(true)).text();
+  const served = new Set(text.match(/(?<=^# TYPE )raftkv_\w+/gm));
+  const page = readFileSync('docs/reference/metrics-and-logs.md', 'utf8');
+  const listed = new Set(namesIn(page).filter((name) => /^raftkv_\w/.test(name)));
+  assert.deepEqual([...listed].sort(), [...served].sort());
 });
 
 test('each alert names its own section in the reference, which has no others', () => {
