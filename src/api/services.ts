@@ -33,6 +33,7 @@ export interface ClientServices {
   readonly health: ServingState;
   readonly clientRequests: ClientRequests;
   readonly logins: LoginCounts;
+  readonly audit: Audit | null;
 }
 
 export interface ClientServiceOptions {
@@ -76,7 +77,7 @@ export function clientServices(
     slowRequestMs = Infinity,
     tokens = new SimpleTokens(member),
     usesCertificates = false,
-    audit,
+    audit: auditOptions,
     clock = new SystemClock(),
     random = new SystemRandom(),
     unixSeconds = () => Math.floor(Date.now() / 1000),
@@ -105,15 +106,17 @@ export function clientServices(
     clusterStatusService(member, logger),
     authService(member, encoder, logger, passwords, tokens),
   ];
+  const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;
   const interceptors = new Interceptors({
     member,
     authorizer: new Authorizer(member, tokens, usesCertificates, logger),
-    audit: audit ? new Audit(audit, clock) : null,
+    audit,
     tracing: tracing ?? null,
     slowRequestMs,
     clock,
     logger,
   });
   const tables = [...services, health.table].map((table) => interceptors.wrap(table));
-  return { tables, health, clientRequests: interceptors.clientRequests, logins: passwords.counts };
+  const { clientRequests } = interceptors;
+  return { tables, health, clientRequests, logins: passwords.counts, audit };
 }

@@ -35,6 +35,7 @@ export async function serveClients(
   const { config, logger, resources } = startup;
   const { member, peers, budget, failed } = running;
   const services = await openServices(startup, member, data.audit, jwtKeys);
+  startup.resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = untilCaughtUp(member);
   const ready = caughtUp.then(() => untilVoteIsSettled(member));

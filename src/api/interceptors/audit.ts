@@ -1,4 +1,7 @@
+import { PermissionType, ROOT } from '../../kv/auth/auth-store.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
 import type { Clock } from '../../lib/clock.js';
+import type { AuthApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { EtcdError, Status, STATUS_NAMES } from '../../rpc/status.js';
@@ -28,13 +31,18 @@ export interface AuditEntry {
   /** The error text that the client received. */
   readonly reason?: string;
   readonly about: RequestSummary;
-  /** The number of rejected calls before this entry that are not recorded. */
-  readonly omitted?: number;
+}
+
+/** The line for the calls of a user that are above the limit, since the last such line. */
+export interface Omission {
+  /** Null for all callers that are no existing user. */
+  readonly user: string | null;
+  readonly omitted: number;
 }
 
 export interface AuditOptions {
   /** Receives the entries. Must not throw. */
-  readonly sink: (entry: AuditEntry) => void;
+  readonly sink: (entry: AuditEntry | Omission) => void;
   readonly level: AuditLevel;
 }
 
@@ -42,21 +50,27 @@ export interface AuditOptions {
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
- * Rejected calls without a user that are recorded per hour. Otherwise anybody who can connect could
- * fill the files of the log within minutes, and so remove all other entries.
+ * Entries per user and hour for calls that need no permission, and for rejected ones. Without a
+ * limit, anybody could fill the files of the log within minutes, and so remove all other entries.
  */
-export const MAX_ANONYMOUS = 500;
+export const MAX_LIMITED_ENTRIES = 500;
+/** An entry counts once more for each such part of its names and keys. */
+const ENTRY_CHARACTERS = 256;
 const HOUR_MS = 3_600_000;
+const OMISSION_DELAY_MS = 10_000;
 
 /** Decides which calls the audit log contains. */
 export class Audit {
-  #anonymous = 0;
-  #omitted = 0;
+  /** By user: the limited entries of this hour, and the calls for the next Omission. */
+  readonly #used = new Map<string | null, number>();
+  readonly #omitted = new Map<string | null, number>();
   #hour = 0;
+  readonly #closed = new AbortController();
 
   constructor(
     private readonly options: AuditOptions,
-    private readonly clock: Pick<Clock, 'now'>,
+    private readonly clock: Clock,
+    private readonly auth: AuthApi,
   ) {}
 
   /** Called when a call has ended, and for each rejected watch of a watch stream. */
@@ -66,16 +80,24 @@ export class Audit {
     failure: CallStatus | null,
     summarize: () => RequestSummary,
   ): void {
-    if (!this.#isRecorded(method, failure)) return;
-    const user = call.caller?.user ?? null;
-    if (failure !== null && user === null && !this.#admitsAnonymous()) return;
-    const about = summarize();
+    const { audit } = method;
+    const isSelected = audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all');
+    if (!isSelected && !isRejection(failure)) return;
+    // A rejected call is summarized only if it is recorded, so that a flood costs little.
+    let about = failure === null ? summarize() : null;
     // The method Alarm lists alarms (GET) and changes them. Listing is not recorded.
-    if (failure === null && about['action'] === 'GET') return;
+    if (about?.['action'] === 'GET') return;
+    const user = call.caller?.user ?? null;
+    const name = about && method.name === 'Authenticate' ? (about['user'] as string) : user;
+    const isLimited = call.caller !== TRUSTED && !this.#isPrivileged(name, method, failure);
+    const knownUser = name !== null && this.auth.view.user(name) ? name : null;
+    if (isLimited && !this.#hasRoom(knownUser)) return this.#omit(knownUser);
+    about ??= summarize();
+    if (isLimited) {
+      add(this.#used, knownUser, Math.ceil(JSON.stringify(about).length / ENTRY_CHARACTERS));
+    }
     const { peerAddress: from, peerCommonName: commonName } = call;
     const outcome = STATUS_NAMES.get(failure?.code ?? Status.OK) ?? 'UNKNOWN';
-    const omitted = this.#omitted;
-    this.#omitted = 0;
     this.options.sink({
       method: method.path,
       user,
@@ -84,28 +106,56 @@ export class Audit {
       outcome,
       about,
       ...(failure && { reason: failure.message }),
-      ...(omitted > 0 && { omitted }),
     });
   }
 
-  #isRecorded({ audit }: Method, failure: CallStatus | null): boolean {
-    if (audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all')) return true;
-    if (failure === null) return false;
-    const { code, message } = failure;
-    return (
-      code === Status.PERMISSION_DENIED ||
-      code === Status.UNAUTHENTICATED ||
-      REJECTION_TEXTS.has(message)
-    );
+  /** Writes the remaining counts of omitted calls. */
+  close(): void {
+    this.#closed.abort();
+    this.#writeOmissions();
   }
 
-  #admitsAnonymous(): boolean {
-    const hour = Math.floor(this.clock.now() / HOUR_MS);
-    if (hour !== this.#hour) this.#anonymous = 0;
-    this.#hour = hour;
-    const isAdmitted = this.#anonymous < MAX_ANONYMOUS;
-    if (isAdmitted) this.#anonymous++;
-    else this.#omitted++;
-    return isAdmitted;
+  /** Whether the call is one of an administrator, or a permitted write of a user who may write. */
+  #isPrivileged(user: string | null, { access, audit }: Method, failure: CallStatus | null) {
+    const { view } = this.auth;
+    if (failure === null && (access === 'ROOT' || !view.isEnabled)) return true;
+    if (user === null || isRejection(failure)) return false;
+    const canWrite = (role: string) =>
+      view.role(role)?.permissions.some(({ type }) => type !== PermissionType.read);
+    const roles = view.user(user)?.roles ?? [];
+    return roles.includes(ROOT) || (audit === 'WRITE' && roles.some(canWrite));
   }
+
+  #hasRoom(user: string | null): boolean {
+    const hour = Math.floor(this.clock.now() / HOUR_MS);
+    if (hour !== this.#hour) this.#used.clear();
+    this.#hour = hour;
+    return (this.#used.get(user) ?? 0) < MAX_LIMITED_ENTRIES;
+  }
+
+  #omit(user: string | null): void {
+    if (this.#omitted.size === 0) {
+      const delay = this.clock.sleep(OMISSION_DELAY_MS, this.#closed.signal);
+      void delay.then(() => this.#writeOmissions());
+    }
+    add(this.#omitted, user, 1);
+  }
+
+  #writeOmissions(): void {
+    for (const [user, omitted] of this.#omitted) this.options.sink({ user, omitted });
+    this.#omitted.clear();
+  }
+}
+
+function isRejection(failure: CallStatus | null): boolean {
+  return (
+    failure !== null &&
+    (failure.code === Status.PERMISSION_DENIED ||
+      failure.code === Status.UNAUTHENTICATED ||
+      REJECTION_TEXTS.has(failure.message))
+  );
+}
+
+function add(counts: Map<string | null, number>, user: string | null, count: number): void {
+  counts.set(user, (counts.get(user) ?? 0) + count);
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_ANONYMOUS } from '../../../src/api/interceptors/audit.js';
+import { MAX_LIMITED_ENTRIES } from '../../../src/api/interceptors/audit.js';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
 import type { CallContext, CallStatus } from '../../../src/rpc/handlers.js';
@@ -204,14 +204,66 @@ test('records a stream when it ends, and each rejected watch', async () => {
   );
 });
 
-test('callers without a user cannot fill the log', async () => {
-  const { call, entries, clock } = auditing();
-  const reject = (context: TestCall) => call('/etcdserverpb.KV/Put', context, put('a'));
-  for (let count = 0; count < MAX_ANONYMOUS + 10; count++) await reject(new TestCall());
-  assert.equal(entries.length, MAX_ANONYMOUS);
-  await reject(withToken('root'));
-  assert.equal(entries.at(-1)?.omitted, 10);
-  clock.jump(3_600_000);
-  await reject(new TestCall());
-  assert.equal(entries.length, MAX_ANONYMOUS + 2);
+const login = (name: string) => api.AuthenticateRequest.encode({ name });
+const EMPTY = Buffer.alloc(0);
+
+for (const [what, user, method, request, failure] of [
+  ['rejected calls without a user', null, 'KV/Put', put('a'), null],
+  ['empty transactions without a user', null, 'KV/Txn', EMPTY, null],
+  ['empty transactions of a user without roles', 'bob', 'KV/Txn', EMPTY, null],
+  ['leases of a user without roles', 'bob', 'Lease/LeaseGrant', EMPTY, null],
+  ['logins of a user', 'bob', 'Auth/Authenticate', login('bob'), null],
+  ['rejected calls of a user who may write', 'alice', 'KV/Put', put('z'), DENIED],
+] as const) {
+  test(`${what} cannot fill the log, and are counted`, async () => {
+    const { record, omissions, clock } = auditing();
+    const hasToken = user !== null && method !== 'Auth/Authenticate';
+    const send = () =>
+      record(method, request, hasToken ? withToken(user) : new TestCall(), failure);
+    let recorded = 0;
+    for (let count = 0; count < MAX_LIMITED_ENTRIES + 10; count++) if (await send()) recorded++;
+    assert.equal(recorded, MAX_LIMITED_ENTRIES);
+    await clock.run(60_000);
+    assert.deepEqual(omissions, [{ user, omitted: 10 }]);
+    clock.jump(3_600_000);
+    assert.ok(await send());
+  });
+}
+
+test('a flood hides neither the calls of other users, nor changes', async () => {
+  const { record } = auditing();
+  for (let count = 0; count <= MAX_LIMITED_ENTRIES; count++) {
+    await record('KV/Put', put('z'), new TestCall());
+    await record('KV/Put', put('z'), withToken('alice'), DENIED);
+    assert.ok(await record('KV/Put', put('b'), withToken('alice')));
+    assert.ok(await record('Auth/Authenticate', login('root'), new TestCall()));
+  }
+  assert.ok(await record('KV/Put', put('z'), withToken('bob'), DENIED));
+  assert.ok(await record('Auth/Authenticate', login('bob'), new TestCall()));
+});
+
+test('a flood does not hide who has enabled authentication', async () => {
+  const { record, call, entries, member } = auditing({ isEnabled: false });
+  for (let count = 0; count <= MAX_LIMITED_ENTRIES; count++) {
+    await record('Auth/Authenticate', login('bob'), new TestCall(), DENIED);
+  }
+  await call('/etcdserverpb.Auth/AuthEnable', new TestCall(), EMPTY, (_request, _call, reply) => {
+    enableUsers(member.authStore);
+    reply(null);
+  });
+  assert.equal(entries.length, 1);
+});
+
+test('long entries and unknown users do not raise the limit', async () => {
+  const { call, entries } = auditing();
+  const value = { key: 'k'.repeat(300) };
+  const success = Array.from({ length: 16 }, () => ({
+    request: { case: 'requestPut' as const, value },
+  }));
+  const request = api.TxnRequest.encode({ success });
+  for (let count = 0; count < MAX_LIMITED_ENTRIES; count++) {
+    const context = new TestCall({ peerCommonName: `unknown ${count}` });
+    await call('/etcdserverpb.KV/Txn', context, request, (_txn, _call, reply) => reply(DENIED));
+  }
+  assert.ok(JSON.stringify(entries).length < 512 * MAX_LIMITED_ENTRIES);
 });

@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { FairQueue } from '../../../src/api/auth/fair-queue.js';
 import type { TokenScheme } from '../../../src/api/auth/simple-tokens.js';
-import { Audit, type AuditEntry, type AuditLevel } from '../../../src/api/interceptors/audit.js';
+import {
+  Audit,
+  type AuditEntry,
+  type AuditLevel,
+  type Omission,
+} from '../../../src/api/interceptors/audit.js';
 import { Authorizer } from '../../../src/api/interceptors/authorize.js';
 import { Interceptors } from '../../../src/api/interceptors/interceptors.js';
 import type {
@@ -41,6 +46,9 @@ export function intercepting({
   const member = new FakeMember();
   if (isEnabled) enableUsers(member.authStore);
   const entries: AuditEntry[] = [];
+  const omissions: Omission[] = [];
+  const sink = (entry: AuditEntry | Omission) =>
+    'method' in entry ? entries.push(entry) : omissions.push(entry);
   const lines: LogLine[] = [];
   const logger = recordingLogger(lines);
   const clock = new ManualClock();
@@ -51,7 +59,7 @@ export function intercepting({
     slowRequestMs: 300,
     tracing: null,
     authorizer: new Authorizer(member, tokens, true, logger),
-    audit: new Audit({ sink: (entry) => entries.push(entry), level }, clock),
+    audit: new Audit({ sink, level }, clock, member.auth),
   });
   /** Calls a method. By default its handler replies at once. */
   const call = (
@@ -75,5 +83,5 @@ export function intercepting({
     });
     return { client, listener: streams.get(path)?.(client, context) as StreamListener };
   };
-  return { member, interceptors, entries, lines, clock, call, stream };
+  return { member, interceptors, entries, omissions, lines, clock, call, stream };
 }
