@@ -13,6 +13,7 @@ import {
   makeCertificate,
   signCertificate,
 } from './make-certificate.js';
+import { pkcs12 } from './pkcs12.js';
 
 const DAY_MS = 86_400_000;
 export const AUTHORITY_DAYS = 3650;
@@ -64,6 +65,7 @@ export class Authority {
       from: now - CLOCK_TOLERANCE_MS,
       until: now + AUTHORITY_DAYS * DAY_MS,
       isAuthority: true,
+      pathLength: 0,
     });
     const files = authorityFiles(directory);
     makeDirectory(directory);
@@ -88,10 +90,7 @@ export class Authority {
         `${files.cert} is not from raftkv certs; use the program that made it, or another --dir`,
       );
     }
-    const key = await readFile(files.key).then(parseKey);
-    if (key === null || !certificate.checkPrivateKey(key)) {
-      throw new TlsFileError(`${files.key} is not the key of ${files.cert}; restore both files`);
-    }
+    const key = await readKey(files, certificate);
     return new Authority(directory, certificate, { name: { commonName }, key });
   }
 
@@ -170,6 +169,19 @@ export function listIssued(directory: string): Promise<Issued[]> {
   );
 }
 
+/**
+ * Writes the key and the certificate in `folder` to `path`, as PKCS #12. Returns the new password.
+ * @throws TlsFileError, or the error of the file system
+ */
+export async function exportIssued({ name, folder }: Issued, path: string): Promise<string> {
+  const files = filesIn(folder);
+  const certificate = await readCertificate(files.cert);
+  const key = await readKey(files, certificate);
+  const password = randomBytes(16).toString('hex');
+  await replaceFile(path, (file) => file.writeFile(pkcs12(name, certificate, key, password)));
+  return password;
+}
+
 export function authorityFiles(directory: string): { cert: string; key: string } {
   return { cert: join(directory, 'ca.crt'), key: join(directory, 'ca.key') };
 }
@@ -192,6 +204,12 @@ function hostsOf({ subjectAltName }: X509Certificate): string[] {
     .map((entry) => entry.replace(/^(DNS|IP Address):/, ''))
     .map((host) => (isIP(host) === 6 ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host))
     .filter((host, position) => position === 0 || !LOCAL_HOSTS.includes(host));
+}
+
+async function readKey(files: { cert: string; key: string }, certificate: X509Certificate) {
+  const key = parseKey(await readFile(files.key));
+  if (key !== null && certificate.checkPrivateKey(key)) return key;
+  throw new TlsFileError(`${files.key} is not the key of ${files.cert}; restore both files`);
 }
 
 function parseKey(pem: Buffer): Issuer['key'] | null {

@@ -49,6 +49,8 @@ export interface CertificateRequest {
   readonly until: number;
   /** Whether the certificate belongs to a certificate authority. */
   readonly isAuthority?: boolean;
+  /** The most authorities that may follow this one in a chain, up to 255. Default: no limit. */
+  readonly pathLength?: number;
   /** The default is a self-signed certificate. */
   readonly issuer?: Issuer;
   /** Both unless given. */
@@ -146,12 +148,14 @@ function keyIds(publicKey: KeyObject, issuer: Issuer): Buffer[] {
 
 function extensionsOf({
   isAuthority = false,
+  pathLength,
   hosts,
   usages = ['server', 'client'],
 }: CertificateRequest): Buffer[] {
   if (isAuthority) {
+    const limit = pathLength === undefined ? [] : [derInteger(Buffer.of(pathLength))];
     return [
-      extension(OID.basicConstraints, true, sequence(TRUE)),
+      extension(OID.basicConstraints, true, sequence(TRUE, ...limit)),
       // keyCertSign and cRLSign
       extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.from([1, 0x06]))),
     ];

@@ -5,6 +5,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { createSecureContext } from 'node:tls';
 import { Authority } from '../tls/certificates.js';
 import { command } from './in-process.js';
 
@@ -63,6 +64,31 @@ test('creates an authority and a folder for each member and client, with secret 
   assert.equal(client.subject, 'CN=root');
   // A client cannot act as a member.
   assert.deepEqual([client.keyUsage, client.subjectAltName], [['1.3.6.1.5.5.7.3.2'], undefined]);
+});
+
+test('the authority permits no authorities below it', async () => {
+  const { certificate } = await created('n1=h1');
+  // The extension basicConstraints: critical, an authority, path length 0.
+  const constraints = Buffer.from(
+    '0603551d13 0101ff 0408 3006 0101ff 020100'.replaceAll(' ', ''),
+    'hex',
+  );
+  assert.ok(certificate('ca.crt').raw.includes(constraints));
+});
+
+test('exports a certificate with its key, for the printed password only', async () => {
+  const { dir, certs } = await created('--clients root,app');
+  await certs('export root');
+  const { stdout, stderr } = await certs('export root');
+  const path = join(dir, 'root.p12');
+  assert.ok(stderr.includes(path), stderr);
+  assert.equal(fs.statSync(path).mode & 0o777, 0o600);
+  const pfx = fs.readFileSync(path);
+  createSecureContext({ pfx, passphrase: stdout.trim() });
+  assert.throws(() => createSecureContext({ pfx, passphrase: 'wrong' }), /mac verify failure/);
+  assert.match((await certs('export bob')).stderr, /no certificate for bob; it has app, root/);
+  fs.cpSync(join(dir, 'app/tls.key'), join(dir, 'root/tls.key'));
+  assert.match((await certs('export root')).stderr, /tls\.key is not the key of/);
 });
 
 test('the settings of a member are a valid configuration without warnings', async () => {

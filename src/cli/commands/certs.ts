@@ -6,6 +6,7 @@ import {
   Authority,
   AUTHORITY_DAYS,
   authorityFiles,
+  exportIssued,
   type Holder,
   type Issued,
   listIssued,
@@ -261,4 +262,22 @@ const settings = defineCommand({
   },
 });
 
-export const certsCommands: readonly Command[] = [create, renew, list, settings];
+const exportForBrowser = defineCommand({
+  usage: 'certs export <name>',
+  description:
+    'Exports a certificate with its key for a browser. Writes the PKCS #12 file <name>.p12 ' +
+    'to --dir, and prints its new password.',
+  flags: { dir },
+  examples: ['raftkv certs export root'],
+  async run({ args: [name = ''], flags }) {
+    const path = join(flags.dir, `${name}.p12`);
+    const password = await exportIssued(find(await listIssued(flags.dir), name, flags.dir), path);
+    note(
+      `Import ${authorityFiles(flags.dir).cert} into the browser as an authority, ` +
+        `and ${path} as your certificate, with this password:`,
+    );
+    await writeOut([`${password}\n`]);
+  },
+});
+
+export const certsCommands: readonly Command[] = [create, renew, list, settings, exportForBrowser];
