@@ -2,7 +2,7 @@
 // of its own.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { closeSync, cpSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -171,6 +171,34 @@ test('a signal ends a command that is still connecting', { skip }, async () => {
     assert.equal(await waiting.ended, code, args.join(' '));
   }
   silent.close();
+});
+
+/** Runs a program as process 1, as in a container. */
+const AS_PROCESS_1 = ['unshare', '--map-root-user', '--pid', '--kill-child'] as const;
+const hasNamespaces = spawnSync(AS_PROCESS_1[0], [...AS_PROCESS_1.slice(1), 'true']).status === 0;
+
+test('signals end a command that is process 1', { skip: skip || !hasNamespaces }, async () => {
+  const [, id = ''] = /^lease (\S+) granted/.exec(await printed('lease', 'grant', '1h')) ?? [];
+  await printed('put', 'one', 'running');
+  for (const [signal, code] of [
+    ['SIGTERM', 143],
+    ['SIGINT', 130],
+  ] as const) {
+    for (const [args, expected] of [
+      [['watch', 'one', '--rev=1'], code],
+      [['lease', 'keep-alive', id], code],
+      [['lock', 'first', 'sh', '-c', 'echo running; exec sleep 1000'], code],
+      [['elect', 'first', 'running'], 0],
+    ] as const) {
+      const outer = start(args, { program: [...AS_PROCESS_1, process.execPath, executable] });
+      await outer.said(/running|keepalived/);
+      const pid = Number(readFileSync(`/proc/${outer.pid}/task/${outer.pid}/children`, 'utf8'));
+      process.kill(pid, signal);
+      await until(`${signal} ends ${args[0]}`, () => !isAlive(pid));
+      assert.equal(await outer.ended, expected, `${args[0]}: ${outer.stderr}`);
+      assert.deepEqual(await keysBelow('first/'), []);
+    }
+  }
 });
 
 test('watch runs a command for each event, until one fails', { skip }, async () => {

@@ -1,3 +1,4 @@
+import { isatty } from 'node:tty';
 import { prefixRange } from '../../client/ranges.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { oldestIn } from '../../coordination/values.js';
@@ -63,10 +64,10 @@ export const lock = defineCommand({
     const [name = '', ...command] = call.args;
     const ttlMs = call.flags.ttl * 1000;
     let program: Program | undefined;
-    // The terminal sends SIGINT to the command too.
-    const interrupted = interruption(
-      (signal) => signal !== 'SIGINT' && program?.process.kill(signal),
-    );
+    const interrupted = interruption((signal) => {
+      // A terminal sends SIGINT to the command too.
+      if (signal !== 'SIGINT' || ![0, 1, 2].some(isatty)) program?.process.kill(signal);
+    });
     const onPlainKey = (key: string): void =>
       note(`waiting for key ${key}: it has no lease and blocks the lock until it is deleted`);
     try {
