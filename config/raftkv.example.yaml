@@ -262,6 +262,9 @@
 # Time in seconds after which an unused simple token expires.
 # auth-token-ttl: 300
 
+# Maximum number of leases of a user without the role root, while authentication is enabled. 0 means no limit. Use the same value on all members.
+# max-leases-per-user: 10000
+
 # Cost of hashing a password with bcrypt: each step doubles it.
 # bcrypt-cost: 10
 

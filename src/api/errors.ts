@@ -26,6 +26,10 @@ const STATUSES: Readonly<
   KV_LEASE_NOT_FOUND: { code: Status.NOT_FOUND, message: EtcdError.leaseNotFound },
   KV_LEASE_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.leaseExists },
   KV_LEASE_TTL_TOO_LARGE: { code: Status.OUT_OF_RANGE, message: EtcdError.leaseTtlTooLarge },
+  KV_TOO_MANY_LEASES: {
+    code: Status.FAILED_PRECONDITION,
+    message: 'raftkv: the user has too many leases; revoke some, or raise --max-leases-per-user',
+  },
   KV_USER_EMPTY: { code: Status.INVALID_ARGUMENT, message: EtcdError.userEmpty },
   KV_USER_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.userExists },
   KV_USER_NOT_FOUND: { code: Status.FAILED_PRECONDITION, message: EtcdError.userNotFound },

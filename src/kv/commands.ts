@@ -15,6 +15,7 @@ export const CommandKind = {
   compact: 4,
   /** A started member publishes its name and client URLs. Request: raftkv.store.Member. */
   publishMember: 5,
+  /** Request: LeaseGrant. */
   leaseGrant: 6,
   leaseRevoke: 7,
   /** A lease has expired. Request: LeaseExpire. */
@@ -38,7 +39,10 @@ export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
  * or field of a command, and with each change of what a command does. docs/decisions/0010 explains
  * the rule.
  */
-export const COMMAND_VERSION = 4;
+export const COMMAND_VERSION = 5;
+
+/** From this version on, a lease belongs to the user who grants it. */
+export const LEASE_OWNER_VERSION = 5;
 
 /**
  * The version of release 0.2.0, with which every cluster begins. This build cannot apply the

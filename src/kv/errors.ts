@@ -29,6 +29,7 @@ export type KvErrorCode =
   | 'KV_LEASE_NOT_FOUND'
   | 'KV_LEASE_EXISTS'
   | 'KV_LEASE_TTL_TOO_LARGE'
+  | 'KV_TOO_MANY_LEASES'
   | 'KV_USER_EMPTY'
   | 'KV_USER_EXISTS'
   | 'KV_USER_NOT_FOUND'
@@ -97,6 +98,10 @@ export function leaseExists(lease: bigint): KvError {
 
 export function leaseTtlTooLarge(ttlSeconds: number): KvError {
   return new KvError('KV_LEASE_TTL_TOO_LARGE', `the TTL of ${ttlSeconds} seconds is too large`);
+}
+
+export function tooManyLeases(user: string, count: number): KvError {
+  return new KvError('KV_TOO_MANY_LEASES', `the user ${user} has ${count} leases already`);
 }
 
 export function replyTooLarge(limitBytes: number): KvError {

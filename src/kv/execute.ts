@@ -1,19 +1,30 @@
 import {
+  AuthUserDeleteRequest,
   CompactionRequest,
   DeleteRangeRequest,
-  LeaseGrantRequest,
   LeaseGrantResponse,
   LeaseRevokeRequest,
   PutRequest,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import { LeaseCheckpoints, LeaseExpire, SetTimeline } from '../rpc/generated/raftkv.commands.js';
+import {
+  LeaseCheckpoints,
+  LeaseExpire,
+  LeaseGrant,
+  SetTimeline,
+} from '../rpc/generated/raftkv.commands.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { AlarmTable } from './alarms.js';
-import type { AuthStore } from './auth/auth-store.js';
+import { type AuthStore, ROOT } from './auth/auth-store.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
 import { executeAuth } from './auth/execute-auth.js';
-import { AuthOperation, capabilityRefusal, type Command, CommandKind } from './commands.js';
+import {
+  AuthOperation,
+  capabilityRefusal,
+  type Command,
+  CommandKind,
+  LEASE_OWNER_VERSION,
+} from './commands.js';
 import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
 import { compareKeys } from './key.js';
 import type { StoredLease } from './lease-table.js';
@@ -83,13 +94,19 @@ export function execute(
     case CommandKind.auth:
       // A caller that authenticates has no credentials yet.
       if (request[0] !== AuthOperation.authenticate) permissions?.checkRoot();
-      return executeAuth(auth, request);
+      executeAuth(auth, request);
+      if (request[0] !== AuthOperation.userDelete) return EMPTY_BODY;
+      if (members.commandVersion < LEASE_OWNER_VERSION) return EMPTY_BODY;
+      return removeEmptyLeases(mvcc, request.subarray(1), budget);
     case CommandKind.alarm:
       permissions?.checkRoot();
       return alarms.execute(request);
-    case CommandKind.leaseGrant:
+    case CommandKind.leaseGrant: {
       permissions?.checkUser();
-      return executeGrant(mvcc, request, position);
+      const hasOwner = permissions !== null && members.commandVersion >= LEASE_OWNER_VERSION;
+      const owner = hasOwner ? (command.caller?.user ?? '') : '';
+      return executeGrant(mvcc, request, position, owner, hasOwner && !auth.hasRole(owner, ROOT));
+    }
     case CommandKind.leaseRevoke:
       return executeRevoke(mvcc, permissions, request, budget);
     case CommandKind.leaseExpire:
@@ -120,14 +137,22 @@ export interface Position {
 /**
  * The member that proposed the command has already chosen the id, and applied the minimum TTL.
  *
- * @throws KvError KV_LEASE_NOT_FOUND for id 0, KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS
+ * @throws KvError KV_LEASE_NOT_FOUND for id 0, KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS,
+ *   KV_TOO_MANY_LEASES
  */
-function executeGrant(mvcc: Mvcc, request: Buffer, { index }: Position): Buffer {
-  const { ID: id, TTL: ttlSeconds } = LeaseGrantRequest.decode(request);
+function executeGrant(
+  mvcc: Mvcc,
+  request: Buffer,
+  { index }: Position,
+  owner: string,
+  isLimited: boolean,
+): Buffer {
+  const { id, ttlSeconds, maxLeasesPerUser } = LeaseGrant.decode(request);
   if (id === 0n) throw leaseNotFound(id);
   if (ttlSeconds > MAX_LEASE_TTL_SECONDS) throw leaseTtlTooLarge(ttlSeconds);
   const granted = Math.max(1, ttlSeconds);
-  mvcc.leases.grant(id, granted, index);
+  const record = { id, ttlSeconds: granted, grantIndex: index, remainingSeconds: 0, owner };
+  mvcc.leases.grant(record, isLimited ? maxLeasesPerUser : 0);
   return LeaseGrantResponse.encode({ ID: id, TTL: granted });
 }
 
@@ -188,5 +213,16 @@ function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps
   }
   yield* mvcc.leases.commitInSteps(budget);
   mvcc.leases.remove(lease.id);
+  return EMPTY_BODY;
+}
+
+/** Leases with keys stay, so that the deletion of a user deletes no key and releases no lock. */
+function* removeEmptyLeases(mvcc: Mvcc, userDelete: Buffer, budget: StepBudget): Steps<Buffer> {
+  const { name } = AuthUserDeleteRequest.decode(userDelete);
+  for (const lease of mvcc.leases.all()) {
+    if (lease.owner === name && lease.keys.size === 0) mvcc.leases.remove(lease.id);
+    budget.spend(0);
+    if (budget.isOver) yield;
+  }
   return EMPTY_BODY;
 }

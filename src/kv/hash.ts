@@ -128,9 +128,10 @@ export function hashIndex(mvcc: Mvcc): number {
 export function hashLeases(leases: LeaseTable): number {
   let hash = 0;
   for (const lease of [...leases.all()].sort((a, b) => (a.id < b.id ? -1 : 1))) {
-    const { id, grantIndex, ttlSeconds, remainingSeconds } = lease;
+    const { id, grantIndex, ttlSeconds, remainingSeconds, owner } = lease;
     const keys = [...lease.keys].sort().join();
     hash = crc32(Buffer.from([id, grantIndex, ttlSeconds, remainingSeconds, keys].join(' ')), hash);
+    hash = crc32(Buffer.from(owner), hash);
   }
   return hash;
 }

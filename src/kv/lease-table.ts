@@ -1,5 +1,5 @@
 import type { CheckedKeys } from './auth/checked-keys.js';
-import { DamagedStoreError, leaseExists, leaseNotFound } from './errors.js';
+import { DamagedStoreError, leaseExists, leaseNotFound, tooManyLeases } from './errors.js';
 import type { KeyString } from './key.js';
 import type { KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -21,6 +21,8 @@ export interface LeaseRecord extends LeaseIdentity {
   readonly ttlSeconds: number;
   /** The remaining time at the last checkpoint, below the TTL. 0: there is no checkpoint. */
   readonly remainingSeconds: number;
+  /** The user who has granted the lease. Empty if there is none: see docs/decisions/0032. */
+  readonly owner: string;
 }
 
 /** The time that a new leader gives a lease. */
@@ -36,7 +38,8 @@ export function checkpointOf(seconds: number, ttlSeconds: number): number {
 /*
  * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes
  * each, big-endian). They are the TTL in seconds, and the index of the entry that granted the
- * lease. If the lease has a checkpoint, a third one follows: the remaining seconds.
+ * lease. If the lease has a checkpoint or an owner, a third one follows: the remaining seconds. The
+ * rest is the name of the owner.
  */
 const LEASE_KEY_BYTES = 8;
 const REMAINING_AT = 2 * 8;
@@ -53,6 +56,7 @@ export function encodeLeaseRecord(lease: LeaseRecord): Buffer {
   content.writeBigUInt64BE(BigInt(lease.ttlSeconds), 0);
   content.writeBigUInt64BE(BigInt(lease.grantIndex), 8);
   content.writeBigUInt64BE(BigInt(lease.remainingSeconds), REMAINING_AT);
+  if (lease.owner !== '') return Buffer.concat([content, Buffer.from(lease.owner)]);
   return lease.remainingSeconds === 0 ? content.subarray(0, REMAINING_AT) : content;
 }
 
@@ -64,6 +68,7 @@ export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
     ttlSeconds: Number(content.readBigUInt64BE(0)),
     grantIndex: Number(content.readBigUInt64BE(8)),
     remainingSeconds: hasCheckpoint ? Number(content.readBigUInt64BE(REMAINING_AT)) : 0,
+    owner: content.toString('utf8', CONTENT_BYTES),
   };
 }
 
@@ -120,6 +125,8 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
 export class LeaseTable {
   readonly #leases = new Map<bigint, MutableLease>();
   readonly #leaseOf = new Map<KeyString, MutableLease>();
+  /** The number of leases of each owner that has some. */
+  readonly #owned = new Map<string, number>();
   /** In their order, for commit(). */
   #reattachments: Reattachment[] = [];
   /** Ids of leases that have changed since takeWrites(). */
@@ -138,7 +145,7 @@ export class LeaseTable {
    * @throws DamagedStoreError when a key is attached to a lease that does not exist
    */
   constructor(loaded: readonly LeaseRecord[], attachments: ReadonlyMap<KeyString, bigint>) {
-    for (const terms of loaded) this.#leases.set(terms.id, newLease(terms));
+    for (const record of loaded) this.#add(record);
     for (const [key, id] of attachments) {
       const lease = this.#leases.get(id);
       if (lease === undefined) {
@@ -171,11 +178,16 @@ export class LeaseTable {
     return this.#leases.values();
   }
 
-  /** @throws KvError KV_LEASE_EXISTS */
-  grant(id: bigint, ttlSeconds: number, grantIndex: number): void {
+  /**
+   * @param maxOwned the most leases that the owner may have; 0: no limit
+   * @throws KvError KV_LEASE_EXISTS, KV_TOO_MANY_LEASES
+   */
+  grant(record: LeaseRecord, maxOwned: number): void {
+    const { id, owner } = record;
     if (this.#leases.has(id)) throw leaseExists(id);
-    const lease = newLease({ id, ttlSeconds, grantIndex, remainingSeconds: 0 });
-    this.#leases.set(id, lease);
+    const owned = this.#owned.get(owner) ?? 0;
+    if (maxOwned > 0 && owned >= maxOwned) throw tooManyLeases(owner, owned);
+    const lease = this.#add(record);
     this.#changed.add(id);
     this.granted++;
     this.onGranted(lease);
@@ -200,6 +212,7 @@ export class LeaseTable {
     if (lease === undefined) throw leaseNotFound(id);
     if (lease.keys.size > 0) throw new Error(`lease ${id} still has ${lease.keys.size} keys`);
     this.#leases.delete(id);
+    this.#count(lease, -1);
     this.#changed.add(id);
     this.removed++;
   }
@@ -273,13 +286,22 @@ export class LeaseTable {
     return writes;
   }
 
+  #add(record: LeaseRecord): MutableLease {
+    const lease = { ...record, keys: new Set<KeyString>(), expiresAt: Infinity };
+    this.#leases.set(lease.id, lease);
+    this.#count(lease, 1);
+    return lease;
+  }
+
+  #count({ owner }: LeaseRecord, change: number): void {
+    const count = (this.#owned.get(owner) ?? 0) + change;
+    if (count === 0) this.#owned.delete(owner);
+    else this.#owned.set(owner, count);
+  }
+
   #attach(key: KeyString, lease: MutableLease): void {
     this.#leaseOf.set(key, lease);
     lease.keys.add(key);
     lease.checked?.onAttached(key);
   }
-}
-
-function newLease(record: LeaseRecord): MutableLease {
-  return { ...record, keys: new Set(), expiresAt: Infinity };
 }

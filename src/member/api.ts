@@ -119,8 +119,11 @@ export interface MemberApi {
   leaseKeepAlive(id: LeaseId, call?: RequestContext): Promise<LeaseRenewed>;
   /** `withKeys` needs read permission for the keys of the lease. */
   leaseTimeToLive(id: LeaseId, withKeys: boolean, call?: RequestContext): Promise<LeaseTimeToLive>;
-  /** The leases that this member knows, in no particular order, as a LeaseLeasesResponse. */
-  leases(call?: RequestContext): Promise<KvResult>;
+  /**
+   * The leases that this member knows, in no particular order, as a LeaseLeasesResponse or as a
+   * LeaseOwnersResponse.
+   */
+  leases(call?: RequestContext, withOwners?: boolean): Promise<KvResult>;
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];

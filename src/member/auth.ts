@@ -29,7 +29,10 @@ export function withRevision(auth: AuthView, caller: Credentials): Credentials {
   return caller.revision === null ? { user: caller.user, revision: auth.revision } : caller;
 }
 
-/** The most tokens that a member keeps. Beyond it the least recently used one is removed. */
+/**
+ * The most tokens that a member keeps. Beyond it, the user who has most loses the least recently
+ * used one.
+ */
 export const MAX_TOKENS = 100_000;
 
 interface Token {
@@ -44,11 +47,12 @@ interface Token {
  * restart of the member.
  *
  * Invariant: there are at most MAX_TOKENS tokens, and the order of their last use is also the order
- * in which they expire. So the first one is always the one to remove.
+ * in which they expire. Each token is also in the set of its user, in the same order.
  */
 export class Tokens implements AuthListener {
   /** Least recently used first. */
   readonly #tokens = new Map<string, Token>();
+  readonly #digestsOf = new Map<string, Set<string>>();
   readonly #listeners = new Set<() => void>();
 
   constructor(
@@ -59,16 +63,23 @@ export class Tokens implements AuthListener {
   onToken(user: string, digest: string): void {
     const now = this.clock.now();
     for (const [oldest, { expiresAt }] of this.#tokens) {
-      if (expiresAt > now && this.#tokens.size < MAX_TOKENS) break;
-      this.#tokens.delete(oldest);
+      if (expiresAt > now) break;
+      this.#remove(oldest);
     }
-    this.#tokens.set(digest, { user, expiresAt: now + this.ttlMs });
+    if (this.#tokens.size >= MAX_TOKENS) {
+      const [oldest = ''] = [...this.#digestsOf.values()].reduce((a, b) =>
+        b.size > a.size ? b : a,
+      );
+      this.#remove(oldest);
+    }
+    this.#add(user, digest);
   }
 
   onTokensRevoked(user: string | null): void {
     for (const [digest, token] of this.#tokens) {
-      if (user === null || token.user === user) this.#tokens.delete(digest);
+      if (user === null || token.user === user) this.#remove(digest);
     }
+    if (user !== null) this.#digestsOf.delete(user);
   }
 
   onChanged(): void {
@@ -76,15 +87,26 @@ export class Tokens implements AuthListener {
   }
 
   userOf(digest: string): string | null {
-    const token = this.#tokens.get(digest);
-    this.#tokens.delete(digest);
+    const token = this.#remove(digest);
     if (token === undefined || token.expiresAt <= this.clock.now()) return null;
-    this.#tokens.set(digest, { user: token.user, expiresAt: this.clock.now() + this.ttlMs });
+    this.#add(token.user, digest);
     return token.user;
   }
 
   listen(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  #add(user: string, digest: string): void {
+    this.#tokens.set(digest, { user, expiresAt: this.clock.now() + this.ttlMs });
+    this.#digestsOf.set(user, (this.#digestsOf.get(user) ?? new Set<string>()).add(digest));
+  }
+
+  #remove(digest: string): Token | undefined {
+    const token = this.#tokens.get(digest);
+    this.#tokens.delete(digest);
+    if (token) this.#digestsOf.get(token.user)?.delete(digest);
+    return token;
   }
 }

@@ -297,8 +297,8 @@ export class Member implements MemberApi {
     return this.#parts.leases.timeToLive(id, withKeys, call);
   }
 
-  leases(call?: RequestContext): Promise<KvResult> {
-    return this.#parts.leases.list(call);
+  leases(call?: RequestContext, withOwners?: boolean): Promise<KvResult> {
+    return this.#parts.leases.list(call, withOwners);
   }
 
   // The cluster

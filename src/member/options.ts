@@ -72,6 +72,8 @@ export interface MemberOptions {
   readonly maxRequestBytes: number;
   /** Lifetime of an unused simple token. Default: DEFAULT_TOKEN_TTL_MS. */
   readonly tokenTtlMs?: number;
+  /** Maximum number of leases of a user without the role root. Default, or 0: no limit. */
+  readonly maxLeasesPerUser?: number;
   /**
    * Maximum size of the key space on disk. If it is exceeded, the cluster rejects puts. Default: no
    * limit.

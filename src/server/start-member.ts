@@ -120,6 +120,7 @@ function memberOptions(
     strictReconfigCheck: config.strictReconfigCheck,
     maxLearners: config.maxLearners,
     maxRequestBytes: config.maxRequestBytes,
+    maxLeasesPerUser: config.maxLeasesPerUser,
     tokenTtlMs: config.authTokenTtlSeconds * 1000,
     slowApplyMs: config.warningApplyDurationMs,
     ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),

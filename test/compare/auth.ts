@@ -4,6 +4,7 @@ import {
   AuthService as Auth,
   ClusterService as Cluster,
   KVService as KV,
+  LeaseService as Lease,
   MaintenanceService as Maintenance,
   WatchService,
 } from '../../src/rpc/generated/etcdserverpb.js';
@@ -84,7 +85,14 @@ const manage = any.weighted(
   // (docs/reference/differences-from-etcd.md).
   [4, call(Auth.UserGet, { name: user.filter((name) => name !== '') })],
   [2, call(Auth.UserList)],
-  [2, call(Auth.UserDelete, { name: user })],
+  // In etcd, the leases of a deleted user stay (docs/reference/differences-from-etcd.md).
+  [
+    2,
+    step('UserDelete', user, async (side, name) => {
+      for (const ID of any.LEASE_IDS) await side.call(Lease.LeaseRevoke, { ID });
+      await side.call(Auth.UserDelete, { name });
+    }),
+  ],
   [2, call(Auth.UserChangePassword, { name: user.filter((name) => name !== 'root'), password })],
   [9, call(Auth.UserGrantRole, { user, role })],
   [4, call(Auth.UserRevokeRole, { name: user, role })],

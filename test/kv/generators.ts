@@ -45,7 +45,8 @@ export const revision = weighted<number>(
   [8, fc.nat(20)],
   [1, fc.constantFrom(-1, -5, Number.MAX_SAFE_INTEGER, -Number.MAX_SAFE_INTEGER)],
 );
-export const leaseId = fc.constantFrom(7n, -5n);
+export const LEASE_IDS = [7n, -5n];
+export const leaseId = fc.constantFrom(...LEASE_IDS);
 const lease = weighted<bigint>([3, fc.constant(0n)], [1, leaseId]);
 
 export const rangeRequest: fc.Arbitrary<RangeRequest> = fc.record({

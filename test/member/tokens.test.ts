@@ -36,9 +36,12 @@ test('revokes the tokens of one user, or all', () => {
   assert.deepEqual(users('c'), [null]);
 });
 
-test('removes the least recently used tokens when there are too many', () => {
+test('when there are too many tokens, the user with most loses the least recently used', () => {
   const { tokens, users } = someTokens();
-  users('a');
-  for (let number = 0; number < MAX_TOKENS - 2; number++) tokens.onToken('eve', String(number));
-  assert.deepEqual(users('a', 'b', 'c'), ['alice', null, 'bob']);
+  for (let number = 0; number < MAX_TOKENS - 3; number++) tokens.onToken('eve', String(number));
+  users('0');
+  tokens.onToken('eve', 'last');
+  tokens.onToken('bob', 'd');
+  assert.deepEqual(users('a', 'b', 'c', 'd'), ['alice', 'alice', 'bob', 'bob']);
+  assert.deepEqual(users('0', '1', '2', '3', 'last'), ['eve', null, null, 'eve', 'eve']);
 });

@@ -34,6 +34,10 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
         const names = member.status().leaderId === null ? await findMissing() : [];
         return MissingVotersResponse.encode({ names });
       }),
+      unary(ClusterStatusService.LeaseOwners, logger, async (_request, call) => {
+        await member.linearizableRead();
+        return (await member.leases(call, true)).body;
+      }),
     ]),
     streams: new Map(),
   };

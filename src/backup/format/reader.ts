@@ -243,7 +243,7 @@ export class EtcdBackup {
     this.#leases.add(id);
     const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
     const grantIndex = FIRST_ENTRY.index;
-    const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds });
+    const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds, owner: '' });
     return { table: 'lease', key: encodeLeaseKey(id), value: record };
   }
 

@@ -3,12 +3,13 @@ import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
+import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, defineCommand } from '../command.js';
 import { printMessage, request, withClient } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
 import { toggle } from '../flags.js';
-import { type Output } from '../print.js';
+import { alignedText, type Output } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { durationOf, leaseOf } from '../values.js';
 
@@ -88,6 +89,46 @@ const list = request({
   json: ({ header, leases }) => flat({ header, leases: leases.map(({ ID }) => ({ id: ID })) }),
 });
 
+const owners = request({
+  usage: 'lease owners',
+  description: 'Shows how many leases each user has granted. With -w json, lists each lease.',
+  examples: ['raftkv lease owners'],
+  method: ClusterStatusService.LeaseOwners,
+  request: () => ({}),
+  simple: ({ leases }) => {
+    const counts = new Map<string, number>();
+    for (const { owner } of leases) counts.set(owner, (counts.get(owner) ?? 0) + 1);
+    const rows = [...counts]
+      .sort(([, a], [, b]) => b - a)
+      .map(([owner, count]) => [String(count), owner || '(no user)']);
+    return [alignedText([['LEASES', 'USER'], ...rows])];
+  },
+});
+
+const CONCURRENT_REVOCATIONS = 100;
+
+const revokeAll = defineCommand({
+  usage: 'lease revoke-all <user>',
+  description: 'Revokes all leases that a user has granted, and deletes their keys',
+  examples: ['raftkv lease revoke-all alice'],
+  run: ({ args: [user], globals }) =>
+    withClient(globals, async (client) => {
+      if (user === '') throw new Failure(ExitCode.badArguments, 'the name of the user is empty');
+      const { leases } = await client.call(ClusterStatusService.LeaseOwners, {});
+      const owned = leases.filter(({ owner }) => owner === user);
+      const remaining = owned.values();
+      const revokeRemaining = async (): Promise<void> => {
+        for (const { id } of remaining) await client.leaseRevoke(id).catch(ignoreExpired);
+      };
+      await Promise.all(Array.from({ length: CONCURRENT_REVOCATIONS }, revokeRemaining));
+      await writeOut([`revoked ${owned.length} leases\n`]);
+    }),
+});
+
+function ignoreExpired(thrown: unknown): void {
+  if (!(thrown instanceof ClientError && thrown.reason === 'LEASE_NOT_FOUND')) throw thrown;
+}
+
 const RETRY_MS = 500;
 
 /** Renews the lease until it has expired, or until stdout is closed. */
@@ -144,4 +185,12 @@ const keepAlive = defineCommand({
     }),
 });
 
-export const leaseCommands: readonly Command[] = [grant, revoke, timeToLive, list, keepAlive];
+export const leaseCommands: readonly Command[] = [
+  grant,
+  revoke,
+  revokeAll,
+  timeToLive,
+  list,
+  owners,
+  keepAlive,
+];

@@ -181,6 +181,14 @@ export const auth = {
     defaultText: '300',
     help: 'Time in seconds after which an unused simple token expires.',
   }),
+  maxLeasesPerUser: option({
+    flag: 'max-leases-per-user',
+    kind: wholeNumber(0, 1_000_000_000),
+    defaultText: '10000',
+    help:
+      'Maximum number of leases of a user without the role root, while authentication is ' +
+      'enabled. 0 means no limit. Use the same value on all members.',
+  }),
   passwordCost: option({
     flag: 'bcrypt-cost',
     kind: wholeNumber(4, 31),

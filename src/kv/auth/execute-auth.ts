@@ -22,7 +22,6 @@ import {
   userNotFound,
 } from '../errors.js';
 import { FROM_KEY } from '../key.js';
-import { EMPTY_BODY } from '../wire/responses.js';
 import {
   type AuthStore,
   bytewise,
@@ -35,24 +34,23 @@ import {
 /**
  * Executes a command that changes users and roles. The caller has checked the permissions.
  *
- * @returns the response without its header; for `authenticate` it is empty
  * @throws KvError when nothing has changed
  */
-export function executeAuth(store: AuthStore, bytes: Buffer): Buffer {
+export function executeAuth(store: AuthStore, bytes: Buffer): void {
   const { operation, request } = decodeAuthCommand(bytes);
   switch (operation) {
     case AuthOperation.enable:
       enable(store);
-      return EMPTY_BODY;
+      return;
     case AuthOperation.disable:
       if (store.isEnabled) {
         store.setEnabled(false);
         store.raiseRevision();
       }
-      return EMPTY_BODY;
+      return;
     case AuthOperation.authenticate:
       authenticate(store, request);
-      return EMPTY_BODY;
+      return;
     case AuthOperation.userAdd:
       addUser(store, request);
       break;
@@ -63,7 +61,7 @@ export function executeAuth(store: AuthStore, bytes: Buffer): Buffer {
       changePassword(store, request);
       break;
     case AuthOperation.userGrantRole:
-      if (!grantRole(store, request)) return EMPTY_BODY;
+      if (!grantRole(store, request)) return;
       break;
     case AuthOperation.userRevokeRole:
       revokeRole(store, request);
@@ -82,7 +80,6 @@ export function executeAuth(store: AuthStore, bytes: Buffer): Buffer {
       break;
   }
   store.raiseRevision();
-  return EMPTY_BODY;
 }
 
 function enable(store: AuthStore): void {

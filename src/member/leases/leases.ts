@@ -2,15 +2,14 @@ import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { bytesOf, type KeyString } from '../../kv/key.js';
+import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
 import type { RaftNode } from '../../raft/node.js';
-import {
-  LeaseGrantRequest,
-  LeaseRevokeRequest,
-  LeaseStatus,
-} from '../../rpc/generated/etcdserverpb.js';
+import { LeaseRevokeRequest } from '../../rpc/generated/etcdserverpb.js';
+import { LeaseGrant } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
+import { OwnedLease } from '../../rpc/generated/raftkv.status.js';
 import type { WireWriter } from '../../rpc/wire.js';
 import {
   type RequestContext,
@@ -71,7 +70,8 @@ export class Leases {
       ttlSeconds: Math.max(minimum, requested),
       id: id === 0n ? this.#randomId() : id,
     };
-    const request = LeaseGrantRequest.encode({ TTL: granted.ttlSeconds, ID: granted.id });
+    const { maxLeasesPerUser = 0 } = this.context;
+    const request = LeaseGrant.encode({ ...granted, maxLeasesPerUser });
     const { revision } = await this.#propose(CommandKind.leaseGrant, request, call);
     return { ...granted, revision };
   }
@@ -118,14 +118,14 @@ export class Leases {
   }
 
   /** Requires read permission for the keys of all leases, as in etcd. */
-  list(call: RequestContext = {}): Promise<KvResult> {
+  list(call: RequestContext = {}, withOwners = false): Promise<KvResult> {
     return this.queries.inSteps(call, function* (kv, budget) {
       const permissions = kv.permissionsOf(call.caller ?? null);
       permissions?.checkUser();
       const { revision } = kv;
-      const write = (writer: WireWriter, { id }: { readonly id: LeaseId }): void => {
+      const write = (writer: WireWriter, { id, owner }: LeaseRecord): void => {
         permissions?.checkReadLease(id);
-        writer.content(2, LeaseStatus.encode({ ID: id }));
+        writer.content(2, OwnedLease.encode({ id, owner: withOwners ? owner : '' }));
       };
       return { revision, body: yield* encodeInSteps([...kv.leases.all()], write, budget) };
     });

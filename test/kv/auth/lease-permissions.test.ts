@@ -12,7 +12,7 @@ const DENIED = { code: 'KV_PERMISSION_DENIED' };
 function start() {
   const auth = new AuthStore();
   const leases = new LeaseTable(
-    [{ id: LEASE, ttlSeconds: 60, grantIndex: 1, remainingSeconds: 0 }],
+    [{ id: LEASE, ttlSeconds: 60, grantIndex: 1, remainingSeconds: 0, owner: '' }],
     new Map(),
   );
   const permitUpTo = (rangeEnd: string) => {
