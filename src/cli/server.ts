@@ -1,5 +1,6 @@
 import { createRequire } from 'node:module';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
@@ -60,6 +61,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
   }
   // SIGHUP reopens log files. It must not end a member that has none, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
+  limitArenas();
   try {
     const loaded = await load(args);
     const { dataDir, walDir } = loaded.config;
@@ -105,6 +107,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
   };
   process.on('uncaughtException', (error) => exitWith(error, 'unexpected error, exiting'));
   const stopSignal = waitForSignal(logger);
+  limitYoungGeneration();
 
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   if (etcdVariables.length > 0) {
@@ -186,8 +189,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
 function systemdNotifier(logger: Logger): () => void {
   if (!process.env['NOTIFY_SOCKET']) return () => undefined;
   try {
-    const koffi = createRequire(import.meta.url)('koffi') as typeof Koffi;
-    const notify = koffi.load('libsystemd.so.0').func('int sd_notify(int, const char *)');
+    const notify = nativeFunction('libsystemd.so.0', 'int sd_notify(int, const char *)');
     return () => {
       const result = notify(0, 'READY=1') as number;
       if (result < 0) logger.error({ errno: -result }, 'failed to notify systemd');
@@ -215,6 +217,48 @@ function tuneGarbageCollector(): void {
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
     setFlagsFromString('--heap-growing-percent=150');
   }
+}
+
+/** @throws Error if the library, or the optional dependency koffi, is missing */
+function nativeFunction(library: string, declaration: string) {
+  const koffi = createRequire(import.meta.url)('koffi') as typeof Koffi;
+  return koffi.load(library).func(declaration);
+}
+
+const M_ARENA_MAX = -8;
+
+/**
+ * Like `MALLOC_ARENA_MAX=1`: later threads share the memory that glibc keeps. Must be called before
+ * the thread pool is used. See docs/decisions/0014.
+ */
+function limitArenas(): void {
+  if (process.platform !== 'linux' || process.env['MALLOC_ARENA_MAX']) return;
+  try {
+    nativeFunction('libc.so.6', 'int mallopt(int, int)')(M_ARENA_MAX, 1);
+  } catch {
+    // Without koffi the member needs more memory. Other C libraries have no such setting.
+  }
+}
+
+/** V8 doubles a semi-space, so it stops at 8 MiB. */
+const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
+
+/**
+ * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. V8 also
+ * shrinks the space, and then it may grow again. See docs/decisions/0014.
+ */
+function limitYoungGeneration(): void {
+  const nodeOptions = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
+  if (/semi[-_]space/.test(nodeOptions)) return;
+  let wasLarge = false;
+  new PerformanceObserver(() => {
+    const isLarge = getHeapSpaceStatistics().some(
+      ({ space_name: name, space_used_size: used, space_available_size: available }) =>
+        name === 'new_space' && used + available > LARGE_SEMI_SPACE_BYTES,
+    );
+    if (isLarge !== wasLarge) setFlagsFromString(`--semi-space-growth-factor=${isLarge ? 1 : 2}`);
+    wasLarge = isLarge;
+  }).observe({ type: 'gc' });
 }
 
 function exitCodeOf(error: Error): number {

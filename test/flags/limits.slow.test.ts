@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { Running } from '../cli/processes.js';
+import { executable } from '../cli/raftkv.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { daemons, options, raftkv } from './daemon.js';
 
@@ -149,22 +151,78 @@ test('--max-learners limits the number of learners', options, async () => {
   assert.match((await add(3)).stderr, /too many learner members in cluster/);
 });
 
-test('a member starts itself with the settings that save memory', options, async (t) => {
-  if (!('execve' in process) || process.platform !== 'linux') {
-    return t.skip('needs Linux and Node.js 22.15');
+/** Keeps objects alive for a while, as requests do, and prints the size of a semi-space in MiB. */
+const GROW_YOUNG_GENERATION = `
+console.error('preloaded');
+process.on('SIGUSR2', async () => {
+  const kept = [];
+  let largest = 0;
+  for (let turn = 0; turn < 1000; turn++) {
+    kept[turn % 100] = Array.from({ length: 10_000 }, () => ({ turn }));
+    const space = require('node:v8').getHeapSpaceStatistics().find((s) => s.space_name === 'new_space');
+    largest = Math.max(largest, space.space_used_size + space.space_available_size);
+    await new Promise(setImmediate);
   }
-  const read = (pid: number, file: string) => readFileSync(`/proc/${pid}/${file}`, 'utf8');
-  const plain = await serving(await place('plain'), [], { NODE_OPTIONS: '' });
-  assert.match(read(plain.pid, 'cmdline'), /--max-semi-space-size=8\0/);
-  assert.match(read(plain.pid, 'environ'), /MALLOC_ARENA_MAX=1\0/);
-  const tuned = await serving(await place('own'), [], { NODE_OPTIONS: '--max-semi-space-size=32' });
-  assert.doesNotMatch(read(tuned.pid, 'cmdline'), /semi-space/);
+  console.error('semi-space of ' + Math.round(largest / 2 ** 20) + ' MiB');
+});`;
+
+test('a member limits its young generation, unless the size is given', options, async (t) => {
+  const preload = join(await temporaryDirectory(t), 'preload.cjs');
+  writeFileSync(preload, GROW_YOUNG_GENERATION);
+  const sizeWith = async (name: string, flag: string): Promise<number> => {
+    const NODE_OPTIONS = `--require ${preload} ${flag}`;
+    const member = await serving(await place(name), [], { NODE_OPTIONS });
+    assert.equal(member.stderr.match(/preloaded/g)?.length, 1);
+    member.signal('SIGUSR2');
+    return Number((await member.said(/semi-space of (\d+) MiB/))[1]);
+  };
+  const size = await sizeWith('plain', '');
+  assert.ok(size >= 6 && size <= 12, `${size} MiB`);
+  assert.ok((await sizeWith('own', '--max-semi-space-size=32')) > 16);
 });
 
-test('a member keeps its process if a new one would fail', options, async (t) => {
-  if (!('execve' in process) || process.platform !== 'linux') {
-    return t.skip('needs Linux and Node.js 22.15');
-  }
+/** Prints a line for each arena of glibc, after all threads of the pool have allocated memory. */
+const LIST_ARENAS = `
+process.on('SIGUSR2', async () => {
+  const hash = require('node:util').promisify(require('node:crypto').pbkdf2);
+  await Promise.all(Array.from({ length: 64 }, () => hash('', '', 10_000, 32, 'sha256')));
+  require(process.cwd() + '/node_modules/koffi').load('libc.so.6').func('void malloc_stats()')();
+});`;
+
+test('the thread pool of a member has no arenas of its own', options, async (t) => {
+  const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
+  if (header.glibcVersionRuntime === undefined) return t.skip('needs glibc');
+  const preload = join(await temporaryDirectory(t), 'preload.cjs');
+  writeFileSync(preload, LIST_ARENAS);
+  const member = await serving(await place('arenas'), [], { NODE_OPTIONS: `--require ${preload}` });
+  member.signal('SIGUSR2');
+  await member.said(/max mmap bytes/);
+  const arenas = member.stderr.match(/^Arena \d+:/gm) ?? [];
+  assert.ok(arenas.length > 0 && arenas.length <= 8, `${arenas.length} arenas`);
+});
+
+test('a member keeps the descriptors that it has inherited', options, async (t) => {
+  const folder = await temporaryDirectory(t);
+  const [secret, config] = [join(folder, 'secret'), join(folder, 'raftkv.yaml')];
+  writeFileSync(secret, 'a'.repeat(64), { mode: 0o600 });
+  writeFileSync(config, 'peer-secret-file: /dev/fd/7\n');
+  const { args } = await place('inheriting');
+  const program = [
+    'sh',
+    '-c',
+    `exec "$@" 7<${secret}`,
+    'sh',
+    process.execPath,
+    executable,
+  ] as const;
+  const member = new Running([...args, '--config-file', config], {}, { program });
+  t.after(() => member.kill());
+  await member.said(/ready to serve client requests/);
+  member.signal('SIGTERM');
+  assert.equal(await member.ended, 0);
+});
+
+test('a member works with /dev/fd and the permission model', options, async (t) => {
   const path = join(await temporaryDirectory(t), 'raftkv.yaml');
   writeFileSync(path, 'misspelled: 1\n');
   const descriptor = openSync(path, 'r');
@@ -176,6 +234,7 @@ test('a member keeps its process if a new one would fail', options, async (t) =>
       encoding: 'utf8',
     }).stderr;
   assert.match(errorOf([], '/dev/fd/3'), /misspelled: unknown key/);
+  if (!process.allowedNodeEnvironmentFlags.has('--permission')) return;
   const permissions = ['--permission', '--allow-fs-read=*', '--allow-addons'];
   assert.match(errorOf(permissions, path), /misspelled: unknown key/);
 });
