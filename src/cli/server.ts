@@ -248,8 +248,8 @@ const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
  * shrinks the space, and then it may grow again. See docs/decisions/0014.
  */
 function limitYoungGeneration(): void {
-  const nodeOptions = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
-  if (/semi[-_]space/.test(nodeOptions)) return;
+  const { NODE_OPTIONS } = process.env;
+  if (/semi[-_]space/.test([NODE_OPTIONS, ...process.execArgv].join(' '))) return;
   let wasLarge = false;
   new PerformanceObserver(() => {
     const isLarge = getHeapSpaceStatistics().some(
