@@ -8,7 +8,8 @@ import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
  * Raise it with each incompatible change of this file or of frames.ts. During a reload, processes
- * with different releases of raftkv share a member.
+ * with different releases of raftkv share a member. The names of the options in `hello` belong to
+ * the protocol too: see `transmittedOptions`.
  */
 export const PROTOCOL_VERSION = 1;
 

@@ -16,6 +16,7 @@ import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
 import type { SharedNodeOptions } from '../node-options.js';
 import { type MemberState, PROTOCOL_VERSION, TRANSFER_LEADERSHIP } from '../protocol.js';
+import { transmittedOptions } from '../same-options.js';
 import { StateReader } from './member-state.js';
 import { Session } from './session.js';
 
@@ -47,7 +48,8 @@ export class NodeServer {
       },
     });
     this.#sessions.add(session);
-    session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options: this.options });
+    const options = transmittedOptions(this.options);
+    session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options });
     if (this.#state !== null && !this.#isStopping) session.sendState(this.#state);
   }
 
