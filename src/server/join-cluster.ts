@@ -92,9 +92,13 @@ export function requireNewCluster(config: ServerConfig, answers: readonly Cluste
   const ownUrls = config.initialAdvertisePeerUrls.map(({ url }) => url);
   const running = answers.filter(({ description }) => description.clusterId !== clusterId);
   const isRunning = outnumber(running, members);
+  // A member that lags behind, or has no data, reports a lower version than its cluster has.
+  const versions = answers.flatMap(({ description }) =>
+    description.clusterId === clusterId ? description.commandVersion : [],
+  );
+  if (versions.length > 0) requireSupported(Math.max(...versions));
   for (const { description } of answers) {
     const isSame = description.clusterId === clusterId;
-    if (isSame) requireSupported(description.commandVersion);
     const own = description.members.find(
       ({ id, peerURLs }) => id === memberId || hasSameUrls(peerURLs, ownUrls),
     );
