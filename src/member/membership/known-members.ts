@@ -4,8 +4,8 @@ import type { MemberContext } from '../context.js';
 
 /**
  * Keeps a copy of the list of members outside the key space. A member needs the addresses and
- * starts of its peers also when its key space is damaged, or before it has received the data of the
- * cluster.
+ * incarnations of its peers also when its key space is damaged, or before it has received the data
+ * of the cluster.
  */
 export class KnownMembers {
   constructor(
