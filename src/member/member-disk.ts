@@ -84,7 +84,9 @@ export async function openMemberDisk(
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
     const { kv } = keySpace;
     // A member without data gets the version with a snapshot. A removed one reports its removal.
-    if (kv.member(memberId)) requireSupported(kv.commandVersion, options.tuning?.commandVersion);
+    if (kv.members().length > 0 && !kv.removedMembers.has(memberId)) {
+      requireSupported(kv.commandVersion, options.tuning?.commandVersion);
+    }
     return { loaded, raftStore, keySpace, close };
   } catch (error) {
     await close();

@@ -1,9 +1,3 @@
-import { loadState, stateWrite } from '../../src/kv/load.js';
-import type { KvStore } from '../../src/kv/ports.js';
-import { LeaseCheckpoints } from '../../src/rpc/generated/raftkv.commands.js';
-import { kvDatabase } from '../../src/storage/disk.js';
-import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { introductionTo, mismatchOf } from '../../src/transport/introduction.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -14,11 +8,18 @@ import {
   FIRST_COMMAND_VERSION,
   INTRODUCED_IN,
 } from '../../src/kv/commands.js';
+import { loadState, stateWrite } from '../../src/kv/load.js';
+import { encodeMemberKey, encodeMemberRecord } from '../../src/kv/members.js';
+import type { KvStore } from '../../src/kv/ports.js';
 import { lowestVersion } from '../../src/lib/version.js';
 import type { MemberError } from '../../src/member/errors.js';
 import { Member } from '../../src/member/member.js';
 import { CompactionRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { LeaseCheckpoints } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
+import { kvDatabase } from '../../src/storage/disk.js';
+import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
+import { introductionTo, mismatchOf } from '../../src/transport/introduction.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { until } from '../until.js';
 import { memberHome, put, startLeader, write } from './support.js';
@@ -139,6 +140,16 @@ test('data with an earlier command version are refused, and stay as they are', a
     message: /version 1, .* start this member with raftkv 0\.2\.0, and start or remove/,
   });
   assert.deepEqual(await withStore(loadState), state);
+
+  // The first snapshot of a joining member can be older than the entry that adds it.
+  const other = { id: 2n, name: '', peerURLs: ['http://m2'], clientURLs: [], isLearner: false };
+  await withStore((store) =>
+    store.write([
+      { table: 'member', key: encodeMemberKey(member.memberId), value: null },
+      { table: 'member', key: encodeMemberKey(other.id), value: encodeMemberRecord(other) },
+    ]),
+  );
+  await assert.rejects(home.start(), { code: 'MEMBER_CLUSTER_OUTDATED' });
 });
 
 test('refuses a member of 0.2.0 only until it has started in a new static cluster', async (t) => {
