@@ -34,7 +34,7 @@ x-member: &member
     AWS_ENDPOINT_URL: ${S3_ENDPOINT_URL:-}
     # For commands that run inside a container.
     RAFTKV_ENDPOINTS: http://raftkv1:2379,http://raftkv2:2379,http://raftkv3:2379
-  # The members prove to each other that they know the secret in a shared volume. The first one that
+  # The members authenticate and encrypt with the secret in a shared volume. The first one that
   # starts creates it: `ln` does not replace the file of another member.
   # They advertise their host names, because Docker may give a container another address.
   entrypoint:

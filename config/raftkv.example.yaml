@@ -143,7 +143,7 @@
 # Do not check the address of a connecting peer against the host names in its certificate.
 # peer-skip-client-san-verification: false
 
-# Generate a self-signed certificate for peers on the first start. Use it with --peer-secret-file.
+# Generate a self-signed certificate for peers on the first start. It authenticates nobody, and --peer-secret-file needs none.
 # peer-auto-tls: false
 
 # Path to the certificate for connecting to peers, if it differs from --peer-cert-file.
@@ -152,7 +152,7 @@
 # Path to the private key of --peer-client-cert-file.
 # peer-client-key-file: ''
 
-# Path to a secret that all members share and prove to each other: `openssl rand -hex 32`. A second line can have another accepted one.
+# Path to a secret that all members share to authenticate and encrypt their traffic: `openssl rand -hex 32`. A second line can have another one. Changes need no restart.
 # peer-secret-file: ''
 
 # Also connect to members without a secret, while --peer-secret-file is introduced in a running cluster.

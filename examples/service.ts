@@ -10,6 +10,7 @@
  *   curl localhost:3002/checkout
  *
  * On several machines all replicas have the same settings: PEERS=api-headless:2380 and PEER_SECRET.
+ * The secret (openssl rand -hex 32) authenticates the replicas and encrypts their traffic.
  */
 import Fastify from 'fastify';
 import { schedule } from 'node-cron';

@@ -26,15 +26,15 @@ storage:
   # Empty: the default storage class. Choose one with fast fsync.
   className: ''
 
-# The secret with which members prove to each other that they belong to the cluster.
+# The secret with which members authenticate each other and encrypt their traffic.
 peerSecret:
   # Name of a secret with the key `secret`. Empty: the chart creates a random one, and keeps it at
   # upgrades. Set it if you use `helm template` or Argo CD, which would create a new one each time.
   existingSecret: ''
 
 tls:
-  # Name of a secret with the keys tls.crt, tls.key and ca.crt. Empty: no TLS. Set it at the
-  # installation. The certificate must be valid for servers and clients, and for the names
+  # Name of a secret with the keys tls.crt, tls.key and ca.crt. Empty: no TLS for clients. Set it
+  # at the installation. The certificate must be valid for servers and clients, and for the names
   # NAME.NAMESPACE.svc, NAME-peers.NAMESPACE.svc and *.NAME-peers.NAMESPACE.svc.
   existingSecret: ''
   # Whether clients need a certificate of the authority in ca.crt. Members always need one.

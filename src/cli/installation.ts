@@ -3,7 +3,7 @@ import type { TlsOptions } from '../client/tls-options.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import type { GatheredOptions } from '../config/flags.js';
-import { readPeerSecret } from '../config/peer-secret.js';
+import { openPeerSecret } from '../config/peer-secret.js';
 import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
 import { isWildcard, withPort } from '../config/urls.js';
 import { silentLogger } from '../lib/logger.js';
@@ -68,7 +68,7 @@ export interface CertificateEnd {
  */
 export async function checkKeyFiles(config: ServerConfig): Promise<CertificateEnd[]> {
   if (config.authToken.kind === 'jwt') readJwtKeys(config.authToken, '--auth-token');
-  readPeerSecret(config, '--peer-secret-file');
+  await openPeerSecret(config, silentLogger);
   const ends = [...(await checkPlan(config.clientTls)), ...(await checkPlan(config.peerTls))];
   return ends.filter(
     ({ path }, position) => ends.findIndex((other) => other.path === path) === position,

@@ -24,13 +24,17 @@ export function readCredential(path: string, shown: string): Buffer {
   try {
     return readFileSync(readablePath(path));
   } catch (thrown) {
-    const { code, message } = asError(thrown) as NodeJS.ErrnoException;
-    if (code === 'ENOENT') throw new ConfigError(`${shown} does not exist`);
-    if (code === 'EACCES') {
-      throw new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
-    }
-    throw new ConfigError(`${shown} cannot be read: ${message}`);
+    throw unreadable(shown, thrown);
   }
+}
+
+export function unreadable(shown: string, thrown: unknown): ConfigError {
+  const { code, message } = asError(thrown) as NodeJS.ErrnoException;
+  if (code === 'ENOENT') return new ConfigError(`${shown} does not exist`);
+  if (code === 'EACCES') {
+    return new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
+  }
+  return new ConfigError(`${shown} cannot be read: ${message}`);
 }
 
 /** Whether `path` is a copy that `readablePath` has returned. */

@@ -1,51 +1,64 @@
 import { randomBytes } from 'node:crypto';
 import { statSync, writeFileSync } from 'node:fs';
-import type { PeerSecret } from '../tls/peer-secret.js';
+import { readFile, stat } from 'node:fs/promises';
+import type { Logger } from '../lib/logger.js';
+import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
-import { readCredential } from './credentials.js';
+import { readablePath, unreadable } from './credentials.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionValues } from './options.js';
 import { type HostPort, isLoopback } from './urls.js';
 
 const MIN_CHARACTERS = 32;
-const MAX_SECRETS = 2;
 
 interface SecretOptions extends Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'> {
   /** The secret of an embedded node, instead of the content of the file. */
   readonly peerSecret?: string | undefined;
 }
 
-/** Reads `--peer-secret-file`. Null without the option. @throws ConfigError */
-export function readPeerSecret(
-  { peerSecret, peerSecretFile, peerSecretOptional }: SecretOptions,
-  option: string,
-): PeerSecret | null {
-  if (peerSecret !== undefined) return parse(peerSecret, 'cluster.secret', peerSecretOptional);
-  if (peerSecretFile === null) return null;
-  const shown = `${option} ${peerSecretFile}`;
-  return parse(readCredential(peerSecretFile, shown).toString(), shown, peerSecretOptional);
+/** Reads `--peer-secret-file`. Null without the option. Rejects with ConfigError. */
+export async function openPeerSecret(
+  { peerSecret, peerSecretFile: path, peerSecretOptional }: SecretOptions,
+  logger: Logger,
+): Promise<PeerSecret | null> {
+  const open = (files: string[], read: () => Promise<Secrets>) =>
+    PeerSecret.open({ files, read }, peerSecretOptional, logger);
+  if (peerSecret !== undefined) {
+    return open([], () => Promise.resolve(parse(peerSecret, 'cluster.secret')));
+  }
+  if (path === null) return null;
+  const shown = `--peer-secret-file ${path}`;
+  const readable = readablePath(path);
+  const read = () =>
+    readFile(readable, 'utf8').then(
+      (text) => parse(text, shown),
+      (thrown: unknown) => Promise.reject(unreadable(shown, thrown)),
+    );
+  const first = await read();
+  // A pipe can be read only once.
+  return open([path], (await stat(readable)).isFile() ? read : () => Promise.resolve(first));
 }
 
-function parse(text: string, shown: string, isOptional: boolean): PeerSecret {
+function parse(text: string, shown: string): Secrets {
   const lines = text.split('\n').map((line) => line.trim());
-  const secrets = lines.filter((line) => line !== '').map((line) => Buffer.from(line));
-  const [first, ...others] = secrets;
+  const secrets = lines.filter((line) => line !== '');
+  const [first, second, third] = secrets;
   if (first === undefined) {
     throw new ConfigError(`${shown} is empty; create a secret with: openssl rand -hex 32`);
   }
-  if (secrets.length > MAX_SECRETS) {
+  if (third !== undefined) {
     throw new ConfigError(
       `${shown} has ${secrets.length} secrets, expected one, or two while it is being replaced`,
     );
   }
-  const short = secrets.find(({ length }) => length < MIN_CHARACTERS);
+  const short = secrets.find((secret) => Buffer.byteLength(secret) < MIN_CHARACTERS);
   if (short !== undefined) {
     throw new ConfigError(
       `${shown} has a secret of ${short.length} characters, ` +
         `expected at least ${MIN_CHARACTERS}; create one with: openssl rand -hex 32`,
     );
   }
-  return { secrets: [first, ...others], isOptional };
+  return second === undefined ? [first] : [first, second];
 }
 
 /** Creates a file with a random secret. */
@@ -103,6 +116,6 @@ function isReadableByOthers(path: string): boolean {
   try {
     return (statSync(path).mode & 0o007) !== 0;
   } catch {
-    return false; // readPeerSecret reports it
+    return false; // openPeerSecret reports it
   }
 }

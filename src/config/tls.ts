@@ -198,7 +198,9 @@ export function tlsWarnings(config: TlsOptions, nameOf: NameOf): string[] {
   const ineffective = checks.flatMap(([urls, plan, key]) => {
     const plain = urls.find(({ isSecure, socketPath }) => !isSecure && socketPath === null);
     if (!plain || !(plan.cert || plan.isAuto || plan.requiresClientCertificate)) return [];
-    return [`${nameOf(key)} ${plain.url} is not encrypted: TLS options have no effect on it`];
+    const hasSecret = plan === peerTls && (config.peerSecretFile ?? config.peerSecret);
+    const lack = hasSecret ? 'uses only the secret' : 'is not encrypted';
+    return [`${nameOf(key)} ${plain.url} ${lack}: TLS options have no effect on it`];
   });
   return [...ineffective, ...copyWarnings(config), ...peerCertificateWarnings(config, nameOf)];
 }
@@ -255,7 +257,11 @@ function peerCertificateWarnings(
   ];
 }
 
-interface TlsOptions extends Pick<OptionValues, 'listenClientUrls' | 'listenPeerUrls'> {
+interface TlsOptions extends Pick<
+  OptionValues,
+  'listenClientUrls' | 'listenPeerUrls' | 'peerSecretFile'
+> {
+  readonly peerSecret?: string | undefined;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly clientTls: TlsPlan;
   readonly peerTls: TlsPlan;

@@ -55,7 +55,8 @@ export interface ClusterOptions {
    */
   readonly discover: string | readonly string[] | (() => Promise<readonly string[]>);
   /**
-   * At least 32 characters that only the replicas know. Needed unless the node has
+   * At least 32 random characters, with which the replicas authenticate each other and encrypt
+   * their traffic. A second line can have another secret. Needed unless the node has
    * `peerSecretFile` or peer certificates, or listens only on loopback.
    */
   readonly secret?: string | undefined;

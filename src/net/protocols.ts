@@ -36,7 +36,7 @@ export function wrongAnswerReason(start: Buffer): string | null {
       return 'the peer expects TLS; use https:// in its peer URL';
     case 'HTTP/2':
       return (
-        'the peer answers in HTTP/2 without a proof of the secret: it is a proxy or another ' +
+        'the peer answers in HTTP/2 without using the secret: it is a proxy or another ' +
         'program; a proxy between members must forward TCP'
       );
     case null:

@@ -79,6 +79,7 @@ export class PeerNetwork {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#incarnations = member.incarnations;
     this.#members = () => member.members();
+    this.secret?.upgrade.follow(() => member.commandVersion);
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);
     this.setPeers(peersOf(member));
   }

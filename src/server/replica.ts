@@ -93,6 +93,13 @@ export class Replica {
   readonly join = async (restorer: Restorer | null): Promise<NewIdentity> => {
     const { config, logger, peerTls, secret, voters, allowsBootstrap } = this.parts;
     const signal = this.#starting;
+    const discovery = this.#discovery(signal);
+    const describe: Discovery['describe'] = async (url) => {
+      const replica = await discovery.describe(url);
+      // Do not wait for the log to learn that the cluster has no members of 0.2.0.
+      secret?.upgrade.follow(() => replica.cluster?.commandVersion ?? 0);
+      return replica;
+    };
     const joining = new JoiningMember({
       peerURLs: this.#peerURLs,
       voters,
@@ -101,7 +108,7 @@ export class Replica {
       wallClock: Date.now,
       random: new SystemRandom(),
       logger,
-      discovery: this.#discovery(signal),
+      discovery: { ...discovery, describe },
       admit: (url, args) => requestAdmission(url, this.#securityFor(url), args, signal),
       restorer,
     });

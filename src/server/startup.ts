@@ -1,7 +1,7 @@
 import type { AuditLog } from '../api/interceptors/audit-log.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { directoriesOf } from '../config/directories.js';
-import { readPeerSecret } from '../config/peer-secret.js';
+import { openPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
@@ -77,7 +77,7 @@ export async function readKeys({ config, logger }: Startup) {
   return {
     clientTls: await openClientTls(config, logger.child(API)),
     peerTls: await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT)),
-    secret: readPeerSecret(config, '--peer-secret-file'),
+    secret: await openPeerSecret(config, logger.child(TRANSPORT)),
     jwtKeys: config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null,
   };
 }

@@ -10,6 +10,7 @@ import {
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
+import { reloading } from './reloading.js';
 
 /**
  * A certificate, key or revocation list is unusable. The message is one line with the option, the
@@ -29,23 +30,14 @@ export interface TlsSource {
 const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
-/**
- * Reads the files for each handshake, as etcd does, so that certificates can be renewed without a
- * restart. If the new files are unreadable or do not match, for example in the middle of a renewal,
- * the previous ones remain in use.
- */
+/** Certificates from files, which can be renewed without a restart. */
 export class TlsFileSource implements TlsSource {
-  /** Why the files cannot be used. */
-  #problem = '';
   /** Time of the last warning about the expiry, in milliseconds since 1970. */
   #warnedAt = 0;
 
   private constructor(
-    private readonly files: TlsFiles,
-    private readonly rules: TlsRules,
+    private readonly load: () => Promise<TlsMaterial>,
     private readonly logger: Logger,
-    private bytes: TlsBytes,
-    private material: TlsMaterial,
   ) {}
 
   /**
@@ -57,45 +49,34 @@ export class TlsFileSource implements TlsSource {
     rules: TlsRules,
     logger: Logger = silentLogger,
   ): Promise<TlsFileSource> {
-    const bytes = await readAll(files);
-    const material = createMaterial(files, bytes, rules);
+    const loader = {
+      reloaded: 'reloaded certificates',
+      failed: 'cannot reload certificates',
+      files: [files.cert, files.key, files.ca].flatMap((file) => file?.path ?? []),
+      read: () => readAll(files),
+      create: (bytes: TlsBytes) => createMaterial(files, bytes, rules),
+    };
+    const load = await reloading(loader, logger);
+    const material = await load();
     if (files.cert && material.expiresAt !== null && material.expiresAt <= Date.now()) {
       const when = new Date(material.expiresAt).toISOString();
       throw new TlsFileError(`${named(files.cert)} has expired, at ${when}; renew it`);
     }
-    const source = new TlsFileSource(files, rules, logger, bytes, material);
-    source.#warnBeforeExpiry();
+    const source = new TlsFileSource(load, logger);
+    source.#warnBeforeExpiry(material);
     return source;
   }
 
   async current(): Promise<TlsMaterial> {
-    try {
-      const bytes = await readAll(this.files);
-      const names = Object.keys(bytes) as (keyof TlsBytes)[];
-      if (names.some((name) => bytes[name] && !this.bytes[name]?.equals(bytes[name]))) {
-        this.material = createMaterial(this.files, bytes, this.rules);
-        this.bytes = bytes;
-        this.logger.info(
-          { files: names.flatMap((name) => this.files[name]?.path ?? []) },
-          'reloaded certificates',
-        );
-      }
-      this.#problem = '';
-    } catch (thrown) {
-      if (!(thrown instanceof TlsFileError)) throw thrown;
-      if (thrown.message !== this.#problem) {
-        this.logger.warn({ reason: thrown.message }, 'cannot reload certificates');
-        this.#problem = thrown.message;
-      }
-    }
-    this.#warnBeforeExpiry();
-    return this.material;
+    const material = await this.load();
+    this.#warnBeforeExpiry(material);
+    return material;
   }
 
-  #warnBeforeExpiry(): void {
+  #warnBeforeExpiry({ certificates }: TlsMaterial): void {
     const now = Date.now();
     if (now - this.#warnedAt < WARN_EVERY_MS) return;
-    for (const { file, subject, expiresAt } of this.material.certificates) {
+    for (const { file, subject, expiresAt } of certificates) {
       if (expiresAt - now > SOON_MS) continue;
       this.#warnedAt = now;
       this.logger.warn(

@@ -96,6 +96,28 @@ function byAddress(urls: readonly string[]): Iterable<readonly string[]> {
 /** A client that has not finished its handshake after this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
 
+/**
+ * Node answers a ClientHello as soon as it is complete, which takes milliseconds. So it gets one
+ * complete ClientHello in each turn of the event loop, and heartbeats go on. Each port has its own
+ * queue, so that members do not wait behind clients.
+ */
+export class HandshakeQueue {
+  /** The turn of the latest handshake. */
+  #lastTurn = Promise.resolve();
+
+  add(socket: Socket, handshake: () => void): void {
+    socket.on('error', () => socket.destroy());
+    peek(socket, RECORD_HEADER_BYTES, (header) => {
+      const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
+      const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
+      peek(socket, RECORD_HEADER_BYTES + bytes, () => {
+        this.#lastTurn = this.#lastTurn.then(() => nextTurn());
+        void this.#lastTurn.then(() => socket.destroyed || handshake());
+      });
+    });
+  }
+}
+
 export interface TlsAcceptorOptions {
   readonly source: TlsSource;
   readonly revocations: RevocationList | null;
@@ -117,8 +139,7 @@ export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
   readonly #server: Server;
   readonly #limited: LimitedLog;
-  /** The turn of the latest handshake. */
-  #lastTurn = Promise.resolve();
+  readonly #queue = new HandshakeQueue();
 
   constructor(options: TlsAcceptorOptions) {
     this.#options = options;
@@ -135,33 +156,19 @@ export class TlsAcceptor {
     this.#server.on('tlsClientError', (error, socket) => this.#reject(socket, causeOf(error)));
   }
 
-  /**
-   * Node answers a ClientHello as soon as it is complete, which takes milliseconds. So it gets one
-   * complete ClientHello in each turn of the event loop, and heartbeats go on.
-   */
   accept(socket: Socket): void {
-    peek(socket, RECORD_HEADER_BYTES, (header) => {
-      const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
-      const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
-      peek(socket, RECORD_HEADER_BYTES + bytes, () => this.#handshake(socket));
-    });
+    this.#queue.add(socket, () => this.#handshake(socket));
   }
 
   #handshake(socket: Socket): void {
-    const onError = (): unknown => socket.destroy();
-    socket.on('error', onError);
-    this.#lastTurn = this.#lastTurn.then(() => nextTurn());
-    this.#lastTurn
-      .then(() => this.#options.source.current())
-      .then(
-        (material) => {
-          socket.off('error', onError);
-          if (socket.destroyed) return;
-          setServerContext(this.#server, material.context);
-          this.#server.emit('connection', socket);
-        },
-        (thrown: unknown) => this.#reject(socket, asError(thrown).message),
-      );
+    this.#options.source.current().then(
+      (material) => {
+        if (socket.destroyed) return;
+        setServerContext(this.#server, material.context);
+        this.#server.emit('connection', socket);
+      },
+      (thrown: unknown) => this.#reject(socket, asError(thrown).message),
+    );
   }
 
   async #onSecure(socket: TLSSocket): Promise<void> {
@@ -202,7 +209,7 @@ export class TlsAcceptor {
 }
 
 /** The reason for a failed handshake. Null if the client closed the connection. */
-function causeOf(error: Error): string | null {
+export function causeOf(error: Error): string | null {
   const { reason, code } = error as Error & { reason?: string; code?: string };
   if (code === 'ECONNRESET') return null;
   if (reason === 'http request' || reason === 'wrong version number') {

@@ -17,6 +17,12 @@ function commonNameOf({ subject }: Pick<PeerCertificate, 'subject'>): string | n
   return names.at(-1) || null;
 }
 
+/** The certificate of the other end. Null without one, and when the connection has closed. */
+export function peerCertificateOf(socket: TLSSocket): PeerCertificate | null {
+  const certificate = socket.getPeerCertificate() as PeerCertificate | null;
+  return certificate?.raw === undefined ? null : certificate;
+}
+
 /** The common name in the client's certificate. Null without a verified certificate. */
 export function peerCommonNameOf(socket: TLSSocket): string | null {
   if (!socket.authorized) return null;
@@ -72,6 +78,8 @@ export interface AllowedNames {
   /** Accepted host names. The certificate must be valid for one of them. */
   readonly hostnames: readonly string[];
 }
+
+export const ANY_NAME: AllowedNames = { commonNames: [], hostnames: [] };
 
 export function hasAllowList({ commonNames, hostnames }: AllowedNames): boolean {
   return commonNames.length + hostnames.length > 0;

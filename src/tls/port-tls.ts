@@ -11,6 +11,7 @@ import {
 import { autoTls } from './make-certificate.js';
 import {
   type AllowedNames,
+  ANY_NAME,
   hasAllowList,
   notAllowedReason,
   notMemberReason,
@@ -83,7 +84,7 @@ export function systemTls(): Promise<ClientTls> {
   const open = async (): Promise<ClientTls> => ({
     source: await TlsFileSource.open({ cert: null, key: null, ca: null }, DEFAULT_RULES),
     verifies: true,
-    allowed: { commonNames: [], hostnames: [] },
+    allowed: ANY_NAME,
   });
   return (system ??= open());
 }

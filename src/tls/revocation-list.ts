@@ -4,9 +4,7 @@ import { LimitedLog, type Logger } from '../lib/logger.js';
 import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
 import { type DerValue, readDer, Tag } from './der.js';
 import { certificateChain } from './peer-certificate.js';
-
-/** How often the file is read while connections are open. */
-const RELOAD_MS = 1_000;
+import { OpenConnections } from './reloading.js';
 
 /**
  * The revoked certificates of one port, for connections in both directions. The file is read for
@@ -16,16 +14,16 @@ const RELOAD_MS = 1_000;
 export class RevocationList {
   #bytes: Buffer | null = null;
   #revoked: ReadonlySet<string> = new Set();
-  /** The serial numbers in the certificate chain of each open connection. */
-  readonly #open = new Map<TLSSocket, readonly string[]>();
-  #hasTimer = false;
-  readonly #limited: LimitedLog;
+  readonly #open: OpenConnections<void>;
 
   private constructor(
     private readonly file: NamedFile,
     private readonly logger: Logger,
   ) {
-    this.#limited = new LimitedLog(logger);
+    const limited = new LimitedLog(logger);
+    const warn = ({ message: reason }: Error): void =>
+      limited.warn(reason, { reason }, 'cannot reload the revocation list');
+    this.#open = new OpenConnections(() => this.#reload().catch(warn), logger);
   }
 
   /** @throws TlsFileError */
@@ -47,28 +45,8 @@ export class RevocationList {
       return asError(thrown).message;
     }
     const reason = this.#whyRevoked(serials);
-    if (reason !== null || socket.destroyed) return reason;
-    this.#open.set(socket, serials);
-    socket.once('close', () => this.#open.delete(socket));
-    this.#reloadLater();
-    return null;
-  }
-
-  #reloadLater(): void {
-    if (this.#hasTimer) return;
-    this.#hasTimer = true;
-    setTimeout(() => void this.#onTimer(), RELOAD_MS).unref();
-  }
-
-  async #onTimer(): Promise<void> {
-    try {
-      if (this.#open.size > 0) await this.#reload();
-    } catch (thrown) {
-      const reason = asError(thrown).message;
-      this.#limited.warn(reason, { reason }, 'cannot reload the revocation list');
-    }
-    this.#hasTimer = false;
-    if (this.#open.size > 0) this.#reloadLater();
+    if (reason === null) this.#open.add(socket, () => this.#whyRevoked(serials));
+    return reason;
   }
 
   async #reload(): Promise<void> {
@@ -77,16 +55,6 @@ export class RevocationList {
     this.#revoked = revokedSerials(this.file, bytes);
     if (this.#bytes) this.logger.info({ file: this.file.path }, 'reloaded the revocation list');
     this.#bytes = bytes;
-    for (const [socket, serials] of this.#open) {
-      const reason = this.#whyRevoked(serials);
-      if (reason === null) continue;
-      this.#limited.warn(
-        reason,
-        { remoteAddress: socket.remoteAddress, reason },
-        'closed a connection',
-      );
-      socket.destroy();
-    }
   }
 
   #whyRevoked(serials: readonly string[]): string | null {

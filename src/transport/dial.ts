@@ -3,8 +3,9 @@ import type { Dialed } from '../http2/client.js';
 import { asError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
 import { secureConnection } from '../tls/client-handshake.js';
+import type { ConnectionIds } from '../tls/legacy-proof.js';
 import { isSecureUrl } from '../tls/listeners.js';
-import { type ConnectionIds, type PeerSecret, proveToListener } from '../tls/peer-secret.js';
+import type { PeerSecret } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
 import { authorityOf, dialTargetOf, hostOf } from './peer-urls.js';
 
@@ -41,10 +42,28 @@ export class RejectedError extends Error {}
  */
 export async function dial(
   url: string,
-  security: PeerSecurity,
+  { tls, secret, serverName: host = hostOf(url) }: PeerSecurity,
   ids: ConnectionIds,
   signal: AbortSignal,
 ): Promise<Dialed> {
+  let socket = await open(url, signal);
+  const secure = async (): Promise<Socket> =>
+    isSecureUrl(url) ? secureConnection(socket, { ...(tls ?? (await systemTls())), host }) : socket;
+  const reconnect = async (): Promise<Socket> => {
+    socket = await open(url, signal);
+    return secure();
+  };
+  try {
+    const outer = await secure();
+    const stream = secret ? await secret.connect(outer, ids, reconnect) : outer;
+    socket.setTimeout(0);
+    return { stream, authority: authorityOf(url) };
+  } catch (thrown) {
+    throw thrown instanceof PortClosedError ? thrown : new RejectedError(asError(thrown).message);
+  }
+}
+
+async function open(url: string, signal: AbortSignal): Promise<Socket> {
   const socket = connect({
     ...dialTargetOf(url),
     noDelay: true,
@@ -63,26 +82,7 @@ export async function dial(
     // Stays, so that an error always has a listener.
     socket.once('connect', resolve).on('error', (error) => reject(reasonOf(error)));
   });
-  try {
-    const stream = await secure(socket, url, security, ids);
-    socket.setTimeout(0);
-    return { stream, authority: authorityOf(url) };
-  } catch (thrown) {
-    throw new RejectedError(asError(thrown).message);
-  }
-}
-
-async function secure(
-  socket: Socket,
-  url: string,
-  { tls, secret, serverName: host = hostOf(url) }: PeerSecurity,
-  ids: ConnectionIds,
-): Promise<Socket> {
-  const secured = isSecureUrl(url)
-    ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host })
-    : socket;
-  if (secret) await proveToListener(secured, secret, ids);
-  return secured;
+  return socket;
 }
 
 /** If a host has several addresses, the error contains one error for each. */

@@ -6,6 +6,7 @@ import { formatId } from '../lib/ids.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
+import { DisconnectedError } from '../net/handshake.js';
 import { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import { canBelieve } from '../raft/timeline.js';
@@ -17,7 +18,8 @@ import {
 import type { CallContext, CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
-import { DisconnectedError, verifyCaller } from '../tls/peer-secret.js';
+import { peerCertificateOf } from '../tls/peer-certificate.js';
+import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import { introductionTo, mismatchOf, staleIncarnationOf } from './introduction.js';
 import { type JoinHandler, joinMethods } from './join.js';
@@ -93,7 +95,12 @@ export function startJoiningMemberServer(
   own: Pick<PeerOptions, 'logger' | 'secret'>,
   options: PeerPortOptions,
 ): Promise<PeerServer> {
-  return openPeerPort({ ...own, clusterId: 0n, memberId: 0n }, options, () => []);
+  const refuse: StreamHandler = (call) => {
+    call.end({ code: Status.UNAVAILABLE, message: 'the peer is no member yet' });
+    return { onMessage() {}, onEnd() {}, onCancel() {} };
+  };
+  const ids = { clusterId: 0n, memberId: 0n };
+  return openPeerPort({ ...own, ...ids }, options, () => [[RaftService.Stream.path, refuse]]);
 }
 
 type OnRejected = (remoteAddress: string, reason: string) => void;
@@ -123,10 +130,7 @@ async function openPeerPort(
   const unary = describeService(options, logRejection);
   const streams = new Map(streamsOf(logRejection));
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
-  /**
-   * For nodes that are about to join. Their proof of the secret does not name a member, so another
-   * one could have passed it on.
-   */
+  /** For callers of 0.2.0 whose proof of the secret names no member. */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
   // The connection of a member is authenticated and has an open call, so strangers cannot displace
@@ -135,16 +139,16 @@ async function openPeerPort(
 
   const onConnection = (socket: Socket): void => {
     const { remoteAddress = 'unix socket' } = socket;
-    const certificate = socket instanceof TLSSocket ? certificateOf(socket) : null;
+    const certificate = socket instanceof TLSSocket ? peerCertificateOf(socket) : null;
     if (socket instanceof TLSSocket && tls?.requiresClientCertificate && !certificate) {
       socket.destroy(); // it has closed since the handshake
       return;
     }
-    verifyCaller(socket, secret, { clusterId, memberId }).then(
-      ({ isDescribeOnly }) => {
+    acceptCaller(socket, secret, { clusterId, memberId }).then(
+      ({ stream, isDescribeOnly }) => {
         connections.handOver(socket);
-        if (!socket.destroyed) {
-          (isDescribeOnly ? joinServer : server).accept(socket, null, certificate);
+        if (!stream.destroyed) {
+          (isDescribeOnly ? joinServer : server).accept(stream, null, certificate);
         }
       },
       (thrown: unknown) => {
@@ -275,10 +279,4 @@ function callerCheck({ members, currentMembers, isRemoved, tls }: PeerServerOpti
     if (current) message = check(id, certificate, current);
     return message === null ? null : { code: Status.PERMISSION_DENIED, message };
   };
-}
-
-/** The verified certificate of the caller. Null without one, and when the connection has closed. */
-function certificateOf(socket: TLSSocket): PeerCertificate | null {
-  const certificate = socket.getPeerCertificate() as PeerCertificate | null;
-  return certificate?.raw === undefined ? null : certificate;
 }

@@ -5,7 +5,6 @@ import { onAbort } from '../lib/on-abort.js';
 import type { MemberId } from '../raft/messages.js';
 import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
-import { NO_IDS } from '../tls/peer-secret.js';
 import { dial, type PeerSecurity } from './dial.js';
 import type { RpcName, Rpcs } from './messages.js';
 import { Peer, type PeerOptions, type RequestHandler } from './peer.js';
@@ -145,7 +144,7 @@ export async function callOnce(
   signal?: AbortSignal,
 ): Promise<Buffer> {
   const client = new GrpcClient({
-    dial: (closing) => dial(url, security, NO_IDS, closing),
+    dial: (closing) => dial(url, security, null, closing),
     maxMessageBytes: MAX_MESSAGE_BYTES,
   });
   const removeListener = signal && onAbort(signal, () => client.close());

@@ -29,6 +29,7 @@ Loads a cluster of three members on this machine and one of etcd, if it is insta
   --only TEXT      only rows that begin with this: put, range, serializable, memory, locks, failover; may be repeated
   --programs LIST  raftkv,etcd or one of them
   --baseline DIR   compare with the build in another working tree instead of etcd
+  --secret         compare members that have a peer secret with members that have none, instead of etcd
   --json FILE      write all figures there, too
 
 In place of that:
@@ -53,6 +54,7 @@ const { values } = parseArgs({
     only: { type: 'string', multiple: true, default: [] },
     programs: { type: 'string', default: 'raftkv,etcd' },
     baseline: { type: 'string' },
+    secret: { type: 'boolean', default: false },
     steady: { type: 'boolean', default: false },
     updates: { type: 'string', default: '80' },
     minutes: { type: 'string', default: '1' },
@@ -123,17 +125,7 @@ if (values.embedded) {
 
 /** The load of the machine before the benchmark. Above zero, the results are unreliable. */
 const loadBefore = (loadavg()[0] ?? NaN).toFixed(1);
-const contestants: readonly Contestant[] =
-  values.baseline === undefined
-    ? programs.map((program) => ({ name: program, program }))
-    : [
-        { name: 'raftkv', program: 'raftkv' },
-        {
-          name: 'baseline',
-          program: 'raftkv',
-          executable: resolve(values.baseline, 'bin', 'raftkv'),
-        },
-      ];
+const contestants = chooseContestants();
 const coresBefore = coreTimes();
 const results = new Map(contestants.map(({ name }): [string, RoundResult[]] => [name, []]));
 for (let round = 0; round < rounds; round++) {
@@ -174,4 +166,12 @@ if (values.picture !== undefined) {
     `Three members and the client on ${availableParallelism()} cores. ` +
     `Node.js ${process.versions.node}, etcd ${etcdRelease()}. Medians of ${rounds} rounds.`;
   writeFileSync(values.picture, drawPicture(results, caption));
+}
+
+function chooseContestants(): readonly Contestant[] {
+  const raftkv = { name: 'raftkv', program: 'raftkv' } as const;
+  if (values.secret) return [{ ...raftkv, name: 'secret', hasSecret: true }, raftkv];
+  if (values.baseline === undefined) return programs.map((program) => ({ name: program, program }));
+  const executable = resolve(values.baseline, 'bin', 'raftkv');
+  return [raftkv, { ...raftkv, name: 'baseline', executable }];
 }

@@ -26,6 +26,8 @@ export interface Contestant {
   readonly program: Program;
   /** `bin/raftkv` of another build. Default: this one. */
   readonly executable?: string;
+  /** The members have `--peer-secret-file`. */
+  readonly hasSecret?: boolean;
 }
 
 /** The result of one workload in one round. */
@@ -152,11 +154,17 @@ export async function runRound(
 
 /** The members are not started yet. */
 export async function prepareCluster(
-  { program, executable }: Contestant,
+  { program, executable, hasSecret = false }: Contestant,
   peerScheme: 'http' | 'https' = 'http',
 ): Promise<Cluster> {
   const extraArgs = program === 'etcd' ? ['--quota-backend-bytes', String(QUOTA_BYTES)] : [];
-  const cluster = await Cluster.prepare({ program, members: MEMBERS, extraArgs, peerScheme });
+  const cluster = await Cluster.prepare({
+    program,
+    members: MEMBERS,
+    extraArgs,
+    peerScheme,
+    hasSecret,
+  });
   if (executable !== undefined) {
     for (const member of cluster.members) member.executable = executable;
   }

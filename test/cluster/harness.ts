@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { createPeerSecret } from '../../src/config/peer-secret.js';
 import { ETCD_VERSION, withoutPatch } from '../../src/lib/version.js';
 import { until } from '../until.js';
 import { type Method, methods } from '../wire/etcd-messages.js';
@@ -19,6 +20,8 @@ interface ClusterOptions {
   readonly extraArgs?: readonly string[];
   /** Additional flags for one member. They override all others. */
   readonly argsOf?: (place: Place) => readonly string[];
+  /** The members share a peer secret. */
+  readonly hasSecret?: boolean;
   /** Default: http. */
   readonly peerScheme?: 'http' | 'https';
 }
@@ -104,6 +107,7 @@ export class Cluster {
   /** Prepares a cluster of new members without starting them. */
   static async prepare(options: ClusterOptions): Promise<Cluster> {
     const directory = mkdtempSync(join(tmpdir(), `${options.program}-cluster-`));
+    if (options.hasSecret) createPeerSecret(join(directory, 'secret'));
     const names = Array.from({ length: options.members }, (_, i) => `m${i + 1}`);
     const places: Place[] = [];
     const { peerScheme = 'http' } = options;
@@ -254,6 +258,7 @@ function memberOf(
     '--initial-cluster-state',
     state,
     ...timing,
+    ...(options.hasSecret ? ['--peer-secret-file', join(directory, 'secret')] : []),
     ...(options.extraArgs ?? []),
     ...(options.argsOf?.(place) ?? []),
   ]);

@@ -49,9 +49,7 @@ scenario(
     replicas.start(waiting);
     replicas.start(stranger, [`--peer-secret-file=${join(strangers.directory, 'secret')}`]);
 
-    await waiting.logs(
-      new RegExp(`no answer from ${stranger.peerUrl}: .*does not accept the secret`),
-    );
+    await waiting.logs(new RegExp(`no answer from ${stranger.peerUrl}: .*uses another secret`));
     assert.equal((await waiting.probe('/livez')).status, 200);
     assert.equal((await waiting.probe('/readyz')).status, 503);
     await replicas.remove([waiting, stranger]);

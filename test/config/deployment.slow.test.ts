@@ -7,7 +7,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { parse } from 'yaml';
-import { readPeerSecret } from '../../src/config/peer-secret.js';
+import { openPeerSecret } from '../../src/config/peer-secret.js';
+import { silentLogger } from '../../src/lib/logger.js';
 
 const read = (name: string): string =>
   readFileSync(fileURLToPath(new URL(`../../config/${name}`, import.meta.url)), 'utf8');
@@ -40,14 +41,13 @@ test('the members of the Compose file create one secret for all of them', async 
     };
     assert.deepEqual(await Promise.all(['a', 'b', 'c'].map(start)), [0, 0, 0]);
     assert.equal(await start('a'), 0, 'when it is restarted');
-    const { secrets } = readPeerSecret({ peerSecretFile: file, peerSecretOptional: false }, '') ?? {
-      secrets: [],
-    };
+    const options = { peerSecretFile: file, peerSecretOptional: false };
+    const secrets = (await (await openPeerSecret(options, silentLogger))?.keys()) ?? [];
     assert.equal(secrets.length, 1);
     for (const name of ['a', 'b', 'c']) {
       assert.equal(
         readFileSync(join(folder, `used-by-${name}`), 'utf8').trim(),
-        String(secrets[0]),
+        secrets[0]?.secret,
       );
     }
     assert.equal(statSync(file).mode & 0o777, 0o600);

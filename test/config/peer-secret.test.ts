@@ -1,16 +1,24 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { chmodSync, statSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { loadConfig } from '../../src/config/config.js';
-import { createPeerSecret, readPeerSecret } from '../../src/config/peer-secret.js';
+import { createPeerSecret, openPeerSecret } from '../../src/config/peer-secret.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { Authority } from '../tls/certificates.js';
 
 const authority = new Authority();
 after(() => authority.remove());
 
-const read = (path: string) =>
-  readPeerSecret({ peerSecretFile: path, peerSecretOptional: false }, '--peer-secret-file');
+/** Resolves to a function that returns the current secrets. */
+async function open(peerSecretFile: string | null, logger = silentLogger) {
+  const secret = await openPeerSecret({ peerSecretFile, peerSecretOptional: false }, logger);
+  return async () => (await secret?.keys())?.map((key) => key.secret);
+}
+const read = async (path: string | null) => (await open(path))();
 const [old, next] = ['o'.repeat(32), 'n'.repeat(32)];
 
 async function warningsOf(...args: string[]): Promise<readonly string[]> {
@@ -18,21 +26,38 @@ async function warningsOf(...args: string[]): Promise<readonly string[]> {
   return (await loadConfig({ args: all, environment: {}, stderrIsTerminal: false })).warnings;
 }
 
-test('reads one secret, or two while it is being replaced', () => {
-  assert.equal(readPeerSecret({ peerSecretFile: null, peerSecretOptional: false }, ''), null);
-  assert.deepEqual(read(authority.write('one', `${old}\n`))?.secrets.map(String), [old]);
-  assert.deepEqual(read(authority.write('two', `${next}\r\n${old}\n\n`))?.secrets.map(String), [
-    next,
-    old,
-  ]);
+test('reads a changed file, and keeps its secrets while the file is unusable', async () => {
+  const lines: LogLine[] = [];
+  const current = await open(authority.write('changing', old), recordingLogger(lines));
+  authority.write('changing', '');
+  assert.deepEqual([await current(), await current()], [[old], [old]]);
+  authority.write('changing', next);
+  assert.deepEqual(await Promise.all([current(), current()]), [[next], [next]]);
+  assert.deepEqual(
+    lines.map(({ message }) => message),
+    ['cannot reload the peer secret', 'reloaded the peer secret'],
+  );
+});
+
+test('reads a pipe only once', async () => {
+  const pipe = join(authority.folder, 'pipe');
+  execFileSync('mkfifo', [pipe]);
+  const [secrets] = await Promise.all([read(pipe), writeFile(pipe, old)]);
+  assert.deepEqual(secrets, [old]);
+});
+
+test('reads one secret, or two while it is being replaced', async () => {
+  assert.equal(await read(null), undefined);
+  assert.deepEqual(await read(authority.write('one', `${old}\n`)), [old]);
+  assert.deepEqual(await read(authority.write('two', `${next}\r\n${old}\n\n`)), [next, old]);
   const made = join(authority.folder, 'made');
   createPeerSecret(made);
   assert.equal(statSync(made).mode & 0o777, 0o600);
-  assert.equal(read(made)?.secrets.length, 1);
+  assert.equal((await read(made))?.length, 1);
   assert.throws(() => createPeerSecret(made), /EEXIST/);
 });
 
-test('rejects a file without a good secret, and says how to create one', () => {
+test('rejects a file without a good secret, and says how to create one', async () => {
   const cases: [string, RegExp][] = [
     [join(authority.folder, 'missing'), /^--peer-secret-file \S+missing does not exist$/],
     [authority.write('empty', '\n'), /is empty; create a secret with: openssl rand -hex 32$/],
@@ -45,7 +70,7 @@ test('rejects a file without a good secret, and says how to create one', () => {
       /has 3 secrets, expected one, or two while it is being/,
     ],
   ];
-  for (const [path, expected] of cases) assert.throws(() => read(path), { message: expected });
+  for (const [path, expected] of cases) await assert.rejects(read(path), { message: expected });
 });
 
 test('warns when anybody who reaches the peer port can act as a member', async () => {

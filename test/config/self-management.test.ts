@@ -4,8 +4,9 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/config.js';
-import { readPeerSecret } from '../../src/config/peer-secret.js';
+import { openPeerSecret } from '../../src/config/peer-secret.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 
 const load = (flags: string) =>
@@ -53,7 +54,7 @@ test('rejects an address without a port, and warns of options without effect', a
   ]);
 });
 
-test('the option `cluster` of an embedded node has its own names in errors', () => {
+test('the option `cluster` of an embedded node has its own names in errors', async () => {
   const configOf = (cluster: object) =>
     nodeConfig({ dataDir: 'd', cluster: cluster as never }).config;
   const secret = 's'.repeat(32);
@@ -63,7 +64,11 @@ test('the option `cluster` of an embedded node has its own names in errors', () 
     allowsBootstrap: false,
     leavesOnStop: false,
   });
-  assert.deepEqual(readPeerSecret(config, '')?.secrets, [Buffer.from(secret)]);
+  const keys = await (await openPeerSecret(config, silentLogger))?.keys();
+  assert.deepEqual(
+    keys?.map((key) => key.secret),
+    [secret],
+  );
   assert.throws(() => configOf({ discover: 'peers:2380' }), /set cluster\.secret/);
   assert.throws(() => configOf({ discover: [] }), /cluster\.discover: expected host:port/);
   assert.throws(() => configOf({ discover: 'a:1', voter: 1 }), /did you mean voters/);

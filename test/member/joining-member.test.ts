@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { survey } from '../../src/member/membership/discovery.js';
 import { JoiningMember, type NewIdentity } from '../../src/member/membership/joining-member.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -96,6 +97,16 @@ test('replicas wait for a discovered address, however long it is silent', async 
   replicas.start('d', 'abcd');
   await replicas.clock.run(2_000);
   assert.equal(replicas.started, 'abc');
+});
+
+test('a replica prefers the address of a member to one that forwards to it', async () => {
+  const member = { ...NO_PROPOSAL, id: 1n, peerURLs: ['m'], cluster: undefined };
+  const describe = async () => ({ ...member, leaderId: 0n, firstRevision: 0 });
+  const { answers } = await survey({ discover: async () => [...'amz'], describe }, 2n, []);
+  assert.deepEqual(
+    answers.map(({ url }) => url),
+    ['m'],
+  );
 });
 
 test('replicas do not bootstrap a cluster if they are too few, or not allowed to', async () => {

@@ -37,9 +37,8 @@ export class RawPeer {
     url: string,
     readonly id: bigint,
   ) {
-    const ids = { clusterId: CLUSTER, from: id, to: MEMBER };
     const client = new GrpcClient({
-      dial: (signal) => dial(url, {}, ids, signal),
+      dial: (signal) => dial(url, {}, null, signal),
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
     let onEnd!: (status: CallStatus) => void;

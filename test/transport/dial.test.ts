@@ -3,7 +3,6 @@ import dns from 'node:dns';
 import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
-import { NO_IDS } from '../../src/tls/peer-secret.js';
 import { dial, PortClosedError } from '../../src/transport/dial.js';
 import { until } from '../until.js';
 
@@ -35,7 +34,7 @@ test('the first of two addresses may take long to connect', async (t) => {
   // On a busy machine an attempt may take longer than any limit.
   for (let attempt = 1; ; attempt++) {
     try {
-      await dial(`http://peer.test:${port}`, {}, NO_IDS, closing.signal);
+      await dial(`http://peer.test:${port}`, {}, null, closing.signal);
       return;
     } catch (thrown) {
       if (attempt === MAX_ATTEMPTS) assert.fail(thrown as Error);
@@ -48,10 +47,10 @@ test('nothing remains in memory of connections that failed or were closed', asyn
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { signal } = new AbortController();
-  const { stream } = await dial(url, {}, NO_IDS, signal);
+  const { stream } = await dial(url, {}, null, signal);
   stream.resume();
   await new Promise((resolve) => server.close(resolve));
-  await assert.rejects(dial(url, {}, NO_IDS, signal), PortClosedError);
+  await assert.rejects(dial(url, {}, null, signal), PortClosedError);
   await until('the signal has no listener', () => getEventListeners(signal, 'abort').length === 0);
 });
 
@@ -59,7 +58,7 @@ test('closing a client ends an attempt to connect', async (t) => {
   const lookup = (): void => undefined; // never answers
   t.mock.method(dns, 'lookup', lookup as unknown as typeof dns.lookup);
   const closing = new AbortController();
-  const attempt = dial('http://peer.test:2380', {}, NO_IDS, closing.signal);
+  const attempt = dial('http://peer.test:2380', {}, null, closing.signal);
   closing.abort();
   await assert.rejects(attempt, /closed by this member/);
 });

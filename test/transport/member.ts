@@ -1,5 +1,7 @@
 import type { TestContext } from 'node:test';
+import { silentLogger } from '../../src/lib/logger.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
+import { PeerSecret, type Secrets } from '../../src/tls/peer-secret.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import {
   type PeerServer,
@@ -15,6 +17,12 @@ export const CLUSTER = 7n;
 /** Options of a peer port that accepts these members. */
 export function knowing(...ids: readonly bigint[]): Pick<PeerServerOptions, 'members'> {
   return { members: () => new Map(ids.map((id) => [id, []])) };
+}
+
+/** A secret from a file whose lines are `lines`, also after they have changed. */
+export function secretOf(lines: readonly string[], isOptional = false): Promise<PeerSecret> {
+  const read = () => Promise.resolve([...lines] as unknown as Secrets);
+  return PeerSecret.open({ files: [], read }, isOptional, silentLogger);
 }
 
 /** Permits every connection. */

@@ -13,11 +13,11 @@ import type { PeerSecret } from '../../src/tls/peer-secret.js';
 import { openTls } from '../../src/tls/port-tls.js';
 import { Authority } from '../tls/certificates.js';
 import { until } from '../until.js';
-import { knowing, TestMember } from './member.js';
+import { knowing, secretOf, TestMember } from './member.js';
 import { PEER } from './messages.js';
 
 const ME = 1n;
-const SECRET: PeerSecret = { secrets: [Buffer.alloc(32, 'a')], isOptional: false };
+const SECRET = await secretOf(['a']);
 
 const authority = new Authority();
 after(() => authority.remove());

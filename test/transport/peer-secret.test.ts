@@ -1,31 +1,35 @@
 import assert from 'node:assert/strict';
+import { createHmac, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { after, test, type TestContext } from 'node:test';
+import { connect as connectTls, createServer as createTlsServer, TLSSocket } from 'node:tls';
+import { COMMAND_VERSION } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { read } from '../../src/net/handshake.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import type { PeerSecret } from '../../src/tls/peer-secret.js';
 import { openTls, type PortTls } from '../../src/tls/port-tls.js';
-import type { PeerSecurity } from '../../src/transport/dial.js';
+import { dial, type PeerSecurity } from '../../src/transport/dial.js';
+import { startJoiningMemberServer } from '../../src/transport/server.js';
 import { describeCluster } from '../../src/transport/transport.js';
 import { Authority } from '../tls/certificates.js';
 import { until } from '../until.js';
-import { CLUSTER, knowing, TestMember } from './member.js';
+import { CLUSTER, knowing, secretOf, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
 
 const ME = 0x8e9en;
 
 const authority = new Authority();
 after(() => authority.remove());
-const secretOf = (...secrets: string[]): PeerSecret => ({
-  secrets: secrets.map((text) =>
-    Buffer.from(text.padEnd(32, '.')),
-  ) as unknown as PeerSecret['secrets'],
-  isOptional: false,
-});
-const optional = (secret: PeerSecret): PeerSecret => ({ ...secret, isOptional: true });
-const one = secretOf('one');
-const two = secretOf('two');
+const one = await secretOf(['one']);
+const two = await secretOf(['two']);
+const [{ id: ID_OF_ONE }] = await one.keys();
+const GREETING = Buffer.concat([Buffer.from('RAFTKV/2'), ID_OF_ONE, ID_OF_ONE]);
+
+const stranger = authority.issue('stranger');
+const STRANGER = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
 
 /** The peer port of a member, and what it logs. */
 async function listen(t: TestContext, secret: PeerSecret | null, tls: PortTls | null = null) {
@@ -67,7 +71,7 @@ test('rejects a caller with another secret or none, and both ends log why', asyn
   const wrong = await call(t, url, { secret: two });
   assert.deepEqual(wrong, {
     isAccepted: false,
-    reason: 'the peer does not accept the secret in --peer-secret-file, see its log',
+    reason: 'the peer uses another secret; give all members the same --peer-secret-file',
   });
   assert.equal((await call(t, url, {})).isAccepted, false);
   await assert.rejects(describeCluster(url, {}, 5_000));
@@ -90,6 +94,19 @@ test('warns about a peer that may be absent only when it should run', async (t) 
   await until('it warns', hasWarned);
 });
 
+test('a member learns that the replica at the address of its peer is no member', async (t) => {
+  const listenUrls = ['http://127.0.0.1:0'];
+  const server = await startJoiningMemberServer(
+    { logger: silentLogger, secret: one },
+    { listenUrls },
+  );
+  t.after(() => server.close());
+  assert.deepEqual(await call(t, server.addresses[0] as string, { secret: one }), {
+    isAccepted: false,
+    reason: 'the peer is no member yet',
+  });
+});
+
 test('does not call a peer that has no secret', async (t) => {
   const { url, handler } = await listen(t, null);
   assert.deepEqual(await call(t, url, { secret: one }), {
@@ -100,30 +117,97 @@ test('does not call a peer that has no secret', async (t) => {
 });
 
 test('an optional secret is introduced member by member', async (t) => {
+  const optional = await secretOf(['one'], true);
   const before = await listen(t, null);
-  const during = await listen(t, optional(one));
+  const during = await listen(t, optional);
   const afterwards = await listen(t, one);
   assert.ok((await call(t, during.url, {})).isAccepted);
-  assert.ok((await call(t, before.url, { secret: optional(one) })).isAccepted);
+  assert.ok((await call(t, before.url, { secret: optional })).isAccepted);
   for (const { url } of [during, afterwards]) {
-    for (const secret of [one, optional(one)]) {
+    for (const secret of [one, optional]) {
       assert.ok((await call(t, url, { secret })).isAccepted);
     }
   }
   assert.equal((await call(t, during.url, { secret: two })).isAccepted, false);
 });
 
-test('a secret is replaced member by member', async (t) => {
-  // First all members accept the new secret, then they use it, then they forget the old one.
-  const steps = [one, secretOf('one', 'two'), secretOf('two', 'one'), two];
-  for (const [step, secret] of steps.entries()) {
-    const { url } = await listen(t, secret);
-    for (const other of steps.slice(Math.max(0, step - 1), step + 2)) {
-      assert.ok((await call(t, url, { secret: other })).isAccepted, `step ${step}`);
+test('members connect if they have a secret in common, in either line', async (t) => {
+  for (const both of [await secretOf(['one', 'two']), await secretOf(['two', 'one'])]) {
+    for (const other of [one, two, both]) {
+      assert.ok((await call(t, (await listen(t, both)).url, { secret: other })).isAccepted);
+      assert.ok((await call(t, (await listen(t, other)).url, { secret: both })).isAccepted);
     }
   }
-  const { url } = await listen(t, two);
-  assert.equal((await call(t, url, { secret: one })).isAccepted, false);
+});
+
+test('each end closes the connections of a secret that it has removed', async (t) => {
+  const [ofListener, ofCaller] = [['one'], ['one']];
+  const listening = await listen(t, await secretOf(ofListener));
+  const streams = [
+    await connected(t, listening.url, one),
+    await connected(t, (await listen(t, one)).url, await secretOf(ofCaller)),
+  ];
+  ofListener[0] = ofCaller[0] = 'two';
+  await until('both are closed', () => streams.every(({ destroyed }) => destroyed));
+  assert.equal((await call(t, listening.url, { secret: one })).isAccepted, false);
+  assert.ok((await call(t, listening.url, { secret: two })).isAccepted);
+});
+
+test('all releases derive the same key from a secret', () => {
+  assert.equal(ID_OF_ONE.toString('hex'), '2091b191a53b33c4');
+});
+
+/** A connection that stays open: it begins HTTP/2, and ignores what it receives. */
+async function connected(t: TestContext, url: string, secret: PeerSecret) {
+  const { stream } = await dial(url, { secret }, null, t.signal);
+  t.after(() => stream.destroy());
+  stream.resume().write(PREFACE);
+  return stream;
+}
+
+/** With an empty SETTINGS frame. */
+const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0');
+
+function socketTo(t: TestContext, url: string): Socket {
+  const socket = connect(Number(new URL(url).port), '127.0.0.1').on('error', () => undefined);
+  t.after(() => socket.destroy());
+  return socket;
+}
+
+async function serve(t: TestContext, onSocket: (socket: Socket) => unknown): Promise<string> {
+  const server = createServer((socket) => {
+    t.after(() => socket.destroy());
+    onSocket(socket.on('error', () => undefined));
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+test('rejects a caller that knows only the id of the key', async (t) => {
+  const { url, reasons } = await listen(t, one);
+  for (const options of [STRANGER, {}, { ...STRANGER, maxVersion: 'TLSv1.2' as const }]) {
+    const socket = socketTo(t, url);
+    socket.write(GREETING);
+    assert.deepEqual(await read(socket, 8), ID_OF_ONE);
+    const secure = connectTls({ socket, rejectUnauthorized: false, ...options });
+    secure.on('error', () => undefined).on('data', () => assert.fail('it got an answer'));
+    secure.write(PREFACE);
+    await closed(secure);
+  }
+  await until('it has logged both reasons', () => reasons().length === 2);
+  assert.deepEqual(reasons(), [
+    'it names the secret, but does not have its key',
+    'unsupported protocol',
+  ]);
+});
+
+test('rejects a listener that knows only the id of the key', async (t) => {
+  const url = await serve(t, async (socket) => {
+    await read(socket, GREETING.length);
+    socket.write(ID_OF_ONE, () => new TLSSocket(socket, { isServer: true, ...STRANGER }));
+  });
+  await assert.rejects(describeCluster(url, { secret: one }, 60_000), /does not have its key/);
 });
 
 /** Passes connections on to the port of `target`, and keeps what the caller has sent. */
@@ -150,34 +234,28 @@ async function relay(t: TestContext, target: string) {
 const closed = (socket: Socket) =>
   new Promise<void>((resolve) => socket.once('close', () => resolve()));
 
-test('a recorded answer is useless, and the secret is never sent', async (t) => {
-  const { url, handler } = await listen(t, one);
+test('a recorded connection is useless', async (t) => {
+  const { url, reasons } = await listen(t, one);
   const { sent, port } = await relay(t, url);
-  assert.ok((await call(t, `http://127.0.0.1:${port}`, { secret: one })).isAccepted);
-  const recorded = Buffer.concat(sent);
-  assert.ok(one.secrets.every((secret) => !recorded.includes(secret)));
-  const before = handler.asked.length;
-  const socket = connect(Number(new URL(url).port), '127.0.0.1').on('error', () => undefined);
-  const received: Buffer[] = [];
-  socket.on('data', (bytes: Buffer) => received.push(bytes)).write(recorded);
+  await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 60_000);
+  const socket = socketTo(t, url);
+  socket.resume().write(Buffer.concat(sent));
   await closed(socket);
-  assert.equal(Buffer.concat(received).length, 32, 'only the new nonce');
-  assert.equal(handler.asked.length, before);
+  await until('it logs why', () => reasons().some((reason) => /bad record mac/.test(reason)));
 });
 
 test('connections that break at any point of the handshake do no harm', async (t) => {
   const { url } = await listen(t, one);
   const { sent, port } = await relay(t, url);
-  assert.ok((await call(t, `http://127.0.0.1:${port}`, { secret: one })).isAccepted);
+  await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 60_000);
   const open = await listen(t, null);
-  const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-  const inputs = [Buffer.concat(sent), preface];
+  const inputs = [Buffer.concat(sent), PREFACE, legacyHello(PEER)];
   for (let round = 0; round < 400; round++) {
     const target = round % 2 === 0 ? url : open.url;
     const socket = connect(Number(new URL(target).port), '127.0.0.1').on('error', () => undefined);
     await new Promise((resolve) => socket.once('connect', resolve));
-    const input = inputs[round % 4 < 2 ? 0 : 1] as Buffer;
-    socket.write(input.subarray(0, (round * 7) % 130));
+    const input = inputs[Math.floor(round / 6) % 3] as Buffer;
+    socket.write(input.subarray(0, (round * 37) % (input.length + 1)));
     if (round % 3 === 0) socket.resetAndDestroy();
     else if (round % 3 === 1) setImmediate(() => socket.resetAndDestroy());
     else socket.end();
@@ -186,21 +264,109 @@ test('connections that break at any point of the handshake do no harm', async (t
   assert.ok((await call(t, open.url, {})).isAccepted);
 });
 
-test('an answer for one member is useless at another', async (t) => {
-  const { url, reasons } = await listen(t, one);
+test('a connection that is forwarded to another member is refused', async (t) => {
+  const { url, handler, reasons } = await listen(t, one);
   assert.equal((await call(t, url, { secret: one }, 5n)).isAccepted, false);
-  assert.deepEqual(reasons(), ['it calls member 5 of cluster 7']);
-});
-
-test('a connection that only describes the cluster permits no other call', async (t) => {
-  const { url, handler } = await listen(t, one);
-  const { sent, port } = await relay(t, url);
-  await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 5_000);
-  assert.equal(sent[0]?.subarray(8, 32).equals(Buffer.alloc(24)), true, 'the ids are 0');
+  assert.match(reasons().join(), /looks for 5$/);
   assert.deepEqual(handler.asked, []);
 });
 
-test('with --peer-auto-tls the secret also detects somebody between two members', async (t) => {
+/** The first message of release 0.2.0 to the member `to`, or with 0 for a description. */
+function legacyHello(to: bigint): Buffer {
+  const ids = Buffer.alloc(24);
+  if (to !== 0n) [CLUSTER, ME, to].forEach((id, place) => ids.writeBigUInt64BE(id, 8 * place));
+  return Buffer.concat([Buffer.from('RAFTKV/1'), ids, randomBytes(32)]);
+}
+
+const proofOf = (secret: string, side: string, hello: Buffer, nonce: Buffer) =>
+  createHmac('sha256', secret).update(side).update(hello).update(nonce).digest();
+
+/** Calls as release 0.2.0 does. Rejects if the listener closes the connection. */
+async function legacyCall(t: TestContext, url: string, secret: string, to = PEER, begins = true) {
+  const socket = socketTo(t, url);
+  const hello = legacyHello(to);
+  socket.write(hello);
+  const nonce = await read(socket, 32);
+  socket.write(proofOf(secret, 'caller', hello, nonce));
+  assert.deepEqual(await read(socket, 32), proofOf(secret, 'listener', hello, nonce));
+  if (begins) socket.resume().write(PREFACE);
+  return socket;
+}
+
+/** Closes connections with a greeting, as release 0.2.0 does, and passes on the others. */
+function legacyListener(t: TestContext, onHello: (socket: Socket, hello: Buffer) => unknown) {
+  return serve(t, async (socket) => {
+    const start = await read(socket, 8);
+    if (String(start) === 'RAFTKV/1') {
+      onHello(socket, Buffer.concat([start, await read(socket, 56)]));
+    } else {
+      socket.destroy();
+    }
+  });
+}
+
+test('accepts a caller of 0.2.0 until the upgrade is complete, and never again', async (t) => {
+  let version = 4;
+  const secret = await secretOf(['one']);
+  secret.upgrade.follow(() => version);
+  const { url, reasons } = await listen(t, secret);
+  await assert.rejects(legacyCall(t, url, 'two'), /closed/);
+  await assert.rejects(legacyCall(t, url, 'one', 5n), /closed/);
+  const socket = await legacyCall(t, url, 'one');
+  version = COMMAND_VERSION;
+  await until('the connection is closed', () => socket.destroyed);
+  version = 4;
+  await assert.rejects(legacyCall(t, url, 'one'), /closed/);
+  assert.deepEqual(reasons(), [
+    'it runs release 0.2.0 with another secret',
+    'it calls member 5 of cluster 7',
+    'it proves the secret as release 0.2.0 does, but all members use TLS; upgrade it',
+  ]);
+});
+
+test('a proof of 0.2.0 without ids permits no call of a member', async (t) => {
+  const { url, handler } = await listen(t, one);
+  const proxy = await serve(t, (socket) => {
+    socket.pause();
+    void legacyCall(t, url, 'one', 0n, false).then((proved) => socket.pipe(proved).pipe(socket));
+  });
+  assert.equal((await describeCluster(proxy, {}, 60_000)).memberId, PEER);
+  assert.match((await call(t, proxy, {})).reason ?? '', /unknown method Stream/);
+  assert.deepEqual(handler.asked, []);
+});
+
+test('calls a listener of 0.2.0 until the upgrade is complete', async (t) => {
+  let hellos = 0;
+  const url = await legacyListener(t, (socket, hello) => {
+    hellos++;
+    const nonce = randomBytes(32);
+    socket.resume().write(Buffer.concat([nonce, proofOf('one', 'listener', hello, nonce)]));
+  });
+  await assert.rejects(connected(t, url, two), /does not accept the secret/);
+  const secret = await secretOf(['one']);
+  const stream = await connected(t, url, secret);
+  secret.upgrade.follow(() => COMMAND_VERSION);
+  await until('the connection is closed', () => stream.destroyed);
+  await assert.rejects(connected(t, url, secret), /closed the connection without an answer/);
+  assert.equal(hellos, 2);
+});
+
+test('nobody can make two members of this build use the proofs of 0.2.0', async (t) => {
+  const { url } = await listen(t, one);
+  for (const mask of [0, 1]) {
+    const between = await legacyListener(t, async (caller, hello) => {
+      const listener = socketTo(t, url);
+      listener.write(hello);
+      const nonce = await read(listener, 32);
+      // The second attempt hides that the listener knows TLS.
+      caller.write(nonce.map((byte) => byte ^ mask));
+      caller.pipe(listener).pipe(caller);
+    });
+    await assert.rejects(connected(t, between, one), mask ? /does not accept/ : /uses TLS/);
+  }
+});
+
+test('with --peer-auto-tls, somebody who decrypts the outer TLS reads nothing', async (t) => {
   const plan = {
     cert: null,
     key: null,
@@ -220,30 +386,26 @@ test('with --peer-auto-tls the secret also detects somebody between two members'
     { dataDir: authority.folder, port: 'peer', hosts: ['127.0.0.1'] },
     silentLogger,
   );
-  const { url, handler, reasons } = await listen(t, one, tls);
+  const { url } = await listen(t, one, tls);
   assert.ok((await call(t, url, { tls: tls.client, secret: one })).isAccepted);
   assert.equal((await call(t, url, { tls: tls.client })).isAccepted, false);
-  const before = handler.asked.length;
+  const seen: Buffer[] = [];
   // It has a certificate of its own, which nobody verifies, and passes on all that it decrypts.
-  const { createServer: createTlsServer, connect: connectTls } = await import('node:tls');
-  const { cert, key } = authority.issue('between');
-  const options = { cert: readFileSync(cert), key: readFileSync(key) };
-  const server = createTlsServer({ ...options, ALPNProtocols: ['h2'] }, (caller) => {
+  const server = createTlsServer({ ...STRANGER, ALPNProtocols: ['h2'] }, (caller) => {
     const listener = connectTls({
       port: Number(new URL(url).port),
       rejectUnauthorized: false,
       ALPNProtocols: ['h2'],
     });
     caller.pipe(listener).pipe(caller);
+    caller.on('data', (bytes: Buffer) => seen.push(bytes));
     caller.on('error', () => undefined).on('close', () => listener.destroy());
     listener.on('error', () => undefined).on('close', () => caller.destroy());
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
   const between = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  assert.equal((await call(t, between, { tls: tls.client, secret: one })).isAccepted, false);
-  assert.equal(handler.asked.length, before);
-  assert.ok(
-    reasons().includes('it uses another secret; give all members the same --peer-secret-file'),
-  );
+  await describeCluster(between, { tls: tls.client, secret: one }, 60_000);
+  assert.ok(Buffer.concat(seen).includes(GREETING));
+  assert.ok(!Buffer.concat(seen).includes('HTTP/2.0'));
 });

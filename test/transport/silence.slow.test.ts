@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
-import { NO_IDS } from '../../src/tls/peer-secret.js';
 import { dial } from '../../src/transport/dial.js';
 import { until } from '../until.js';
 import { LossyProxy } from './lossy-proxy.js';
@@ -42,5 +41,5 @@ test('says that a peer is silent during the TLS handshake', options, async (t) =
   t.after(() => server.close());
   await once(server, 'listening');
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  await assert.rejects(dial(url, {}, NO_IDS, new AbortController().signal), /no answer within 2 s/);
+  await assert.rejects(dial(url, {}, null, new AbortController().signal), /no answer within 2 s/);
 });

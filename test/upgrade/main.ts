@@ -4,13 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { upgradeAndRollBack } from './rolling.js';
+import { upgradeSelfManaged } from './self-managed.js';
 import { upgradeIncompleteCluster } from './version-one.js';
 
 const USAGE = `npm run test:upgrade -- COMMIT
 
 Builds COMMIT, such as the tag of the last release. Starts three members of that build, upgrades
-them one by one to the build in this folder while clients write, and rolls them back. Fails if an
-acknowledged write is lost, or if the members differ. Needs git and tar.`;
+them one by one to the build in this folder while clients write, and rolls them back: without a
+peer secret, with one, and with --join. Fails if an acknowledged write is lost, or if the members
+differ. Needs git and tar.`;
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const [commit, ...others] = process.argv.slice(2);
@@ -23,7 +25,8 @@ const folder = mkdtempSync(join(tmpdir(), 'raftkv-earlier-'));
 process.once('exit', () => rmSync(folder, { recursive: true }));
 const builds = { earlier: build(commit), later: join(root, 'bin', 'raftkv') };
 await upgradeIncompleteCluster(builds.earlier, builds.later);
-await upgradeAndRollBack(builds);
+for (const hasSecret of [false, true]) await upgradeAndRollBack(builds, hasSecret);
+upgradeSelfManaged(builds);
 
 /** Returns the path of the program. */
 function build(name: string): string {

@@ -3,12 +3,13 @@ import { execFileSync } from 'node:child_process';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import { Cluster, electionTimeoutMs, type MemberProcess } from '../cluster/harness.js';
+import { assertRefusesProofs } from '../cluster/relay.js';
 import { versionsAt } from '../cluster/releases.js';
 import { assertMembersEqual, assertNothingLost, Writers } from '../cluster/writers.js';
 import { describeData, fill } from '../compatibility/content.js';
 
 /** The paths of two programs. */
-interface Builds {
+export interface Builds {
   readonly earlier: string;
   readonly later: string;
 }
@@ -20,12 +21,13 @@ const WRITES_FOR_A_SNAPSHOT = 60;
 const UNUSABLE_DATA = 3;
 
 /** Rejects with the first broken promise. */
-export async function upgradeAndRollBack(builds: Builds): Promise<void> {
+export async function upgradeAndRollBack(builds: Builds, hasSecret: boolean): Promise<void> {
+  console.log(hasSecret ? 'with a peer secret' : 'without a peer secret');
   for (const build of ['earlier', 'later'] as const) {
     const version = execFileSync(builds[build], ['version'], { encoding: 'utf8' });
     console.log(`${build} build: ${version.trim().replaceAll('\n', ', ')}`);
   }
-  const options = { members: 3, electionTimeoutMs, extraArgs: SHORT_LOG };
+  const options = { members: 3, electionTimeoutMs, extraArgs: SHORT_LOG, hasSecret };
   const cluster = await Cluster.prepare({ program: 'raftkv', ...options });
   try {
     for (const member of cluster.members) {
@@ -35,6 +37,11 @@ export async function upgradeAndRollBack(builds: Builds): Promise<void> {
     await cluster.ready();
     await withClient(cluster.members, (client) => fill(client, 'before/'));
     await new Rollout(cluster, builds).run();
+    const upgraded = cluster.members.filter(({ executable }) => executable === builds.later);
+    for (const member of hasSecret ? upgraded : []) {
+      const url = member.args[member.args.indexOf('--listen-peer-urls') + 1] as string;
+      await assertRefusesProofs(member, Number(new URL(url).port));
+    }
   } finally {
     await cluster.destroy();
   }

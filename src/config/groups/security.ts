@@ -114,7 +114,7 @@ export const security = {
     kind: boolean,
     help:
       'Generate a self-signed certificate for peers on the first start. ' +
-      'Use it with --peer-secret-file.',
+      'It authenticates nobody, and --peer-secret-file needs none.',
   }),
   peerClientCertFile: option({
     flag: 'peer-client-cert-file',
@@ -130,8 +130,8 @@ export const security = {
     flag: 'peer-secret-file',
     kind: file,
     help:
-      'Path to a secret that all members share and prove to each other: ' +
-      '`openssl rand -hex 32`. A second line can have another accepted one.',
+      'Path to a secret that all members share to authenticate and encrypt their traffic: ' +
+      '`openssl rand -hex 32`. A second line can have another one. Changes need no restart.',
   }),
   peerSecretOptional: option({
     flag: 'peer-secret-optional',

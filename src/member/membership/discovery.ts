@@ -48,8 +48,11 @@ export async function survey(
   const ask = async (url: string): Promise<void> => {
     try {
       const replica = await discovery.describe(url);
-      if (replica.id === ownId) withOwnId.push({ ...replica, url });
-      else answers.set(replica.id, { ...replica, url });
+      const answer = { ...replica, url };
+      // Anybody can forward a call, so an address that the replica names itself comes first.
+      const isPreferred = replica.peerURLs.includes(url) || !answers.has(replica.id);
+      if (replica.id === ownId) withOwnId.push(answer);
+      else if (isPreferred) answers.set(replica.id, answer);
     } catch (thrown) {
       if (discovered.includes(url)) gaps.push(`no answer from ${url}: ${asError(thrown).message}`);
     }

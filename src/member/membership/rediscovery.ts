@@ -56,9 +56,8 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
 }
 
 /**
- * Adds a replica that asks for it. The connection of the caller proves too little: a proof of the
- * secret can be passed on. So the replica must answer at its URLs, as a member has to. This also
- * finds an advertised URL that is wrong.
+ * Adds a replica that asks for it, if it answers at its URLs as a member has to. This finds an
+ * advertised URL that is wrong, and one that a stranger has sent on a connection of 0.2.0.
  */
 export async function admitReplica(
   member: ReplicaMember,

@@ -1,0 +1,85 @@
+import type { Socket } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import { asError } from '../lib/errors.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
+
+/** How a value is made from files. Both functions throw if the files are unusable. */
+export interface Loader<Content, T> {
+  /** The messages for the log. */
+  readonly reloaded: string;
+  readonly failed: string;
+  readonly files: readonly string[];
+  readonly read: () => Promise<Content>;
+  readonly create: (content: Content) => T | Promise<T>;
+}
+
+/**
+ * Returns a function that reads the files for each handshake, as etcd does, so that they can change
+ * without a restart. If they are unusable then, for example in the middle of a renewal, the
+ * previous value remains in use.
+ */
+export async function reloading<Content, T>(
+  { reloaded, failed, files, read, create }: Loader<Content, T>,
+  logger: Logger,
+): Promise<() => Promise<T>> {
+  let content = await read();
+  let value = await create(content);
+  let problem = '';
+  return async () => {
+    try {
+      const latest = await read();
+      if (!isDeepStrictEqual(latest, content)) {
+        value = await create(latest);
+        content = latest;
+        logger.info({ files }, reloaded);
+      }
+      problem = '';
+    } catch (thrown) {
+      const reason = asError(thrown).message;
+      if (reason !== problem) logger.warn({ reason }, failed);
+      problem = reason;
+    }
+    return value;
+  };
+}
+
+const RECHECK_MS = 1_000;
+
+/** Reloads a value regularly while connections are open, and closes those that it now forbids. */
+export class OpenConnections<T> {
+  readonly #checks = new Map<Socket, (value: T) => string | null>();
+  readonly #log: LimitedLog;
+  #timer: NodeJS.Timeout | null = null;
+
+  /** @param reload must not reject */
+  constructor(
+    private readonly reload: () => Promise<T>,
+    logger: Logger,
+  ) {
+    this.#log = new LimitedLog(logger);
+  }
+
+  /** @param check returns the reason to close the connection, or null */
+  add(socket: Socket, check: (value: T) => string | null): void {
+    if (socket.destroyed) return;
+    this.#checks.set(socket, check);
+    socket.once('close', () => this.#checks.delete(socket));
+    this.#timer ??= setTimeout(() => void this.#recheck(), RECHECK_MS).unref();
+  }
+
+  async #recheck(): Promise<void> {
+    if (this.#checks.size > 0) this.#closeForbidden(await this.reload());
+    if (this.#checks.size > 0) this.#timer?.refresh();
+    else this.#timer = null;
+  }
+
+  #closeForbidden(value: T): void {
+    for (const [socket, check] of this.#checks) {
+      const reason = check(value);
+      if (reason === null) continue;
+      const { remoteAddress } = socket;
+      this.#log.warn(reason, { remoteAddress, reason }, 'closed a connection');
+      socket.destroy();
+    }
+  }
+}

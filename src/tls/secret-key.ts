@@ -1,0 +1,92 @@
+import {
+  createECDH,
+  createHash,
+  createPrivateKey,
+  createPublicKey,
+  pbkdf2,
+  X509Certificate,
+} from 'node:crypto';
+import type { Socket } from 'node:net';
+import { createSecureContext, createServer, type TLSSocket } from 'node:tls';
+import { promisify } from 'node:util';
+import { DisconnectedError } from '../net/handshake.js';
+import { secureConnection } from './client-handshake.js';
+import { causeOf, HandshakeQueue } from './listeners.js';
+import { signCertificate } from './make-certificate.js';
+import { ANY_NAME, peerCertificateOf } from './peer-certificate.js';
+
+/* Members of all releases must derive the same key, so these two values never change. */
+const SALT = 'raftkv peer secret';
+/** Slows down the guessing of a weak secret from the public key. */
+const ITERATIONS = 100_000;
+/** The size of a private key of P-256, and of each coordinate of a public one. */
+const KEY_BYTES = 32;
+export const KEY_ID_BYTES = 8;
+const NAME = { commonName: 'raftkv-peer' };
+
+/**
+ * The key pair that all members derive from a secret. Both ends of a TLS 1.3 connection present it,
+ * and accept only this public key. They ignore the rest of the certificate, so clocks and host
+ * names do not matter.
+ */
+export interface SecretKey {
+  readonly secret: string;
+  /** Names the key in a greeting. It is public. */
+  readonly id: Buffer;
+  /** The two sides of the handshake. They reject with the reason. */
+  connect(socket: Socket): Promise<TLSSocket>;
+  accept(socket: Socket): Promise<TLSSocket>;
+}
+
+export async function deriveKey(secret: string): Promise<SecretKey> {
+  const scalar = await promisify(pbkdf2)(secret, SALT, ITERATIONS, KEY_BYTES, 'sha256');
+  const curve = createECDH('prime256v1');
+  curve.setPrivateKey(scalar);
+  // One byte for the format, then both coordinates.
+  const point = curve.getPublicKey();
+  const jwk = {
+    kty: 'EC',
+    crv: 'P-256',
+    d: scalar.toString('base64url'),
+    x: point.toString('base64url', 1, 1 + KEY_BYTES),
+    y: point.toString('base64url', 1 + KEY_BYTES),
+  };
+  const key = createPrivateKey({ key: jwk, format: 'jwk' });
+  const { cert } = signCertificate(
+    { name: NAME, issuer: { name: NAME, key }, hosts: [], from: 0, until: Date.UTC(9999, 0) },
+    createPublicKey(key),
+  );
+  const pem = key.export({ type: 'pkcs8', format: 'pem' });
+  const options = { cert, key: pem, ca: cert, minVersion: 'TLSv1.3' } as const;
+  const material = { context: createSecureContext(options), expiresAt: null, certificates: [] };
+  const source = { current: () => Promise.resolve(material) };
+  const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
+
+  const requireSameKey = (secure: TLSSocket): TLSSocket => {
+    // Deno has another type for `pubkey`.
+    const raw = peerCertificateOf(secure)?.raw;
+    if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
+    secure.destroy();
+    throw new Error('it names the secret, but does not have its key');
+  };
+  const queue = new HandshakeQueue();
+  const accept = (socket: Socket) =>
+    new Promise<TLSSocket>((resolve, reject) => {
+      const fail = (reason: string | null): void =>
+        reject(reason === null ? new DisconnectedError() : new Error(reason));
+      socket.once('close', () => fail(null));
+      // A server of its own links the result to this socket, and has no session to resume.
+      queue.add(socket, () =>
+        createServer({ ...options, requestCert: true, rejectUnauthorized: false })
+          .on('secureConnection', (secure) => resolve(secure.on('error', () => secure.destroy())))
+          .on('tlsClientError', (error) => fail(causeOf(error)))
+          .emit('connection', socket),
+      );
+    });
+  return {
+    secret,
+    id: createHash('sha256').update(point).digest().subarray(0, KEY_ID_BYTES),
+    connect: (socket) => secureConnection(socket, client).then(requireSameKey),
+    accept: (socket) => accept(socket).then(requireSameKey),
+  };
+}

@@ -1,0 +1,136 @@
+// What a process without the secret can do between real members, and how the secret is replaced.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { until } from '../until.js';
+import { methods } from '../wire/etcd-messages.js';
+import { callOnce } from './harness.js';
+import { freePort } from './ports.js';
+import { assertRefusesProofs, between, Relay } from './relay.js';
+import { Increments, type Replica, scenario, type Three } from './replicas.js';
+
+/** Several rounds of discovery. */
+const ATTEMPTS = 12;
+
+async function assertRelayFails(relay: Relay): Promise<void> {
+  await until('the relay has been called', () => relay.isMember || relay.refusals >= ATTEMPTS);
+  const { isMember, takeovers } = relay;
+  assert.deepEqual({ isMember, takeovers }, { isMember: false, takeovers: 0 });
+}
+
+scenario('a relay at a discovered address cannot act as a member', [], async (replicas, t) => {
+  await replicas.add(3);
+  const leader = await replicas.leader();
+  const [restarted, gone] = replicas.all.filter((one) => one !== leader) as [Replica, Replica];
+  await Promise.all([restarted.kill(), gone.kill()]);
+  const relay = await Relay.start(t, gone.peerPort, leader.peerPort);
+  replicas.start(restarted);
+  await restarted.until(
+    'is ready',
+    async () => relay.isMember || (await restarted.probe('/readyz')).status === 200,
+  );
+  await assertRelayFails(relay);
+});
+
+scenario('a relay gets no connection between empty replicas', [], async (replicas, t) => {
+  const [first, second, absent] = (await replicas.create(3)) as Three;
+  replicas.start(first);
+  await first.logs(/waiting to join a cluster/);
+  const relay = await Relay.start(t, absent.peerPort, first.peerPort);
+  replicas.start(second);
+  await until('the relay has been called', () => relay.takeovers > 0 || relay.refusals >= ATTEMPTS);
+  assert.equal(relay.takeovers, 0);
+  await second.logs(/no answer from .*: the peer uses TLS/);
+});
+
+scenario(
+  'a new cluster refuses the proofs of 0.2.0, also after a restart',
+  [],
+  async (replicas) => {
+    const [member] = (await replicas.add(3)) as Three;
+    const [empty] = (await replicas.create(1)) as [Replica];
+    // Nobody answers at this URL, so the replica stays empty.
+    replicas.start(empty, [`--initial-advertise-peer-urls=http://127.0.0.1:${await freePort()}`]);
+    await empty.logs(/has not added this replica/);
+    await assertRefusesProofs(empty, empty.peerPort);
+
+    await Promise.all(replicas.all.map((replica) => replica.terminate()));
+    const { length } = member.log;
+    replicas.start(member);
+    await member.until('runs alone', () => member.log.includes('no leader, serving only', length));
+    await assertRefusesProofs(member, member.peerPort);
+  },
+);
+
+scenario('a capture of the peer ports has no key, value or secret', [], async (replicas, t) => {
+  const captures: Buffer[][] = [];
+  const startBehindTap = async (replica: Replica): Promise<void> => {
+    const port = await freePort();
+    await between(
+      t,
+      replica.peerPort,
+      () => port,
+      (caller, listener) => {
+        caller.on('close', () => listener.destroy());
+        caller.pipe(listener).pipe(caller);
+        for (const socket of [caller, listener]) {
+          const chunks: Buffer[] = [];
+          captures.push(chunks);
+          socket.on('data', (bytes: Buffer) => chunks.push(bytes));
+        }
+      },
+    );
+    replicas.start(replica, [
+      `--listen-peer-urls=http://127.0.0.1:${port}`,
+      `--initial-advertise-peer-urls=${replica.peerUrl}`,
+    ]);
+    await replica.ready();
+  };
+  await Promise.all((await replicas.create(3)).map(startBehindTap));
+  const [key, word] = ['confidential-key', 'confidential-value'];
+  const value = word.repeat(10_000);
+  for (const { clientPort } of replicas.all) {
+    await callOnce(clientPort, methods.put, { key, value });
+  }
+  // It receives a snapshot.
+  await Promise.all((await replicas.create(1)).map(startBehindTap));
+
+  const captured = Buffer.concat(captures.flat());
+  assert.ok(captured.length > 6 * value.length, `only ${captured.length} bytes were captured`);
+  const secret = readFileSync(join(replicas.directory, 'secret'), 'utf8').trim();
+  assert.deepEqual(
+    [key, word, secret, 'HTTP/2.0'].filter((text) => captured.includes(text)),
+    [],
+  );
+});
+
+scenario('the secret is replaced in two steps, without a restart', [], async (replicas, t) => {
+  const members = await replicas.create(3);
+  const fileOf = ({ name }: Replica) => join(replicas.directory, `secret-of-${name}`);
+  const [old, next] = ['o'.repeat(32), 'n'.repeat(32)];
+  for (const member of members) {
+    writeFileSync(fileOf(member), old, { mode: 0o600 });
+    replicas.start(member, [`--peer-secret-file=${fileOf(member)}`]);
+  }
+  await Promise.all(members.map((member) => member.ready()));
+  const increments = await Increments.start(t, replicas);
+  for (const [step, content] of [`${old}\n${next}`, next].entries()) {
+    for (const member of members) {
+      await increments.during(`step ${step + 1} at ${member.name}`, async () => {
+        writeFileSync(fileOf(member), content);
+        const reloads = () => member.log.match(/reloaded the peer secret/g)?.length ?? 0;
+        await member.until('has read the file', () => reloads() > step);
+      });
+    }
+  }
+  await increments.verify();
+  assert.match(replicas.log, /its secret was removed/);
+  assert.doesNotMatch(replicas.log, /another secret/);
+
+  const [late] = (await replicas.create(1)) as [Replica];
+  writeFileSync(fileOf(late), old, { mode: 0o600 });
+  replicas.start(late, [`--peer-secret-file=${fileOf(late)}`]);
+  await late.logs(/the peer uses another secret/);
+  writeFileSync(fileOf(late), next);
+  await late.ready();
+});
