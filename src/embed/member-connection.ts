@@ -1,5 +1,5 @@
 import type { Clock } from '../lib/clock.js';
-import { RequestMap } from '../lib/request-map.js';
+import { SeededMap } from '../lib/seeded-map.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { EtcdError, Status } from '../rpc/status.js';
 import { type ByteSocket, FrameSocket } from './frames.js';
@@ -26,7 +26,7 @@ export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 export class MemberConnection {
   readonly closed: Promise<void>;
   readonly #frames: FrameSocket<NodeHead, MemberHead>;
-  readonly #calls = new RequestMap<number, Receiver>();
+  readonly #calls = new SeededMap<number, Receiver>();
   readonly #onNotice: (notice: Notice) => void;
   #lastId = NO_CALL;
   #unaryCalls = 0;
@@ -58,7 +58,7 @@ export class MemberConnection {
   /** Returns the id of the call. */
   start(head: CallHead, receiver: Receiver, request?: Uint8Array): number {
     const id = ++this.#lastId;
-    this.#calls.add(id, receiver);
+    this.#calls.set(id, receiver);
     if (receiver.isUnary) this.#unaryCalls++;
     this.#frames.send(id, head, request);
     return id;

@@ -2,11 +2,11 @@ import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import { RequestMap } from '../lib/request-map.js';
+import { SeededMap } from '../lib/seeded-map.js';
 import {
   CALL_BYTES,
-  type Evictable,
   type ConnectionMemory,
+  type Evictable,
   STREAM_BYTES,
 } from '../net/memory-budget.js';
 import { addressOf } from '../net/peer-address.js';
@@ -71,7 +71,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   readonly #output: Output;
   readonly #control: ControlFrames;
   readonly #headers = new ReplyHeaders();
-  readonly #calls = new RequestMap<number, Call>();
+  readonly #calls = new SeededMap<number, Call>();
   /** The highest stream id that the client has used. */
   #lastId = 0;
   /** Received bytes that the client may not replace by others yet. */
@@ -391,12 +391,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     let call: Call;
     if (single) {
       call = new UnaryCall(this, streamId, head, single.meter, single.handler);
-      this.#calls.add(streamId, call);
+      this.#calls.set(streamId, call);
       call.charge(CALL_BYTES + head.bytes);
     } else {
       const { meter, handler } = streaming as NonNullable<typeof streaming>;
       const stream = new StreamCall(this, streamId, head, meter);
-      this.#calls.add(streamId, (call = stream));
+      this.#calls.set(streamId, (call = stream));
       call.charge(STREAM_BYTES + head.bytes);
       stream.start(handler);
     }

@@ -1,3 +1,4 @@
+import { SeededMap, SeededSet } from '../lib/seeded-map.js';
 import type { CheckedKeys } from './auth/checked-keys.js';
 import { DamagedStoreError, leaseExists, leaseNotFound, tooManyLeases } from './errors.js';
 import type { KeyString } from './key.js';
@@ -123,14 +124,14 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * lease exactly if #leaseOf maps it to that lease.
  */
 export class LeaseTable {
-  readonly #leases = new Map<bigint, MutableLease>();
+  readonly #leases = new SeededMap<bigint, MutableLease>();
   readonly #leaseOf = new Map<KeyString, MutableLease>();
   /** The number of leases of each owner that has some. */
   readonly #owned = new Map<string, number>();
   /** In their order, for commit(). */
   #reattachments: Reattachment[] = [];
   /** Ids of leases that have changed since takeWrites(). */
-  readonly #changed = new Set<bigint>();
+  readonly #changed = new SeededSet<bigint>();
   /** Between the steps of commitInSteps(), the keys of leases are incomplete. */
   isCommitting = false;
   /** Counters since the store was opened. */
@@ -274,7 +275,7 @@ export class LeaseTable {
 
   /** Returns the changes since the last call, to be written to the store. */
   takeWrites(): KvWrite[] {
-    const writes = [...this.#changed].map((id): KvWrite => {
+    const writes = [...this.#changed.values()].map((id): KvWrite => {
       const lease = this.#leases.get(id);
       return {
         table: 'lease',

@@ -1,4 +1,4 @@
-import { RequestMap } from '../lib/request-map.js';
+import { SeededMap } from '../lib/seeded-map.js';
 import { checkTerm } from '../raft/messages.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
@@ -69,7 +69,7 @@ export class PeerStream {
   #peer: StreamPeer | null = null;
   #isIntroduced = false;
   #lastNumber = 0;
-  readonly #open = new RequestMap<number, OpenRequest>();
+  readonly #open = new SeededMap<number, OpenRequest>();
   readonly #sent = new Load();
   readonly #received = new Load();
   readonly #timer = setTimeout(() => this.close(SILENT), INTRODUCTION_MS).unref();
@@ -106,7 +106,7 @@ export class PeerStream {
     }
     return new Promise((resolve) => {
       const settle = (reply: object | null): void => resolve(reply as Rpcs[N]['reply'] | null);
-      this.#open.add(number, {
+      this.#open.set(number, {
         name,
         term: 'term' in args ? args.term : 0,
         sizeBytes: bytes.length,

@@ -10,9 +10,10 @@ import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { MemoryBudget } from '../../src/net/memory-budget.js';
 import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
-import type { UnaryHandler } from '../../src/rpc/handlers.js';
+import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
 import { heapBytes } from '../api/heap.js';
 import { intercepting } from '../api/interceptors/support.js';
+import { assertNoSlower, collidingStreamIds } from '../lib/collisions.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import {
@@ -39,7 +40,7 @@ import {
   text,
   uint32,
 } from './raw-client.js';
-import { ECHO, grpcServer, serveTest, STREAM, testTable, WAIT } from './served.js';
+import { ECHO, grpcServer, type Seen, serveTest, STREAM, testTable, WAIT } from './served.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -412,6 +413,27 @@ test('slow calls of many connections do not make a turn long, and a new client d
   for (const client of [...clients, newClient]) client.socket.end();
   await server.drain(SERVER_STOPPED);
 });
+
+/** Opens a call for each id on one connection. */
+async function openCalls(ids: readonly number[], table: ServiceTable, seen: Seen) {
+  const server = grpcServer({ tables: [table] });
+  const [near, far] = duplexPair();
+  server.accept(near);
+  new RawClient(far).send(opening, Buffer.concat(ids.map((id) => openCall(id, STREAM))));
+  await until('all calls are open', () => seen.streams.length === ids.length);
+  return near;
+}
+
+test('stream ids that collide in a Map take no more time than others', () =>
+  assertNoSlower(
+    collidingStreamIds(20_000),
+    (place) => 2 * place + 1,
+    async (ids) => {
+      const { table, seen } = testTable();
+      (await openCalls(ids, table, seen)).destroy();
+      await until('all calls are cancelled', () => seen.events.length === ids.length);
+    },
+  ));
 
 /** Frames that are harmless, but end the connection when there are too many. */
 const floods: [string, Buffer][] = [

@@ -12,6 +12,7 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseCheckpoints, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
+import { assertNoSlower, collidingIds } from '../lib/collisions.js';
 import { Driver } from './support.js';
 
 const { put: PUT, txn: TXN } = CommandKind;
@@ -253,3 +254,17 @@ suite('leases in the state machine', () => {
     await assert.rejects(KvStateMachine.open(without), { code: 'KV_DAMAGED_STORE' });
   });
 });
+
+test('ids that collide in a Map take no more time than others, and keep their order', () =>
+  assertNoSlower(
+    collidingIds(10_000),
+    (place) => BigInt(place + 1),
+    async (ids) => {
+      const driver = await Driver.start();
+      for (const id of ids) grant(driver, id);
+      assert.deepEqual(
+        Array.from(driver.machine.leases.all(), ({ id }) => id),
+        ids,
+      );
+    },
+  ));

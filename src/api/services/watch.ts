@@ -5,6 +5,7 @@ import { type Clock, every } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
+import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { WATCH_BYTES } from '../../member/watches/watch.js';
@@ -93,7 +94,7 @@ export interface WatchStreamContext extends SenderContext {
 /** A stream of the method Watch with its watches. */
 export class WatchStream implements StreamListener {
   readonly sender: WatchSender;
-  readonly #watches = new Map<bigint, Subscription>();
+  readonly #watches = new SeededMap<bigint, Subscription>();
   /** Watches that may lack events up to the revision `#checkedRevision`. All others have them. */
   readonly #unchecked = new Set<Subscription>();
   #checkedRevision = 0;

@@ -16,6 +16,7 @@ import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
 import { chunkWrites, decodeChunk, type StoredChange } from '../../kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
+import { SeededSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
 import { BackupLease } from '../../rpc/generated/raftkv.store.js';
@@ -119,7 +120,7 @@ interface BackupStatus {
 export class EtcdBackup {
   readonly revision: number;
   readonly #file: BboltFile;
-  readonly #leases = new Set<bigint>();
+  readonly #leases = new SeededSet<bigint>();
   #revisionRecords = 0;
   #hasRoot = false;
   /**

@@ -2,7 +2,7 @@ import { statusOf } from '../../api/errors.js';
 import { LocalCall, type LocalServices } from '../../api/local-services.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { RequestMap } from '../../lib/request-map.js';
+import { SeededMap } from '../../lib/seeded-map.js';
 import { TRUSTED } from '../../member/api.js';
 import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { EtcdError } from '../../rpc/status.js';
@@ -40,7 +40,7 @@ export class Session {
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
   readonly #parts: SessionParts;
   readonly #frames: FrameSocket<MemberHead, NodeHead>;
-  readonly #calls = new RequestMap<number, LocalCall>();
+  readonly #calls = new SeededMap<number, LocalCall>();
   /** Streams whose `send` has returned false. */
   readonly #paused = new Set<LocalCall>();
   #unsentState: MemberState | null = null;
@@ -98,7 +98,7 @@ export class Session {
   #add(id: number, { user, timeoutMs, requireLeader }: CallHead): LocalCall {
     const caller = user === undefined ? TRUSTED : { user, revision: null };
     const call = new LocalCall(this.#parts.clock, caller, timeoutMs, requireLeader);
-    this.#calls.add(id, call);
+    this.#calls.set(id, call);
     return call;
   }
 

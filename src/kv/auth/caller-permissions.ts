@@ -1,3 +1,4 @@
+import { SeededSet } from '../../lib/seeded-map.js';
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -68,9 +69,9 @@ export class CallerPermissions {
    */
   checkTxn(txn: TxnRequest): void {
     // Thousands of puts can name the same lease. Its keys are checked once.
-    const leases = new Set<bigint>();
+    const leases = new SeededSet<bigint>();
     this.#checkKeys(txn, leases);
-    for (const lease of leases) this.checkWriteLease(lease);
+    for (const lease of leases.values()) this.checkWriteLease(lease);
   }
 
   /** Requires read permission for all keys of the lease. */
@@ -99,7 +100,7 @@ export class CallerPermissions {
   }
 
   /** @param leases receives the leases of the puts, which remain to be checked */
-  #checkKeys({ compare, success, failure }: TxnRequest, leases: Set<bigint>): void {
+  #checkKeys({ compare, success, failure }: TxnRequest, leases: SeededSet<bigint>): void {
     for (const condition of compare) this.checkRead(condition);
     for (const { request } of [...success, ...failure]) {
       if (request?.case === 'requestRange') {

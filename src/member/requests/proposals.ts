@@ -1,7 +1,7 @@
 import { CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../../kv/results.js';
-import { RequestMap } from '../../lib/request-map.js';
+import { SeededMap } from '../../lib/seeded-map.js';
 import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { Done } from '../api.js';
@@ -48,7 +48,7 @@ export class PendingProposals {
   failed = 0;
   #nextSequence = 1;
   /** In the order of their sequences, and so, with equal timeouts, of their deadlines. */
-  readonly #pending = new RequestMap<number, Pending>();
+  readonly #pending = new SeededMap<number, Pending>();
   #keptBytes = 0;
   /** Commands with a lower sequence may be part of an installed snapshot. */
   #unseenBefore = 0;
@@ -64,7 +64,7 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.add(sequence, {
+    this.#pending.set(sequence, {
       done,
       deadline,
       term,

@@ -1,6 +1,7 @@
 import type { ChangeLog, LoggedChange } from '../../kv/change-log.js';
 import { endOf, type KeyString } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
+import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
 
 /** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
@@ -199,7 +200,7 @@ interface Revision {
  * have caught up: an event is a view, which can keep much more memory than its own size.
  */
 export class RecentEvents {
-  readonly #revisions = new Map<number, Revision>();
+  readonly #revisions = new SeededMap<number, Revision>();
   #bytes = 0;
 
   /** @param maxChanges a revision with more changes is large */

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
+import { assertNoSlower, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';
 import { FRAGMENT_BYTES, PROGRESS_MS, watchedMember } from './watch-support.js';
@@ -420,3 +421,14 @@ test('cancels a watch without fragment if a revision is too large for one respon
     /^0 canceled .*revision 15 .*watch with the option fragment\) @15$/,
   );
 });
+
+test('watch ids that collide in a Map take no more time than others', () =>
+  assertNoSlower(
+    collidingIds(12_000),
+    (place) => BigInt(place + 1),
+    async (ids) => {
+      const { member, create } = await watchedMember();
+      for (const id of ids) create({ watch_id: String(id) });
+      assert.equal(member.hub.size, ids.length);
+    },
+  ));

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RequestMap } from '../../src/lib/request-map.js';
+import { SeededMap } from '../../src/lib/seeded-map.js';
 import { bufferBytes, collectGarbage } from '../api/heap.js';
 
 test('iterates in the order of insertion, also over changes that happen meanwhile', () => {
-  const map = new RequestMap<number, string[]>();
-  for (const key of [3, 1, 2]) map.add(key, [`v${key}`]);
+  const map = new SeededMap<number, string[]>();
+  for (const key of [3, 1, 2]) map.set(key, [`v${key}`]);
   const seen: number[] = [];
   for (const [key] of map) {
     seen.push(key);
-    if (key === 3 && map.delete(1)) map.add(0, ['v0']);
+    if (key === 3 && map.delete(1)) map.set(0, ['v0']);
   }
   assert.deepEqual(seen, [3, 2, 0]);
   assert.deepEqual([...map.values()], [['v3'], ['v2'], ['v0']]);
@@ -20,11 +20,11 @@ test('iterates in the order of insertion, also over changes that happen meanwhil
 });
 
 test('a collection of the young generation frees deleted values', () => {
-  const map = new RequestMap<number, Buffer>();
+  const map = new SeededMap<number, Buffer>();
   const before = bufferBytes(); // moves the map to the old generation
   const [count, sizeBytes] = [200, 20_000];
   for (let key = 0; key < count; key++) {
-    map.add(key, Buffer.alloc(sizeBytes));
+    map.set(key, Buffer.alloc(sizeBytes));
     map.delete(key - 4);
   }
   collectGarbage({ type: 'minor' });

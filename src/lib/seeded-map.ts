@@ -1,0 +1,73 @@
+import { randomBytes } from 'node:crypto';
+
+const SEED = randomBytes(16);
+const MASK = SEED.readBigUInt64LE(0);
+const FACTOR = SEED.readBigUInt64LE(8) | 1n;
+const SMALL_MASK = SEED.readInt32LE(0);
+const SMALL_FACTOR = SEED.readInt32LE(8) | 1;
+
+/** A secret one-to-one mapping. */
+function scrambled(key: number | bigint): number | bigint {
+  if (typeof key === 'number' && (key | 0) === key) {
+    return Math.imul(key ^ SMALL_MASK, SMALL_FACTOR);
+  }
+  return (BigInt(key) ^ MASK) * FACTOR;
+}
+
+/**
+ * A Map for integer keys that others choose, and for requests in progress. It iterates in the order
+ * of insertion, so nothing depends on its seed.
+ *
+ * V8 does not seed the hash of numbers, so a client could put all keys of a Map into one bucket.
+ *
+ * A Map also replaces its table after some deletions, and the old table refers to its entries and
+ * to the next table. Once one table is in the old generation, this chain keeps finished requests
+ * alive until a full collection. So the entries here are cells that delete() empties.
+ */
+export class SeededMap<K extends number | bigint, V> {
+  readonly #cells = new Map<number | bigint, { readonly key: K; value: V | undefined }>();
+
+  get size(): number {
+    return this.#cells.size;
+  }
+
+  has(key: K): boolean {
+    return this.#cells.has(scrambled(key));
+  }
+
+  get(key: K): V | undefined {
+    return this.#cells.get(scrambled(key))?.value;
+  }
+
+  set(key: K, value: V): void {
+    this.#cells.set(scrambled(key), { key, value });
+  }
+
+  /** @returns whether the key existed */
+  delete(key: K): boolean {
+    const place = scrambled(key);
+    const cell = this.#cells.get(place);
+    if (cell) cell.value = undefined;
+    return this.#cells.delete(place);
+  }
+
+  clear(): void {
+    this.#cells.clear();
+  }
+
+  /** As with a Map, entries may be added and deleted meanwhile. */
+  *[Symbol.iterator](): Iterator<[K, V]> {
+    for (const { key, value } of this.#cells.values()) yield [key, value as V];
+  }
+
+  *values(): IterableIterator<V> {
+    for (const { value } of this.#cells.values()) yield value as V;
+  }
+}
+
+/** A Set for integers that others choose. */
+export class SeededSet<K extends number | bigint> extends SeededMap<K, K> {
+  add(key: K): void {
+    this.set(key, key);
+  }
+}
