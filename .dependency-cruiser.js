@@ -55,6 +55,7 @@ const MAY_IMPORT = {
     'storage',
     'raft',
     'kv',
+    'net',
     'rpc',
     'lib',
   ],

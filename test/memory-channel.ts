@@ -3,6 +3,7 @@ import type { Channel } from '../src/client/channel.js';
 import { LinkChannel } from '../src/embed/link-channel.js';
 import type { Clock } from '../src/lib/clock.js';
 import { silentLogger } from '../src/lib/logger.js';
+import { TurnScheduler } from '../src/lib/turn-scheduler.js';
 import type { ServiceTable } from '../src/rpc/handlers.js';
 import { MemoryLink } from '../src/testing/memory-link.js';
 
@@ -13,6 +14,6 @@ export function memoryChannel(
   maxRequestBytes = 1024,
 ): { channel: Channel; link: MemoryLink } {
   const link = new MemoryLink(clock);
-  link.connect(new LocalServices(tables, maxRequestBytes, silentLogger));
+  link.connect(new LocalServices(tables, maxRequestBytes, silentLogger), new TurnScheduler(clock));
   return { channel: new LinkChannel(link, { endpoint: 'here', clock }), link };
 }

@@ -1,6 +1,7 @@
 import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import type {
+  CallBudget,
   Credentials,
   ServerStream,
   ServiceTable,
@@ -57,7 +58,7 @@ function handlerOf<Handler>(handlers: ReadonlyMap<string, Handler>, path: string
 }
 
 /** An open call of LocalServices. Its caller cancels it at its deadline. */
-export class LocalCall implements UnaryContext {
+export class LocalCall<Budget extends CallBudget = CallBudget> implements UnaryContext {
   readonly peerCommonName = null;
   readonly peerAddress = 'local';
   /** The handler of a stream. */
@@ -68,6 +69,7 @@ export class LocalCall implements UnaryContext {
 
   constructor(
     private readonly clock: Clock,
+    readonly budget: Budget,
     readonly caller: Credentials | null,
     timeoutMs = Infinity,
     private readonly requireLeader = false,

@@ -1,4 +1,5 @@
 import type { Clock } from '../lib/clock.js';
+import { ENDLESS, type Slice } from '../lib/turn-scheduler.js';
 
 /** The lengths of the frame and of its head, and the id of the call. */
 const PREFIX_BYTES = 4 + 4 + 6;
@@ -15,12 +16,16 @@ export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
   readonly writableNeedDrain: boolean;
   readonly destroyed: boolean;
   write(bytes: Buffer): void;
+  pause(): void;
+  resume(): void;
   destroy(): void;
 }
 
 export interface FrameSocketListener<Head> {
   /** @param body a copy, which the listener may keep */
   onFrame(id: number, head: Head | null, body: Buffer): void;
+  /** Calls `read` until it returns false, now or in later turns. By default: at once. */
+  schedule?(read: (slice: Slice) => boolean): void;
   /** `isFull` has become false. */
   onDrain?(): void;
   onClose(): void;
@@ -40,9 +45,10 @@ export class FrameSocket<Sent, Received> {
   #end = 0;
   #isFlushDue = false;
   #windowBytes = 0;
-  /** The beginning of an incomplete frame, and how many bytes are needed to go on. */
+  /** Input that was not delivered, and how many bytes its first frame lacks. */
   #input: Buffer[] = [];
   #missingBytes = 0;
+  #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
 
   constructor(socket: ByteSocket, clock: Clock, listener: FrameSocketListener<Received>) {
     this.#socket = socket;
@@ -118,21 +124,35 @@ export class FrameSocket<Sent, Received> {
   #receive(chunk: Buffer): void {
     this.#input.push(chunk);
     this.#missingBytes -= chunk.length;
-    if (this.#missingBytes > 0) return;
-    const input = this.#input.length === 1 ? chunk : Buffer.concat(this.#input);
-    let at = 0;
-    while (!this.#socket.destroyed) {
+    if (this.#missingBytes > 0 || this.#reading !== 'idle') return;
+    this.#reading = 'scheduled';
+    if (this.#listener.schedule) this.#listener.schedule(this.#read);
+    else this.#read(ENDLESS);
+    if (this.#reading !== 'scheduled') return;
+    this.#reading = 'paused';
+    this.#socket.pause();
+  }
+
+  /** @returns true if complete frames remain */
+  readonly #read = (slice: Slice): boolean => {
+    const input =
+      this.#input.length === 1 ? (this.#input[0] as Buffer) : Buffer.concat(this.#input);
+    for (let at = 0; !this.#socket.destroyed;) {
       const leftBytes = input.length - at;
       const length = leftBytes < PREFIX_BYTES ? PREFIX_BYTES : input.readUInt32LE(at);
-      if (leftBytes < length) {
+      if (leftBytes < length || (at > 0 && slice.isOver)) {
         this.#input = leftBytes === 0 ? [] : [input.subarray(at)];
         this.#missingBytes = length - leftBytes;
-        return;
+        if (leftBytes >= length) return true;
+        break;
       }
       this.#deliver(input, at, at + length);
       at += length;
     }
-  }
+    if (this.#reading === 'paused') this.#socket.resume();
+    this.#reading = 'idle';
+    return false;
+  };
 
   #deliver(input: Buffer, start: number, end: number): void {
     const headAt = start + PREFIX_BYTES;

@@ -1,8 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import { Revocable } from '../lib/revocable.js';
-import type { ConnectionMemory } from '../net/memory-budget.js';
+import { CallMemory, type ChargedConnection } from '../net/call-memory.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallContext,
@@ -21,18 +20,15 @@ import type { ServerContext } from './server-options.js';
 const NO_HEADERS = new RequestHead([]);
 
 /** What a call needs of its connection. `ServerConnection` describes the members. */
-export interface Connection {
+export interface Connection extends ChargedConnection {
   readonly server: Pick<ServerContext, 'logger' | 'statusOf'>;
   readonly sender: Sender;
-  readonly memory: ConnectionMemory;
   readonly limit: ReceiveLimit;
   readonly peerAddress: string;
   readonly peerCommonName: string | null;
   readonly peerCertificate: PeerCertificate | null;
   readonly lastReceivedAt: number;
   readonly isSlow: boolean;
-  hasRoom(bytes: number): boolean;
-  onAuthenticated(): void;
   authenticateEarly(call: UnaryContext): void;
   onSent(): void;
   onFinished(call: Call): void;
@@ -45,6 +41,7 @@ export interface Connection {
  */
 export abstract class Call implements CallContext, SendingCall {
   readonly outgoing: Outgoing;
+  readonly budget: CallMemory;
   /** Monotonic time in ms; Infinity without a deadline. */
   readonly deadline: number;
   /** Monotonic time in ms. */
@@ -63,11 +60,6 @@ export abstract class Call implements CallContext, SendingCall {
   /** What the messages that end in the current frame have inflated to. */
   #inflatedBytes = 0;
   #reader: MessageReader | null = null;
-  /** What is charged for the call. Null after its end. */
-  #chargedBytes: number | null = 0;
-  /** The part of it that `hold` has charged. */
-  #heldBytes = 0;
-  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
   readonly #begunAt: number;
 
   constructor(
@@ -77,6 +69,7 @@ export abstract class Call implements CallContext, SendingCall {
     protected readonly meter: CallMeter,
   ) {
     this.#begunAt = meter.begin();
+    this.budget = new CallMemory(connection);
     this.openedAt = connection.lastReceivedAt;
     this.outgoing = connection.sender.open();
     this.deadline = head.timeoutMs === Infinity ? Infinity : performance.now() + head.timeoutMs;
@@ -102,35 +95,9 @@ export abstract class Call implements CallContext, SendingCall {
     return this.deadline === Infinity ? Infinity : this.deadline - performance.now();
   }
 
-  charge(bytes: number): void {
-    if (this.#chargedBytes === null) return;
-    this.#chargedBytes += bytes;
-    this.connection.memory.add(bytes);
-  }
-
-  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
-    const revocable = new Revocable(callback);
-    this.#revocable = revocable;
-    return revocable.call;
-  }
-
-  get mayGrow(): boolean {
-    return this.connection.memory.mayGrow;
-  }
-
-  /** Called once, when the connection forgets the call. */
-  releaseAll(): void {
-    this.connection.memory.add(-(this.#chargedBytes ?? 0));
-    this.#chargedBytes = null;
-  }
-
-  onAuthenticated(): void {
-    this.connection.onAuthenticated();
-  }
-
   /** Whether the call may still be executed. A charge can end that. */
   protected get isLive(): boolean {
-    return !this.isOver && !this.connection.memory.isClosed;
+    return !this.budget.isCancelled;
   }
 
   /** Takes a part of the request. */
@@ -142,7 +109,7 @@ export abstract class Call implements CallContext, SendingCall {
     reader.push(bytes, start, end);
     if (this.isOver) return;
     if (!isLast) {
-      this.hold(reader.heldBytes + this.waitingBytes);
+      this.budget.hold(reader.heldBytes + this.waitingBytes);
     } else if (reader.isOpen) {
       this.failWith({ code: Status.INTERNAL, message: 'the request ends within a message' });
     } else {
@@ -189,13 +156,6 @@ export abstract class Call implements CallContext, SendingCall {
     return this.#reader === null;
   }
 
-  /** Sets the memory of the request. May reject the call. */
-  protected hold(bytes: number): void {
-    const more = bytes - this.#heldBytes;
-    this.#heldBytes = bytes;
-    if (more !== 0) this.charge(more);
-  }
-
   /** Whether `too many requests` would be true: nothing was executed, and nothing will be. */
   abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
@@ -237,7 +197,6 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   #notify(): void {
-    this.#revocable?.revoke();
     try {
       this.notifyCancelled();
     } catch (thrown) {
@@ -255,5 +214,6 @@ export abstract class Call implements CallContext, SendingCall {
     this.isOver = true;
     this.#reader = null;
     this.meter.end(status, this.#begunAt);
+    this.budget.end();
   }
 }

@@ -1,4 +1,4 @@
-import { performance } from 'node:perf_hooks';
+import { ENDLESS } from '../lib/turn-scheduler.js';
 import { FloodGuard } from './flood-guard.js';
 import {
   ConnectionError,
@@ -91,8 +91,8 @@ export class IncomingFrames<H extends Head> {
   }
 
   /** See `FrameReader.push`. @throws ConnectionError. After an error, do not call it again */
-  push(chunk: Buffer, deadline = Infinity): number {
-    return this.#reader.push(chunk, deadline);
+  push(chunk: Buffer, slice = ENDLESS): number {
+    return this.#reader.push(chunk, slice);
   }
 
   #take(
@@ -281,12 +281,12 @@ export class FrameReader {
   }
 
   /**
-   * @param deadline the reading of `performance.now()` at which reading pauses
+   * @param slice reading pauses when it is over
    * @returns the number of bytes that were read. The caller passes the rest again
    * @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not
    *   call it again
    */
-  push(chunk: Buffer, deadline = Infinity): number {
+  push(chunk: Buffer, slice = ENDLESS): number {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
     for (let checkAt = BYTES_PER_CHECK; at < chunk.length;) {
@@ -298,7 +298,7 @@ export class FrameReader {
       this.#deliver(chunk, at, at + size);
       at += size;
       if (at < checkAt) continue;
-      if (performance.now() >= deadline) break;
+      if (slice.isOver) break;
       checkAt = at + BYTES_PER_CHECK;
     }
     return at;

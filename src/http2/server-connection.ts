@@ -3,6 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { SeededMap } from '../lib/seeded-map.js';
+import type { Task } from '../lib/turn-scheduler.js';
 import {
   CALL_BYTES,
   type ConnectionMemory,
@@ -40,8 +41,6 @@ import { UnaryCall } from './unary-call.js';
  * The flow control window for all DATA that a client sends on a connection, in windows of one call.
  */
 const CONNECTION_WINDOWS = 4;
-/** A client that has not read this part of the budget gets no more replies or events for now. */
-const UNREAD_PART = 1 / 16;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
 /** A call that its client resets within this time counts as a rapid reset (CVE-2023-44487). */
@@ -89,6 +88,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #ownBytes = 0;
   /** The connection closes after its last call. */
   #isDraining = false;
+  /** Calls whose deadline has passed are being ended. */
+  #isExpiring = false;
+  #cancelling: Promise<void> | null = null;
   /** Input is ignored, and nothing more is written. */
   #isClosed = false;
   /** Null: clients may ping as often as they like. */
@@ -128,10 +130,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     stream.on('end', () => this.#close());
     stream.on('close', () => {
       this.#close();
-      this.#cancelCalls();
       this.#cancelEarlyCheck?.();
-      this.memory.close();
-      onClosed();
+      void this.#cancelCalls().then(() => {
+        this.memory.close();
+        onClosed();
+      });
     });
     this.#control.settings([
       [Setting.INITIAL_WINDOW_SIZE, server.windowBytes],
@@ -161,7 +164,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Checks all deadlines and timeouts. The server calls this regularly. */
   check(now: number): void {
-    for (const call of this.#calls.values()) if (call.deadline <= now) call.onDeadline();
+    if (!this.#isExpiring && this.#hasLateCall(now)) this.#endLateCalls(now);
     const { keepaliveIntervalMs, keepaliveTimeoutMs } = this.server;
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;
     if (now >= this.#endsAt || isLost) {
@@ -169,6 +172,25 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     } else if (this.#pingedAt === 0 && now - this.lastReceivedAt >= keepaliveIntervalMs) {
       this.#pingedAt = now;
       this.#control.ping();
+    }
+  }
+
+  #hasLateCall(now: number): boolean {
+    for (const call of this.#calls.values()) if (call.deadline <= now) return true;
+    return false;
+  }
+
+  #endLateCalls(now: number): void {
+    this.#isExpiring = true;
+    const steps = this.#eachCall((call) => call.deadline <= now && call.onDeadline());
+    void this.memory.finish(steps).then(() => (this.#isExpiring = false));
+  }
+
+  /** A connection may have thousands of calls, so this takes turns like its input. */
+  *#eachCall(visit: (call: Call) => unknown): Generator<void, void> {
+    for (const call of this.#calls.values()) {
+      visit(call);
+      if (this.memory.budget.scheduler.isOver) yield;
     }
   }
 
@@ -213,7 +235,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Whether a read may begin or continue whose reply has this size. */
   hasRoom(bytes: number): boolean {
-    return !this.#isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
+    return !this.memory.isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
   }
 
   /**
@@ -221,11 +243,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * before it reads its events.
    */
   get isSlow(): boolean {
-    return this.#isSlow(this.sender.queuedBytes);
-  }
-
-  #isSlow(unreadBytes: number): boolean {
-    return unreadBytes > UNREAD_PART * this.memory.budget.limitBytes;
+    return this.memory.isSlow(this.sender.queuedBytes);
   }
 
   /**
@@ -237,10 +255,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#cancelEarlyCheck ??= this.server.authenticate?.(call);
   }
 
-  onAuthenticated(): void {
+  onAuthenticated(user: string): void {
     const { memory, server } = this;
+    if (!server.memberBudget) return memory.authenticate(user);
     if (memory.isAuthenticated || memory.isClosed) return;
-    if (!server.memberBudget) return memory.authenticate();
     const { queuedBytes } = this.sender;
     const otherBytes = memory.heldBytes + memory.reservedBytes - queuedBytes;
     memory.close();
@@ -273,7 +291,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** False if the call has ended already. */
   #forget(call: Call): boolean {
     if (!this.#calls.delete(call.id)) return false;
-    call.releaseAll();
+    call.budget.release();
     return true;
   }
 
@@ -284,19 +302,18 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.lastReceivedAt = performance.now();
     this.#pingedAt = 0;
     this.#input = chunk;
-    this.memory.budget.turns.run(this.#readInput);
+    this.memory.run(this.#readInput);
     if (this.#input === EMPTY) return;
     this.#stream.pause();
     this.#countMemory();
   }
 
-  /** A task of `Turns`. */
-  readonly #readInput = (deadline: number): boolean => {
+  readonly #readInput: Task = () => {
     const input = this.#input;
     let readBytes = input.length;
     this.#input = EMPTY;
     try {
-      if (!this.#isClosed) readBytes = this.#frames.push(input, deadline);
+      if (!this.#isClosed) readBytes = this.#frames.push(input, this.memory.budget.scheduler);
     } catch (thrown) {
       this.#fail(thrown);
     }
@@ -392,12 +409,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (single) {
       call = new UnaryCall(this, streamId, head, single.meter, single.handler);
       this.#calls.set(streamId, call);
-      call.charge(CALL_BYTES + head.bytes);
+      call.budget.charge(CALL_BYTES + head.bytes);
     } else {
       const { meter, handler } = streaming as NonNullable<typeof streaming>;
       const stream = new StreamCall(this, streamId, head, meter);
       this.#calls.set(streamId, (call = stream));
-      call.charge(STREAM_BYTES + head.bytes);
+      call.budget.charge(STREAM_BYTES + head.bytes);
       stream.start(handler);
     }
     if (isLast) call.receive(EMPTY, 0, 0, true);
@@ -483,17 +500,15 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#endsAt = performance.now() + LINGER_MS;
-    this.#cancelCalls();
+    void this.#cancelCalls();
     this.#output.flush();
     this.#stream.end();
     this.#stream.resume();
   }
 
-  #cancelCalls(): void {
-    for (const call of [...this.#calls.values()]) {
-      this.#forget(call);
-      call.cancel();
-    }
+  #cancelCalls(): Promise<void> {
+    const cancel = (call: Call): unknown => this.#forget(call) && call.cancel();
+    return (this.#cancelling ??= this.memory.finish(this.#eachCall(cancel)));
   }
 }
 

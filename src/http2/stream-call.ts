@@ -45,7 +45,7 @@ export class StreamCall extends Call implements ServerStream {
     const hasRoom = this.isOver || memory.hasRoom(bytes);
     this.#hadRoom = hasRoom && bytes > SMALL_RESPONSE_BYTES;
     if (hasRoom) return true;
-    this.#stopWaiting ??= memory.budget.whenRoom(
+    this.#stopWaiting ??= memory.whenRoom(
       () => memory.hasRoom(bytes),
       () => {
         this.#stopWaiting = null;

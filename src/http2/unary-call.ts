@@ -1,9 +1,7 @@
 import { asError } from '../lib/errors.js';
-import { SMALL_RESPONSE_BYTES } from '../net/memory-budget.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallStatus,
-  type FlowControl,
   TOO_MANY_REQUESTS,
   type UnaryContext,
   type UnaryHandler,
@@ -15,16 +13,12 @@ import { MESSAGE_PREFIX_BYTES, viewOrCopy } from './incoming-messages.js';
 import type { RequestHead } from './request-headers.js';
 
 /** A call with one request and one reply. */
-export class UnaryCall extends Call implements UnaryContext, FlowControl {
+export class UnaryCall extends Call implements UnaryContext {
   readonly isStream = false;
   /** The request, until the client has half-closed the stream. */
   #request: Buffer | null = null;
   #hasBegun = false;
   #onCancel: (() => void) | null = null;
-  /** The size of the reply for which a read has asked for room. */
-  #wantedBytes = 0;
-  /** Set while a read waits for room. */
-  #stopWaiting: (() => void) | null = null;
 
   constructor(
     connection: Connection,
@@ -51,7 +45,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   }
 
   get canBeRejected(): boolean {
-    return !this.isOver && (!this.#hasBegun || this.#stopWaiting !== null);
+    return !this.isOver && (!this.#hasBegun || this.budget.isWaitingForRoom);
   }
 
   protected get waitingBytes(): number {
@@ -72,7 +66,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
 
   /** Calls the handler. */
   #run(request: Buffer): void {
-    this.hold(request.length);
+    this.budget.hold(request.length);
     if (!this.connection.memory.mayExecute) this.failWith(TOO_MANY_REQUESTS);
     if (!this.isLive) return;
     this.#hasBegun = true;
@@ -84,28 +78,6 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
     }
   }
 
-  get flowControl(): FlowControl {
-    return this;
-  }
-
-  get isCancelled(): boolean {
-    return this.isOver;
-  }
-
-  hasRoom(bytes: number): boolean {
-    this.#wantedBytes = bytes;
-    return this.connection.hasRoom(bytes);
-  }
-
-  whenRoom(run: () => void): void {
-    if (this.isOver) return;
-    const hasRoom = (): boolean => this.connection.hasRoom(this.#wantedBytes);
-    this.#stopWaiting = this.connection.memory.budget.whenRoom(hasRoom, () => {
-      this.#stopWaiting = null;
-      run();
-    });
-  }
-
   readonly reply: UnaryReply = (failure, response = NOTHING) => {
     if (this.isOver) return;
     this.setOver(failure?.code ?? Status.OK);
@@ -113,7 +85,7 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
     const { sender } = this.connection;
     if (!failure) {
       this.meter.onSent(response.length);
-      sender.send(this, response, this.#wantedBytes > SMALL_RESPONSE_BYTES);
+      sender.send(this, response, this.budget.hadRoom);
     }
     sender.end(this, failure);
     this.connection.onSent();
@@ -126,7 +98,6 @@ export class UnaryCall extends Call implements UnaryContext, FlowControl {
   onFlushed(): void {}
 
   protected notifyCancelled(): void {
-    this.#stopWaiting?.();
     this.#onCancel?.();
   }
 

@@ -9,6 +9,8 @@ import type { KeyString } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
+import type { Owner } from '../lib/fair-queue.js';
+import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -16,7 +18,7 @@ import type {
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
-import type { FlowControl, RequestProgress } from '../rpc/handlers.js';
+import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
 
@@ -46,6 +48,8 @@ export interface MemberApi {
    * The current revision of this member's store, for the headers of responses that read nothing.
    */
   readonly revision: number;
+  /** Runs all work for clients that can take long. */
+  readonly scheduler: TurnScheduler;
   status(): MemberStatus;
   /**
    * Whether this member is the leader, and has applied everything that was committed until an
@@ -90,7 +94,7 @@ export interface MemberApi {
    */
   compact(request: Uint8Array, call?: RequestContext): Promise<KvResult>;
   /** Resolves when this member has applied everything that was committed before the call. */
-  linearizableRead(): Promise<void>;
+  linearizableRead(call?: RequestContext): Promise<void>;
   /**
    * Hashes the keys and their history through `revision` (0: the current one). The result is the
    * same on all members.
@@ -160,14 +164,8 @@ export interface RequestContext extends RequestProgress {
    * that still waits for a leader at the deadline is dropped.
    */
   readonly remainingMs?: number;
-  /** The connection of the caller. Connections take turns when reads have to wait. */
-  readonly peerAddress?: string;
-  /** The caller has gone away. */
-  readonly isCancelled?: boolean;
-  /** See the CallContext of handlers. */
-  untilCancelled?<T>(callback: (value: T | undefined) => void): (value: T) => void;
-  /** Slows down large reads. Without it they return as fast as possible. */
-  readonly flowControl?: FlowControl | undefined;
+  /** Absent: the member makes the request itself. */
+  readonly budget?: CallBudget;
   /** Set while the call is traced. Called with the name of each step. */
   onStep?: (step: string) => void;
 }
@@ -241,6 +239,8 @@ export interface WatchRequest {
   readonly prevKv: boolean;
   readonly noPut: boolean;
   readonly noDelete: boolean;
+  /** Owners take turns when their watches read history. Absent: the member itself. */
+  readonly owner?: Owner;
 }
 
 /** One change of one key. All watches of the key share the object. */

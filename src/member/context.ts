@@ -1,6 +1,7 @@
 import { COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
+import { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import {
@@ -38,6 +39,7 @@ export interface MemberContext extends LocalContext {
 /** The part of the context that exists before consensus: options with defaults, and environment. */
 export interface LocalContext extends MemberOptions {
   readonly clock: Clock;
+  readonly scheduler: TurnScheduler;
   readonly random: Random;
   readonly logger: Logger;
   readonly peerClient: PeerClient | null;
@@ -72,6 +74,7 @@ export function localContext(
     tuning: {},
     ...options,
     clock,
+    scheduler: new TurnScheduler(clock),
     random,
     logger,
     peerClient: peerClient ?? null,

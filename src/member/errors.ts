@@ -91,3 +91,11 @@ export type MemberErrorCode =
   | 'MEMBER_TOO_MANY_LEARNERS'
   | 'MEMBER_NOT_ENOUGH_STARTED'
   | 'MEMBER_UNHEALTHY';
+
+/** @param what the kind of pending work, in the plural */
+export function tooManyRequests(what: string): MemberError {
+  return new MemberError(
+    'MEMBER_TOO_MANY_REQUESTS',
+    `too many ${what} are pending; try again when some have ended`,
+  );
+}

@@ -9,6 +9,7 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
@@ -262,8 +263,12 @@ export class Member implements MemberApi {
     return this.#parts.maintenance.compact(request, call);
   }
 
-  linearizableRead(): Promise<void> {
-    return this.#parts.barrier.passed();
+  get scheduler(): TurnScheduler {
+    return this.#parts.context.scheduler;
+  }
+
+  linearizableRead(call?: RequestContext): Promise<void> {
+    return this.#parts.barrier.passed(call);
   }
 
   watch(request: WatchRequest, listener: WatchListener): Watch {

@@ -68,19 +68,24 @@ export function wire(
   { keySpace, raftStore, loaded }: MemberDisk,
   { onFailure, leave }: Lifecycle,
 ) {
-  const { memberId, clock, random, logger, peerClient, tuning } = local;
+  const { memberId, clock, scheduler, random, logger, peerClient, tuning } = local;
   const { transport, onPeers = () => undefined } = environment;
   const kv = () => keySpace.kv;
   const fail = (error: unknown): void => node.fail(error);
   const propose: Propose = (kind, request, call, done) =>
     proposer.propose(kind, request, call, done);
   const hashKV = (revision: number): Promise<KeySpaceHash> =>
-    promised((done) => applier.read((current) => runHash(current, clock, revision, done)));
+    promised((done) => applier.read((current) => runHash(current, scheduler, revision, done)));
 
   // Consensus, and what it applies
 
   const pending = new PendingProposals(random.below(2 ** 48 - 1));
-  const watches = new WatchHub(kv(), { random, clock, turnChanges: tuning.watchTurnChanges });
+  const watches = new WatchHub(kv(), {
+    random,
+    clock,
+    slice: scheduler,
+    turnChanges: tuning.watchTurnChanges,
+  });
   const tokens = new Tokens(clock, local.tokenTtlMs);
   kv().auth.listener = tokens;
   const applier = new Applier(local, keySpace, pending, watches, {

@@ -1,5 +1,9 @@
-import { LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
-import { Turns } from './turns.js';
+import { SystemClock } from '../lib/clock.js';
+import { FairQueue, MEMBER, type Owner } from '../lib/fair-queue.js';
+import { LimitedLog, type Logger, shortText, silentLogger } from '../lib/logger.js';
+import { type Task, TurnScheduler, type WorkClass } from '../lib/turn-scheduler.js';
+import { Usage } from '../lib/usage.js';
+import { withoutPort } from './peer-address.js';
 
 const MIB = 1024 * 1024;
 
@@ -11,11 +15,13 @@ export const SMALL_RESPONSE_BYTES = 64 * 1024;
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
-/** While this part of the budget is held, the largest connections get no more watches. */
+/** While this part of the budget is held, those who hold most get no more watches. */
 const MAX_GROWTH_PART = 1 / 2;
 const SMALL_CONNECTION_PART = 1 / 256;
 /** A connection that holds more than this part gets errors for its requests, and stays open. */
 const MAX_CONNECTION_PART = 5 / 8;
+/** A client that has not read this part gets no more replies or events for now. */
+const UNREAD_PART = 1 / 16;
 
 /** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
@@ -31,7 +37,7 @@ const CHECK_INTERVAL_MS = 100;
 
 /** A connection, as the budget sees it. */
 export interface Evictable {
-  /** The address of the client, for the log. */
+  /** The address of the client, with its port. */
   readonly peerAddress: string;
   /** Rejects requests that were not executed yet, until about `bytes` are released. */
   rejectRequests(bytes: number): void;
@@ -44,20 +50,27 @@ export interface MemoryBudgetOptions {
   /** Whether clients must authenticate. By default they need not. */
   readonly isAuthEnabled?: () => boolean;
   readonly logger?: Logger;
+  /** That of the member. By default the budget has its own. */
+  readonly scheduler?: TurnScheduler;
+  /** The class of the work for its connections. By default `input`. */
+  readonly workClass?: WorkClass;
 }
 
 interface Waiter {
-  hasRoom(): boolean;
-  run(): void;
+  readonly owner: Owner;
+  readonly hasRoom: () => boolean;
+  /** Null when it no longer waits. */
+  run: (() => void) | null;
 }
 
 /**
- * The memory and the time that clients take from a member, on all its ports.
+ * The memory that clients take from a member, on all its ports.
  *
  * All that the member holds for a connection is charged to its `ConnectionMemory`: open calls,
  * requests, watches, unread responses. A charge always succeeds. If it takes the budget beyond its
- * limit, the largest connection is evicted before the charge returns: it loses requests that were
- * not executed yet, or else it is closed. So no client can keep another one out.
+ * limit, a connection is evicted before the charge returns: the largest one of the largest host of
+ * the largest user. It loses requests that were not executed yet, or else it is closed. So no user
+ * can keep another one out, however many connections it opens.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
  * built. A single one may exceed it. While responses wait, the largest connection that reads too
@@ -74,20 +87,24 @@ export class MemoryBudget {
   readonly limitBytes: number;
   /** The size of each of the two quarters. */
   readonly quarterBytes: number;
-  readonly turns = new Turns();
+  readonly scheduler: TurnScheduler;
+  readonly workClass: WorkClass;
   /** How often a client was evicted. */
   evictions = 0;
-  readonly #connections = new Set<ConnectionMemory>();
-  /** The sums of the connections' `heldBytes` and `reservedBytes`. */
-  #heldBytes = 0;
-  #reservedBytes = 0;
-  /** The part of `#heldBytes` that belongs to callers that are not authenticated. */
-  #anonymousBytes = 0;
+  /** The `heldBytes` of all connections, by owner. */
+  readonly held = new Usage();
+  /** The sum of their `reservedBytes`. */
+  reservedBytes = 0;
+  /** By the last part of their owner. */
+  readonly #connections = new Map<unknown, ConnectionMemory>();
+  #lastId = 0;
   #isEnforcing = false;
-  readonly #waiters = new Set<Waiter>();
-  #isWaking = false;
-  /** The newest and the oldest waiter alternate: a new one passes a backlog, and none starves. */
-  #isNewestNext = true;
+  #waiters = new FairQueue<Waiter>();
+  /** Waiters for which the current search has found no room. Null: no search is under way. */
+  #passed: Waiter[] | null = null;
+  #needsSearch = false;
+  /** Alternates, so that a new waiter passes a backlog, and none starves. */
+  #isBacklogFirst = false;
   #checking: NodeJS.Timeout | null = null;
   /** Monotonic time in ms. */
   #checkedAt = 0;
@@ -97,86 +114,91 @@ export class MemoryBudget {
   constructor(options: MemoryBudgetOptions = {}) {
     this.limitBytes = options.limitBytes ?? MAX_BUDGET_BYTES;
     this.quarterBytes = this.limitBytes / 4;
+    this.scheduler = options.scheduler ?? new TurnScheduler(new SystemClock());
+    this.workClass = options.workClass ?? 'input';
     this.#isAuthEnabled = options.isAuthEnabled ?? (() => false);
     this.#log = new LimitedLog(options.logger ?? silentLogger);
   }
 
   /** All that is charged. */
   get bytes(): number {
-    return this.#heldBytes + this.#reservedBytes;
+    return this.held.amount + this.reservedBytes;
   }
 
   /** Whether another large response may be built. */
   get hasReserve(): boolean {
-    return this.#reservedBytes <= this.quarterBytes;
+    return this.reservedBytes <= this.quarterBytes;
   }
 
   /** Begins to count for a new connection, which must close the result. */
   open(connection: Evictable, isAuthenticated = !this.#isAuthEnabled()): ConnectionMemory {
-    const memory = new ConnectionMemory(this, connection, isAuthenticated);
-    this.#connections.add(memory);
+    const host = withoutPort(connection.peerAddress);
+    const owner: Owner = [isAuthenticated ? '' : null, host, ++this.#lastId];
+    const memory = new ConnectionMemory(this, connection, owner);
+    this.#connections.set(this.#lastId, memory);
     return memory;
-  }
-
-  /**
-   * Calls `run` once `hasRoom` returns true, never synchronously. Tries that whenever a client has
-   * read something.
-   *
-   * @returns ends the wait
-   */
-  whenRoom(hasRoom: () => boolean, run: () => void): () => void {
-    const waiter = { hasRoom, run };
-    this.#waiters.add(waiter);
-    this.#startChecking();
-    return () => this.#waiters.delete(waiter);
   }
 
   // For the connections
 
-  /** See `ConnectionMemory.mayGrow`. */
-  mayGrow({ heldBytes }: ConnectionMemory): boolean {
-    if (this.#heldBytes <= MAX_GROWTH_PART * this.limitBytes) return true;
-    if (heldBytes <= SMALL_CONNECTION_PART * this.limitBytes) return true;
-    for (const other of this.#connections) if (other.heldBytes > 2 * heldBytes) return true;
-    return false;
+  addWaiter(waiter: Waiter): void {
+    this.#waiters.push(waiter.owner, waiter);
+    this.#startChecking();
   }
 
-  /** Records a change of a connection, and enforces the limits. */
-  onChange(memory: ConnectionMemory, heldBytes: number, reservedBytes: number): void {
-    this.#heldBytes += heldBytes;
-    this.#reservedBytes += reservedBytes;
-    if (!memory.isAuthenticated) this.#anonymousBytes += heldBytes;
+  /** Enforces the limits. */
+  onCharged(memory: ConnectionMemory, heldBytes: number): void {
     if (heldBytes > 0 && this.#isOverLimit) this.#enforce(memory);
     if (this.bytes > this.limitBytes) this.#startChecking();
   }
 
-  onClosed(memory: ConnectionMemory): void {
-    this.#connections.delete(memory);
+  onClosed({ owner }: ConnectionMemory): void {
+    this.#connections.delete(owner[2]);
   }
 
-  /** Runs the waiters that have room now. */
+  /** Runs the waiters that have room, in a later turn. */
   wake(): void {
-    if (this.#isWaking || this.#waiters.size === 0) return;
-    this.#isWaking = true;
-    setImmediate(() => {
-      this.#isWaking = false;
-      const waiters = [...this.#waiters];
-      let [oldest, newest] = [0, waiters.length - 1];
-      this.turns.run((deadline) => {
-        while (oldest <= newest) {
-          const waiter = waiters[this.#isNewestNext ? newest-- : oldest++] as Waiter;
-          if (!waiter.hasRoom() || !this.#waiters.delete(waiter)) continue;
-          this.#isNewestNext = !this.#isNewestNext;
-          waiter.run();
-          if (performance.now() >= deadline) return true;
-        }
-        return false;
-      });
-    });
+    if (!this.#hasWaiters) return;
+    this.#needsSearch = true;
+    if (this.#passed) return;
+    this.#passed = [];
+    this.scheduler.defer(this.workClass, MEMBER, this.#searchWaiters);
+  }
+
+  get #hasWaiters(): boolean {
+    return this.#waiters.size > 0 || this.#passed !== null;
+  }
+
+  readonly #searchWaiters: Task = () => {
+    const passed = this.#passed as Waiter[];
+    if (passed.length === 0) this.#needsSearch = false;
+    for (let waiter = this.#waiters.shift(); waiter; waiter = this.#waiters.shift()) {
+      if (waiter.run && !waiter.hasRoom()) {
+        passed.push(waiter);
+      } else if (waiter.run) {
+        this.#waiters.charge(1);
+        this.#isBacklogFirst = !this.#isBacklogFirst;
+        waiter.run();
+      }
+      if (this.scheduler.isOver) return true;
+    }
+    // In a new queue they keep the order of this search, in which those that had room came last.
+    this.#waiters = new FairQueue();
+    for (const waiter of passed) this.#waiters.push(waiter.owner, waiter, this.#isBacklogFirst);
+    this.#passed = null;
+    if (this.#needsSearch) this.wake();
+    return false;
+  };
+
+  /** The callers that are not authenticated, if they hold too much. */
+  get #excessOfStrangers(): Usage | null {
+    if (this.held.amount <= this.quarterBytes) return null;
+    const strangers = this.held.parts.get(null);
+    return strangers && strangers.amount > this.quarterBytes ? strangers : null;
   }
 
   get #isOverLimit(): boolean {
-    return this.#anonymousBytes > this.quarterBytes || this.#heldBytes > 3 * this.quarterBytes;
+    return this.#excessOfStrangers !== null || this.held.amount > 3 * this.quarterBytes;
   }
 
   #enforce(charged: ConnectionMemory): void {
@@ -195,18 +217,24 @@ export class MemoryBudget {
   }
 
   /**
-   * The largest connection. The one that was just charged is spared unless it is large: otherwise
-   * many small ones could keep out each request that is larger than they are.
+   * The connection that was just charged is spared unless it is large: otherwise many small ones
+   * could keep out each request that is larger than they are.
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
-    const isAnonymous = this.#anonymousBytes > this.quarterBytes;
-    const isSpared = charged.heldBytes <= this.quarterBytes / 2;
-    let largest: ConnectionMemory | null = null;
-    for (const memory of this.#connections) {
-      if ((isAnonymous && memory.isAuthenticated) || (isSpared && memory === charged)) continue;
-      if (memory.heldBytes > (largest?.heldBytes ?? 0)) largest = memory;
+    const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
+    const spared = new Set<Usage>();
+    for (let usage: Usage | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
+    let usage = this.#excessOfStrangers ?? this.held;
+    while (usage.parts.size > 0) {
+      let largest: Usage | null = null;
+      for (const part of usage.parts.values()) {
+        if (part.amount === sparedBytes && spared.has(part)) continue;
+        if (part.amount > (largest?.amount ?? 0)) largest = part;
+      }
+      if (!largest) return charged;
+      usage = largest;
     }
-    return largest ?? charged;
+    return this.#connections.get(usage.name) ?? charged;
   }
 
   #startChecking(): void {
@@ -216,7 +244,7 @@ export class MemoryBudget {
   }
 
   #checkReaders(): void {
-    const hasWaiters = this.#waiters.size > 0;
+    const hasWaiters = this.#hasWaiters;
     if (!hasWaiters && this.bytes <= this.limitBytes && this.#checking) {
       clearInterval(this.#checking);
       this.#checking = null;
@@ -228,11 +256,11 @@ export class MemoryBudget {
     const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
     this.#checkedAt = now;
     if (this.hasReserve) return;
-    const readers = [...this.#connections].filter((memory) => memory.reservedBytes > 0);
+    const readers = [...this.#connections.values()].filter((memory) => memory.reservedBytes > 0);
     for (const memory of readers) memory.allowTime(stalledMs);
     const slow = readers.filter((memory) => memory.readBy < now);
     const slowBytes = slow.reduce((sum, memory) => sum + memory.reservedBytes, 0);
-    const wouldMakeRoom = this.#reservedBytes - slowBytes <= this.quarterBytes;
+    const wouldMakeRoom = this.reservedBytes - slowBytes <= this.quarterBytes;
     if (hasWaiters && wouldMakeRoom) this.#evictReaders(slow, () => this.hasReserve);
     const stopped = readers.filter((memory) => memory.resumeBy < now && !memory.isClosed);
     this.#evictReaders(stopped, () => this.bytes <= this.limitBytes);
@@ -247,11 +275,12 @@ export class MemoryBudget {
     }
   }
 
-  #record({ connection, heldBytes, reservedBytes }: ConnectionMemory, reason: string): void {
+  #record({ connection, owner, heldBytes, reservedBytes }: ConnectionMemory, reason: string): void {
     this.evictions++;
     const { limitBytes } = this;
     const fields = {
       peer: connection.peerAddress,
+      ...(owner[0] ? { user: shortText(owner[0]) } : {}),
       bytes: heldBytes + reservedBytes,
       limitBytes,
       reason,
@@ -262,8 +291,7 @@ export class MemoryBudget {
 
 /** What one connection holds. After `close` it ignores all changes. Hot: each call is charged. */
 export class ConnectionMemory {
-  /** All that is charged, except `reservedBytes`. */
-  heldBytes = 0;
+  usage: Usage;
   /** Unread responses that count against the reserve for large ones. */
   reservedBytes = 0;
   /** Monotonic time in ms from which the client counts as a slow reader. */
@@ -277,29 +305,62 @@ export class ConnectionMemory {
   constructor(
     readonly budget: MemoryBudget,
     readonly connection: Evictable,
-    public isAuthenticated: boolean,
-  ) {}
+    public owner: Owner,
+  ) {
+    this.usage = budget.held.of(owner);
+  }
+
+  /** All that is charged, except `reservedBytes`. */
+  get heldBytes(): number {
+    return this.usage.amount;
+  }
+
+  get isAuthenticated(): boolean {
+    return this.owner[0] !== null;
+  }
+
+  /** Runs work for this connection when it is its turn. */
+  run(task: Task): void {
+    this.budget.scheduler.run(this.budget.workClass, this.owner, task);
+  }
+
+  /** Like `run`, for a generator. */
+  finish(steps: Iterator<void, void>): Promise<void> {
+    return this.budget.scheduler.finish(this.budget.workClass, this.owner, steps);
+  }
 
   /** Charges `bytes`, or releases them if negative. A charge may evict this connection. */
   add(bytes: number): void {
     this.#change(bytes, 0);
   }
 
-  /** Called when a call of the connection has valid credentials. */
-  authenticate(): void {
-    if (this.isAuthenticated) return;
-    const { heldBytes } = this;
+  /**
+   * Called when a call of the connection has valid credentials. The connection belongs to its first
+   * user, also if a proxy sends the calls of others on it.
+   *
+   * @param user empty while authentication is disabled
+   */
+  authenticate(user: string): void {
+    const { heldBytes, owner } = this;
+    if (owner[0] || owner[0] === user || this.isClosed) return;
     this.#change(-heldBytes, 0);
-    this.isAuthenticated = true;
+    this.usage.remove();
+    this.owner = [user, owner[1], owner[2]];
+    this.usage = this.budget.held.of(this.owner);
     this.#change(heldBytes, 0);
   }
 
   /**
    * Whether it may add something long-lived, such as a watch. A refusal is better than an eviction.
-   * But a small connection is never refused, nor one that has less than half of what another has.
+   * But a small connection is never refused, nor a client with less than half of what another has.
    */
   get mayGrow(): boolean {
-    return this.budget.mayGrow(this);
+    const { held, limitBytes } = this.budget;
+    return (
+      held.amount <= MAX_GROWTH_PART * limitBytes ||
+      this.heldBytes <= SMALL_CONNECTION_PART * limitBytes ||
+      held.hasLargerRival(this.owner)
+    );
   }
 
   /** Whether a request that is charged may be executed. That leaves room for other clients. */
@@ -307,10 +368,27 @@ export class ConnectionMemory {
     return this.heldBytes <= MAX_CONNECTION_PART * this.budget.limitBytes;
   }
 
-  /** Whether a response of this size may be built now. If not, see `MemoryBudget.whenRoom`. */
+  /** Whether a client with these unread bytes should get no more for now. */
+  isSlow(unreadBytes: number): boolean {
+    return unreadBytes > UNREAD_PART * this.budget.limitBytes;
+  }
+
+  /** Whether a response of this size may be built now. If not, see `whenRoom`. */
   hasRoom(bytes: number): boolean {
     if (bytes > SMALL_RESPONSE_BYTES) return this.budget.hasReserve && !this.isClosed;
     return this.#unreadBytes - this.reservedBytes <= this.budget.quarterBytes && !this.isClosed;
+  }
+
+  /**
+   * Calls `run` once `hasRoom` returns true, never synchronously. Tries that whenever a client has
+   * read something.
+   *
+   * @returns ends the wait
+   */
+  whenRoom(hasRoom: () => boolean, run: () => void): () => void {
+    const waiter: Waiter = { owner: this.owner, hasRoom, run };
+    this.budget.addWaiter(waiter);
+    return () => (waiter.run = null);
   }
 
   /**
@@ -362,15 +440,18 @@ export class ConnectionMemory {
 
   /** Releases everything. May be called again. */
   close(): void {
+    if (this.isClosed) return;
     this.releaseAll();
     this.isClosed = true;
+    this.usage.remove();
     this.budget.onClosed(this);
   }
 
   #change(heldBytes: number, reservedBytes: number): void {
     if (this.isClosed) return;
-    this.heldBytes += heldBytes;
+    this.usage.add(heldBytes);
     this.reservedBytes += reservedBytes;
-    this.budget.onChange(this, heldBytes, reservedBytes);
+    this.budget.reservedBytes += reservedBytes;
+    this.budget.onCharged(this, heldBytes);
   }
 }

@@ -3,7 +3,7 @@ import type { ReadIndexDone } from './leader-state.js';
 import type { LogIndex, Term } from './messages.js';
 
 /** Limit of proposals that wait for a leader, and of reads. */
-export const MAX_WAITING_REQUESTS = 20_000;
+export const MAX_WAITING_REQUESTS = 50_000;
 /** Limit of the bytes of these proposals. */
 export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 

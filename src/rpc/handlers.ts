@@ -1,4 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
+import { MEMBER, type Owner } from '../lib/fair-queue.js';
 import { EtcdError, Status } from './status.js';
 
 /** How a call failed, as the client sees it: etcd's code and etcd's text. */
@@ -32,18 +33,47 @@ export interface Credentials {
   readonly revision: number | null;
 }
 
-/** Limits the memory that responses take until clients have received them. */
-export interface FlowControl {
+/** What a call may take of the memory and the time of a member. */
+export interface CallBudget {
+  /** Owners take turns, and the one that holds most is refused first. */
+  readonly owner: Owner;
   /** The caller has gone away. Its callback need not be called. */
   readonly isCancelled: boolean;
+  /** False: the client holds too much already, and gets no further watch. */
+  readonly mayGrow: boolean;
+  /**
+   * Reports that the caller has valid credentials. Until then its connection gets little memory.
+   *
+   * @param user empty if it needs none
+   */
+  onAuthenticated(user: string): void;
+  /**
+   * Charges memory that the handler keeps for the call, or releases it if `bytes` is negative. The
+   * end of the call releases the rest.
+   */
+  charge(bytes: number): void;
   /** Whether a response of this size may be returned now. */
   hasRoom(bytes: number): boolean;
-  /**
-   * Calls `run` later, when there may be room again. Does not call it once the caller has gone
-   * away.
-   */
+  /** Calls `run` later, when there may be room again, unless the caller has gone away. */
   whenRoom(run: () => void): void;
+  /**
+   * Returns a callback that passes its argument on. If the call is cancelled first, `callback` gets
+   * undefined at once, and does not stay in memory. For one wait at a time.
+   */
+  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
 }
+
+/** For the requests that a member makes itself. */
+export const MEMBER_BUDGET: CallBudget = {
+  owner: MEMBER,
+  isCancelled: false,
+  mayGrow: true,
+  onAuthenticated() {},
+  charge() {},
+  hasRoom: () => true,
+  whenRoom: (run) => run(),
+  untilCancelled: (callback) => callback,
+};
 
 /** What the member notes in a call, to explain it if it turns out to be slow. */
 export interface RequestProgress {
@@ -78,24 +108,7 @@ export interface CallContext extends RequestProgress {
    * from the start.
    */
   caller?: Credentials | null;
-  /**
-   * Charges memory that the handler keeps for the call to its client, or releases it if `bytes` is
-   * negative. The end of the call releases the rest. Calls inside the process are not charged.
-   */
-  charge?(bytes: number): void;
-  /** False: the client holds too much already, and gets no further watch. */
-  readonly mayGrow?: boolean;
-  /**
-   * Reports that the caller has valid credentials. Until then its connection gets little memory.
-   */
-  onAuthenticated?(): void;
-  /**
-   * Returns a callback that passes its argument on. If the call is cancelled first, `callback` gets
-   * undefined at once, and does not stay in memory. For one wait at a time.
-   */
-  untilCancelled?<T>(callback: (value: T | undefined) => void): (value: T) => void;
-  /** Slows down large reads. Without it they return as fast as possible. */
-  readonly flowControl?: FlowControl | undefined;
+  readonly budget: CallBudget;
   /** Set while the call is traced. Called with the name of each step. */
   onStep?: (step: string) => void;
   /** For watch streams: why no watch may be created. */
@@ -135,8 +148,8 @@ export interface ServerStream {
    * `onDrain` if it can.
    */
   send(message: Uint8Array): boolean;
-  /** Whether a message of this size may be built now. If not, `onDrain` follows. Default: true. */
-  hasRoom?(bytes: number): boolean;
+  /** Whether a message of this size may be built now. If not, `onDrain` follows. */
+  hasRoom(bytes: number): boolean;
   /**
    * Sets the listener that is called when, after `send` or `hasRoom` has returned false, there is
    * room again.
@@ -163,7 +176,7 @@ export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly streams: ReadonlyMap<string, StreamHandler>;
   /**
-   * Checks the credentials of a call whose request is not complete yet, and calls its
+   * Checks the credentials of a call whose request is not complete yet, and calls
    * `onAuthenticated` if they are valid. Returns a function that cancels the check.
    */
   readonly authenticate?: (context: UnaryContext) => () => void;

@@ -5,6 +5,7 @@ import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 import { ReplicaLife } from '../member/membership/replica-life.js';
+import type { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
@@ -25,6 +26,7 @@ export interface Server {
   readonly member: Member;
   /** The services for clients, for callers in this process. */
   readonly tables: readonly ServiceTable[];
+  readonly budget: MemoryBudget;
   /** URLs with the actual ports. Empty without listeners of the kind. */
   readonly clientUrls: readonly string[];
   readonly httpUrls: readonly string[];
@@ -78,6 +80,9 @@ export async function startServer(
     get member() {
       return life.current.member;
     },
+    get budget() {
+      return life.current.budget;
+    },
     get tables() {
       return life.current.tables;
     },
@@ -130,6 +135,7 @@ async function start(given: Startup): Promise<Server> {
   return {
     member,
     tables: services.tables,
+    budget: running.budget,
     ...urls,
     peerUrls,
     ready,

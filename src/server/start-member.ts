@@ -100,6 +100,7 @@ function clientBudget(config: ServerConfig, member: Member, logger: Logger): Mem
   return new MemoryBudget({
     limitBytes: Math.max(minBytes, Math.min(heapLimits().clientBytes, MAX_BUDGET_BYTES)),
     isAuthEnabled: () => member.auth.view.isEnabled,
+    scheduler: member.scheduler,
     logger,
   });
 }

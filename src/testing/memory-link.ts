@@ -5,6 +5,8 @@ import type { Link } from '../embed/link-channel.js';
 import { MemberConnection } from '../embed/member-connection.js';
 import { Session } from '../embed/thread/session.js';
 import type { Clock } from '../lib/clock.js';
+import type { TurnScheduler } from '../lib/turn-scheduler.js';
+import { MemoryBudget } from '../net/memory-budget.js';
 
 /**
  * Connects channels to a member as the link of an embedded node does, but in memory. Only `clock`
@@ -16,11 +18,12 @@ export class MemoryLink implements Link {
 
   constructor(private readonly clock: Clock) {}
 
-  connect(services: LocalServices): void {
+  connect(services: LocalServices, scheduler: TurnScheduler): void {
     const { clock } = this;
+    const budget = new MemoryBudget({ scheduler });
     const socket = new MemorySocket(clock);
     // Its socket keeps the session.
-    new Session(socket.peer, { clock, services: () => services });
+    new Session(socket.peer, { clock, services: () => services, budget: () => budget });
     this.connection = new MemberConnection(socket, clock, () => undefined);
   }
 
@@ -61,6 +64,10 @@ class MemorySocket extends EventEmitter implements ByteSocket {
     this.#unread.push(bytes);
     this.clock.defer(() => this.peer.emit('data', this.#unread.shift()));
   }
+
+  pause(): void {}
+
+  resume(): void {}
 
   destroy(): void {
     if (this.destroyed) return;

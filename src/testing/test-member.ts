@@ -85,7 +85,7 @@ export class TestMember {
         unixSeconds: () => Math.floor(scheduler.nowMs / 1000),
       });
       this.member = member;
-      this.link.connect(new LocalServices(tables, maxRequestBytes, silentLogger));
+      this.link.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler);
       network.attach(options.memberId, machine, member.peerHandler);
     }, fail);
   }

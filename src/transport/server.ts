@@ -116,13 +116,19 @@ async function openPeerPort(
   const logRejection = (remoteAddress: string, reason: string): void =>
     limitedLog.warn(reason, { remoteAddress, reason }, 'rejected a caller on the peer port');
 
+  const budget = options.budget ?? new MemoryBudget({ logger });
   const serverOptions = {
     statusOf: (error: Error): CallStatus => ({ code: Status.INTERNAL, message: error.message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
-    budget: options.budget ?? new MemoryBudget({ logger }),
+    budget,
     // Members have their own, so that consensus never waits for clients.
-    memberBudget: new MemoryBudget({ limitBytes: 16 * MAX_MESSAGE_BYTES, logger }),
+    memberBudget: new MemoryBudget({
+      limitBytes: 16 * MAX_MESSAGE_BYTES,
+      logger,
+      scheduler: budget.scheduler,
+      workClass: 'consensus',
+    }),
     keepaliveIntervalMs: KEEPALIVE_MS,
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
@@ -197,7 +203,7 @@ function streamHandler(
       const rejection = refusal ?? staleIncarnationOf(introduction, transport.options);
       if (!refusal) stream.introduce(own);
       if (!rejection) {
-        context.onAuthenticated?.();
+        context.budget.onAuthenticated('');
         return transport.peerOf(fromId).accept(stream, introduction);
       }
       onRejected(peerAddress, rejection.message);

@@ -6,6 +6,7 @@ import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
+import { TurnScheduler } from '../../src/lib/turn-scheduler.js';
 import {
   type AuthApi,
   type Done,
@@ -22,6 +23,7 @@ import {
 import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
+import { ManualClock } from '../manual-clock.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
 export const MEMBER_ID = 0x8e9e_05c5_2164_694dn;
@@ -30,6 +32,8 @@ type Outcome<T> = T | Error | 'silence';
 
 /** A fake member. It records its calls and returns results that the test has set. */
 export class FakeMember implements MemberApi {
+  /** Its clock stands still, so only tasks with several steps wait for a turn. */
+  readonly scheduler = new TurnScheduler(new ManualClock());
   readonly memberId = MEMBER_ID;
   readonly clusterId = CLUSTER_ID;
   electionTimeoutMs = 20;

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
 import { LocalServices } from '../../src/api/local-services.js';
 import { FrameSocket } from '../../src/embed/frames.js';
 import {
@@ -17,7 +18,10 @@ import { NodeServer } from '../../src/embed/thread/node-server.js';
 import { Session } from '../../src/embed/thread/session.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { TURN_MS } from '../../src/lib/turn-scheduler.js';
+import { MemoryBudget } from '../../src/net/memory-budget.js';
 import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
+import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import { atEnd, cleanUp, folder } from './support.js';
 
@@ -37,13 +41,14 @@ async function socketPair() {
   return { nodeSocket, memberSocket };
 }
 
-async function connected(unary: UnaryHandler, stream: StreamHandler) {
+async function connected(unary: UnaryHandler, stream: StreamHandler, budget = new MemoryBudget()) {
   const { nodeSocket, memberSocket } = await socketPair();
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
   const services = new LocalServices([table], MIB, silentLogger);
   const session = new Session(memberSocket, {
     clock,
     services: () => services,
+    budget: () => budget,
   });
   const received: { id: number; head: MemberHead | null; body: Buffer }[] = [];
   const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, clock, {
@@ -128,4 +133,51 @@ test('a node is no successor if its request to stop overtakes the end of its con
   frames.send(NO_CALL, { kind: 'closing' });
   frames.close();
   assert.equal(await nodes.hasSuccessor(), false);
+});
+
+test('each process is a connection of the memory budget, and only the largest is evicted', async () => {
+  const budget = new MemoryBudget({ limitBytes: 4 * MIB });
+  let cancelled = 0;
+  const growing: StreamHandler = (_stream, context) => ({
+    onMessage: () => context.budget.charge(MIB),
+    onEnd: ignore,
+    onCancel: () => cancelled++,
+  });
+  const modest = await connected(echo, growing, budget);
+  const greedy = await connected(echo, growing, budget);
+  modest.frames.send(1, call('stream'));
+  modest.frames.send(1, null);
+  await until('the first process is charged', () => budget.bytes > MIB);
+  greedy.frames.send(1, call('stream'));
+  for (let count = 0; count < 2; count++) greedy.frames.send(1, null);
+  await until('a stream ends', () => greedy.received.length > 0);
+  assert.match(JSON.stringify(greedy.received[0]?.head), /memory for clients is short/);
+  assert.deepEqual([cancelled, modest.received], [1, []]);
+  greedy.frames.send(2, call('unary'), Buffer.from('again'));
+  await until('the evicted process is served again', () => greedy.received[1]?.head === null);
+  modest.nodeSocket.destroy();
+  await until('all is released', () => budget.bytes === 0 && cancelled === 2);
+});
+
+test('the calls of a process take turns, and its end too', async (t) => {
+  const time = stopTime(t);
+  let handled = 0;
+  const work = (): void => {
+    time.jump(1);
+    handled++;
+  };
+  const { frames, nodeSocket } = await connected(echo, () => {
+    work();
+    return { onMessage: ignore, onEnd: ignore, onCancel: work };
+  });
+  const runUntil = async (count: number): Promise<void> => {
+    for (let last = handled; last < count; last = handled) {
+      await turn();
+      assert.ok(handled - last <= 2 * TURN_MS + 2, `${handled - last} calls of 1 ms in one turn`);
+    }
+  };
+  for (let id = 1; id <= 200; id++) frames.send(id, call('stream'));
+  await runUntil(200);
+  nodeSocket.destroy();
+  await runUntil(400);
 });

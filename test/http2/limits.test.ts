@@ -9,8 +9,8 @@ import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { MemoryBudget } from '../../src/net/memory-budget.js';
-import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
-import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
+import { KVService, WatchService } from '../../src/rpc/generated/etcdserverpb.js';
+import type { ServiceTable, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { heapBytes } from '../api/heap.js';
 import { intercepting } from '../api/interceptors/support.js';
 import { assertNoSlower, collidingStreamIds } from '../lib/collisions.js';
@@ -210,10 +210,10 @@ test('a client with too many unread replies is evicted, but not one with a singl
 });
 
 /** A read that waits for room, as those of a member do. */
-const read: UnaryHandler = (request, { flowControl }, reply) => {
+const read: UnaryHandler = (request, { budget }, reply) => {
   const size = Number(request);
   const run = (): void =>
-    flowControl?.hasRoom(size) ? reply(null, Buffer.alloc(size)) : flowControl?.whenRoom(run);
+    budget.hasRoom(size) ? reply(null, Buffer.alloc(size)) : budget.whenRoom(run);
   run();
 };
 const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
@@ -434,6 +434,74 @@ test('stream ids that collide in a Map take no more time than others', () =>
       await until('all calls are cancelled', () => seen.events.length === ids.length);
     },
   ));
+
+test('the end of a connection with many calls takes turns, and so do their deadlines', async (t) => {
+  const clock = stopTime(t);
+  for (const isLate of [false, true]) {
+    let [opened, cancelled] = [0, 0];
+    const wait: UnaryHandler = (_request, call) => {
+      opened++;
+      call.onCancel(() => {
+        cancelled++;
+        clock.jump(1);
+      });
+    };
+    const server = grpcServer({ tables: [{ unary: new Map([[WAIT, wait]]), streams: new Map() }] });
+    const [near, far] = duplexPair();
+    server.accept(near);
+    const callWithDeadline = (id: number): Buffer =>
+      Buffer.concat([
+        openCall(id, WAIT, ['grpc-timeout', '1S']),
+        frame(DATA, END_STREAM, id, message('')),
+      ]);
+    new RawClient(far).send(
+      opening,
+      repeat(200, (place) => callWithDeadline(2 * place + 1)),
+    );
+    await until('all calls are open', () => opened === 200);
+    if (isLate) clock.jump(1000);
+    else near.destroy();
+    for (let last = 0; last < opened; last = cancelled) {
+      await turn();
+      assert.ok(cancelled - last <= 30, `${cancelled - last} ends of 1 ms in one turn`);
+    }
+    near.destroy();
+  }
+});
+
+test('a user with many connections does not evict one who holds more on a single one', async (t) => {
+  stopTime(t);
+  const budget = new MemoryBudget({ limitBytes: 4 * MIB, isAuthEnabled: () => true });
+  const { interceptors } = intercepting();
+  const { path } = WatchService.Watch;
+  let charges = 0;
+  const cancelled = new Set<string | undefined>();
+  const watch: StreamHandler = (_stream, call) => ({
+    onMessage() {
+      charges++;
+      call.budget.charge(100 * KIB);
+    },
+    onEnd() {},
+    onCancel: () => cancelled.add(call.caller?.user),
+  });
+  const table = interceptors.wrap({ unary: new Map(), streams: new Map([[path, watch]]) });
+  const { dial } = await serveTest({ budget, tables: [table] });
+  const hold = async (token: string, messages: number): Promise<void> => {
+    const goal = charges + messages;
+    const more = frame(
+      DATA,
+      0,
+      1,
+      repeat(messages, () => message('')),
+    );
+    (await dial()).send(opening, openCall(1, path, ['token', token]), more);
+    await until('the watches are charged', () => charges === goal);
+  };
+  await hold('alice', 10);
+  for (let count = 0; count < 40; count++) await hold('bob', 1);
+  await until('a stream is cancelled', () => cancelled.size > 0);
+  assert.deepEqual([...cancelled], ['bob']);
+});
 
 /** Frames that are harmless, but end the connection when there are too many. */
 const floods: [string, Buffer][] = [

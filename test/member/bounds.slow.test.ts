@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { MAX_TURN_MS } from '../../src/member/apply/applier.js';
+import { TURN_MS } from '../../src/lib/turn-scheduler.js';
 import { MemberError } from '../../src/member/errors.js';
-import { MAX_PENDING_WRITES } from '../../src/member/requests/proposals.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
+import { MAX_WAITING_REQUESTS } from '../../src/raft/waiting-requests.js';
 import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { bufferBytes, collectGarbage } from '../api/heap.js';
 import { until } from '../until.js';
@@ -21,7 +21,7 @@ test('a member without a leader limits the number of pending writes', async (t) 
     const code = error instanceof MemberError ? error.code : 'none';
     codes.set(code, (codes.get(code) ?? 0) + 1);
   };
-  for (let i = 0; i < MAX_PENDING_WRITES + 1000; i++) {
+  for (let i = 0; i < MAX_WAITING_REQUESTS + 1000; i++) {
     member.propose(CommandKind.put, request, {}, count);
   }
   await new Promise((resolve) => setImmediate(resolve));
@@ -29,14 +29,14 @@ test('a member without a leader limits the number of pending writes', async (t) 
   await member.stop();
   assert.equal(
     [...codes.values()].reduce((a, b) => a + b),
-    MAX_PENDING_WRITES + 1000,
+    MAX_WAITING_REQUESTS + 1000,
     'each write has one result',
   );
 });
 
 test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) => {
   const term = 5;
-  let forwarded = 0;
+  let [forwarded, refused] = [0, 0];
   const transport = peers({
     forwardProposals: async (_peer, { proposals }) => {
       const firstIndex = forwarded + 2;
@@ -61,9 +61,9 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
       CommandKind.put,
       PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) }),
       {},
-      () => {},
+      () => refused++,
     );
-    await until('the write is forwarded', () => forwarded >= i);
+    await until('the write is forwarded or refused', () => forwarded + refused >= i);
   }
   const kept = (bufferBytes() - before) / 1024 / 1024;
   assert.ok(kept < 90, `${kept.toFixed()} MiB`);
@@ -78,7 +78,7 @@ test('applies slow commands in separate turns of the event loop', async (t) => {
     member.propose(CommandKind.put, PutRequest.encode({ key: 'k' }), {}, (error) => {
       assert.equal(error, null);
       turns.push(turn);
-      clock.jump(MAX_TURN_MS);
+      clock.jump(TURN_MS);
     });
   }
   while (turns.length < count) {

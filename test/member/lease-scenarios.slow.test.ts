@@ -426,13 +426,10 @@ suite('leases of a cluster', () => {
       });
     }
     await world.sim.pass(10_000);
-    assert.deepEqual(
-      [...codes],
-      [
-        ['MEMBER_TOO_MANY_REQUESTS', 3],
-        ['MEMBER_NO_LEADER', MAX_WAITING_LEASE_REQUESTS],
-      ],
-    );
+    const waited = codes.get('MEMBER_NO_LEADER') ?? 0;
+    // One connection may have 82 % of the limit.
+    assert.equal(Math.floor((100 * waited) / MAX_WAITING_LEASE_REQUESTS), 82);
+    assert.equal(codes.get('MEMBER_TOO_MANY_REQUESTS'), MAX_WAITING_LEASE_REQUESTS + 3 - waited);
   });
 
   test('ignores a forwarded request of a newer version', async () => {

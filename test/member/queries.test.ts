@@ -2,25 +2,37 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { Mvcc } from '../../src/kv/mvcc.js';
+import type { Owner } from '../../src/lib/fair-queue.js';
+import { SLICE_MS, TURN_MS } from '../../src/lib/turn-scheduler.js';
 import type { Member } from '../../src/member/member.js';
-import {
-  LongReads,
-  MAX_LONG_READS,
-  MAX_READ_TURN_MS,
-  STEP_KEYS,
-} from '../../src/member/requests/reads.js';
+import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/requests/reads.js';
 import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { FlowControl } from '../../src/rpc/handlers.js';
+import { type CallBudget, MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
+import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
 import { put, startLeader, write } from './support.js';
 
 /** A caller whose free buffer space the test sets. */
-class Caller implements FlowControl {
+class Caller implements CallBudget {
+  readonly mayGrow = true;
+  readonly owner: Owner;
   isCancelled = false;
   /** Size in bytes of the largest response that it accepts now. */
   room = Infinity;
   readonly waiting: (() => void)[] = [];
+
+  constructor(connection = 0, user = '') {
+    this.owner = [user, '10.0.0.7', connection];
+  }
+
+  onAuthenticated(): void {}
+
+  charge(): void {}
+
+  untilCancelled<T>(callback: T): T {
+    return callback;
+  }
 
   hasRoom(bytes: number): boolean {
     return bytes <= this.room;
@@ -38,8 +50,8 @@ class Caller implements FlowControl {
 const ALL = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true });
 
 /** Reads all keys, and records the size of the response. */
-function ask(member: Member, caller: FlowControl, answers: (number | string)[]): void {
-  member.range(ALL, { flowControl: caller }, (error, result) =>
+function ask(member: Member, caller: CallBudget, answers: (number | string)[]): void {
+  member.range(ALL, { budget: caller }, (error, result) =>
     answers.push(error ? error.message : (result?.body.length ?? 0)),
   );
 }
@@ -99,20 +111,20 @@ test('limits the number of concurrent long reads, and answers all of them', asyn
 });
 
 test('LongReads starts reads in the order of their requests', () => {
-  const reads = new LongReads({ defer: (task) => task() });
+  const reads = new LongReads();
   const begun: number[] = [];
   const leaves: (() => void)[] = [];
   for (let i = 0; i < MAX_LONG_READS + 2; i++) {
-    reads.enter({ peerAddress: `10.0.0.7:${i}` }, (place) => {
+    reads.enter(new Caller(i), (place) => {
       begun.push(i);
       leaves.push(() => place.leave());
     });
   }
   assert.equal(begun.length, MAX_LONG_READS);
-  assert.equal(reads.hasPlace({}), false);
+  assert.equal(reads.hasPlace(MEMBER_BUDGET), false);
   for (let i = 0; i < leaves.length; i++) leaves[i]?.();
   assert.deepEqual(begun, [0, 1, 2, 3, 4, 5]);
-  assert.equal(reads.hasPlace({}), true);
+  assert.equal(reads.hasPlace(MEMBER_BUDGET), true);
 });
 
 test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
@@ -122,7 +134,7 @@ test('thousands of waiting lists that end at once do not exhaust the stack', asy
   const answers: (number | string)[] = [];
   const callers = Array.from({ length: 8000 }, () => new Caller());
   const counting = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true, minModRevision: 1e9 });
-  for (const flowControl of callers) member.range(counting, { flowControl }, () => answers.push(0));
+  for (const budget of callers) member.range(counting, { budget }, () => answers.push(0));
   for (const caller of callers) caller.isCancelled = true;
   answers.length = 0;
   ask(member, new Caller(), answers);
@@ -133,6 +145,7 @@ test('thousands of waiting lists that end at once do not exhaust the stack', asy
 test('spreads many lists over turns, and neither a read of one key nor another connection waits for all', async (t) => {
   const { member, clock } = await startLeader(t);
   await put(member, 'k1');
+  await settle();
   const answers: string[] = [];
   for (let i = 0; i < 100; i++) {
     member.range(ALL, {}, () => {
@@ -141,10 +154,10 @@ test('spreads many lists over turns, and neither a read of one key nor another c
     });
   }
   member.range(rangeOf({ key: 'k1', serializable: true }), {}, () => answers.push('key'));
-  assert.equal(answers.indexOf('key'), MAX_READ_TURN_MS);
-  member.range(ALL, { peerAddress: '10.0.0.7:51234' }, () => answers.push('other'));
+  member.range(ALL, { budget: new Caller() }, () => answers.push('other'));
   await until('all are answered', () => answers.length === 102);
-  assert.equal(answers.indexOf('other'), MAX_READ_TURN_MS + 2);
+  assert.equal(answers.indexOf('key'), TURN_MS);
+  assert.equal(answers.indexOf('other'), TURN_MS + 1 + SLICE_MS);
 });
 
 test('the long reads of one connection leave a place for another', async (t) => {
@@ -155,10 +168,10 @@ test('the long reads of one connection leave a place for another', async (t) => 
   const compare = Array.from({ length: 50 }, () => ({ key: 'k', rangeEnd: 'l', result: 1 }));
   const encoded = TxnRequest.encode({ compare });
   for (let i = 0; i < 2 * MAX_LONG_READS; i++) {
-    const call = { peerAddress: '10.0.0.7:1' };
+    const call = { budget: new Caller(1) };
     member.txn(TxnRequest.decode(encoded), encoded, call, () => answers.push('slow'));
   }
-  member.range(ALL, { peerAddress: '10.0.0.8:1' }, () => answers.push('other'));
+  member.range(ALL, { budget: new Caller(2) }, () => answers.push('other'));
   await until('all are answered', () => answers.length > 2 * MAX_LONG_READS);
   assert.equal(answers[0], 'other');
 });
@@ -167,7 +180,7 @@ test('only one read at a time builds a large result', async (t) => {
   const { member } = await startLeader(t);
   const keys = 64;
   const value = Buffer.alloc(1024 * 1024);
-  await Promise.all(Array.from({ length: keys }, (_, i) => put(member, `k${i}`, value)));
+  for (let i = 0; i < keys; i++) await put(member, `k${i}`, value);
   let values = 0;
   const { prototype } = Mvcc;
   const read = Reflect.get(prototype, 'read');
@@ -177,9 +190,9 @@ test('only one read at a time builds a large result', async (t) => {
   };
   t.after(() => void (prototype.read = read));
   const valuesAtAnswer: number[] = [];
-  const callers = Array.from({ length: MAX_LONG_READS }, () => new Caller());
-  for (const [place, flowControl] of callers.entries()) {
-    member.range(ALL, { flowControl, peerAddress: `10.0.0.7:${place}` }, () => {
+  const callers = Array.from({ length: MAX_LONG_READS }, (_, i) => new Caller(i));
+  for (const budget of callers) {
+    member.range(ALL, { budget }, () => {
       valuesAtAnswer.push(values);
       // One that waits is cancelled.
       callers[1]!.isCancelled = true;

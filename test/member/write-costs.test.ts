@@ -112,8 +112,9 @@ test('limits the keys that pending writes visit, and lets cheap writes pass', as
   const encoded = DeleteRangeRequest.encode(request);
   const remove = () =>
     promised((done) => member.propose(CommandKind.deleteRange, encoded, {}, done, request));
-  const deletions = refusedOf(times(1005, remove));
+  const deletions = refusedOf(times(124, remove));
   await txn(member, { compare: [{ key: 'k1', target: Target.VALUE }], failure: [putOp('y')] });
+  // One connection may have 82 % of the limit, which leaves 239,000 keys for the deletions.
   assert.deepEqual([await expensive, await deletions], [3, 5]);
   await txn(member, VISITING);
 });

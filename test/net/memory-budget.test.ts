@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { MemoryBudget, type ConnectionMemory } from '../../src/net/memory-budget.js';
+import { type ConnectionMemory, MemoryBudget } from '../../src/net/memory-budget.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 
@@ -11,12 +11,13 @@ const MIB = 1024 * 1024;
 function budgetOf(limitBytes: number, isAuthEnabled = false) {
   const budget = new MemoryBudget({ limitBytes, isAuthEnabled: () => isAuthEnabled });
   const evicted: string[] = [];
-  const open = (peerAddress: string, bytes = 0): ConnectionMemory => {
+  const open = (name: string, bytes = 0, user = '', host = '10.0.0.7'): ConnectionMemory => {
     const memory = budget.open({
-      peerAddress,
+      peerAddress: `${host}:1`,
       rejectRequests() {},
-      evict: () => evicted.push(peerAddress),
+      evict: () => evicted.push(name),
     });
+    if (user !== '') memory.authenticate(user);
     memory.add(bytes);
     return memory;
   };
@@ -41,10 +42,26 @@ test('many small connections do not keep out a larger one, but a very large one 
   assert.deepEqual(evicted, ['small', 'small', 'small', 'small', 'greedy']);
 });
 
+test('eviction compares users first, then their hosts, then the connections of a host', () => {
+  const { budget, evicted, open } = budgetOf(400, true);
+  open('largest connection', 100, 'alice');
+  open('alone on its host', 60, 'bob', '10.0.0.8');
+  for (const bytes of [30, 40, 35]) open(`one of many with ${bytes}`, bytes, 'bob');
+  open('new', 40, 'carol');
+  assert.deepEqual([evicted, budget.bytes], [['one of many with 40'], 265]);
+});
+
+test('a user may add watches while another holds much more on small connections', () => {
+  const { open } = budgetOf(256_000, true);
+  const honest = open('honest', 20_000, 'alice');
+  const hoard = Array.from({ length: 60 }, () => open('hoard', 2000, 'bob'));
+  assert.deepEqual([honest.mayGrow, hoard[0]?.mayGrow], [true, false]);
+});
+
 test('callers without credentials get a quarter, and evict only each other', () => {
   const { budget, evicted, open } = budgetOf(400, true);
   const user = open('user', 10);
-  user.authenticate();
+  user.authenticate('alice');
   user.add(140);
   open('stranger', 95);
   open('new', 10);
@@ -54,7 +71,7 @@ test('callers without credentials get a quarter, and evict only each other', () 
 test('what a caller held before its login does not count for those without credentials', () => {
   const { evicted, open } = budgetOf(400, true);
   const user = open('user', 90);
-  user.authenticate();
+  user.authenticate('alice');
   user.close();
   open('stranger', 100);
   assert.deepEqual(evicted, []);
@@ -78,7 +95,7 @@ test('a slow reader is evicted only if that makes room, and not for a stall of t
   fast.addUnread(50 * MIB, true);
   trickling.addUnread(10 * MIB, true);
   let hasRun = false;
-  budget.whenRoom(
+  waiting.whenRoom(
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
@@ -118,7 +135,7 @@ test('beyond the limit, clients that read nothing are evicted until the budget i
 
 test('a client that has trickled while nobody waited is evicted as soon as a response waits', async (t) => {
   const clock = stopTime(t);
-  const { budget, evicted, open } = budgetOf(4 * MIB);
+  const { evicted, open } = budgetOf(4 * MIB);
   const [trickling, waiting] = [open('trickling'), open('waiting')];
   trickling.addUnread(2 * MIB, true);
   for (let seconds = 0; seconds < 5; seconds++) {
@@ -126,7 +143,7 @@ test('a client that has trickled while nobody waited is evicted as soon as a res
     trickling.onRead(1);
   }
   let hasRun = false;
-  budget.whenRoom(
+  waiting.whenRoom(
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
@@ -134,44 +151,52 @@ test('a client that has trickled while nobody waited is evicted as soon as a res
   assert.deepEqual(evicted, ['trickling']);
 });
 
-test('new responses do not starve the oldest waiting response', async () => {
+test('users take turns with their waiting responses, however many connections they have', async () => {
   const { budget, open } = budgetOf(4 * MIB);
-  const other = open('other');
+  const reader = open('reader');
+  const order: string[] = [];
+  const wait = (user: string) =>
+    open(user, 0, user).whenRoom(
+      () => budget.hasReserve,
+      () => {
+        order.push(user);
+        reader.addUnread(2 * MIB);
+      },
+    );
+  reader.addUnread(2 * MIB);
+  wait('cancelled')();
+  for (const user of ['bob', 'bob', 'bob', 'alice', 'alice', 'bob', 'bob']) wait(user);
+  await turn();
+  assert.deepEqual(order, []);
+  for (const round of [1, 2, 3, 4]) {
+    reader.removeUnread(2 * MIB);
+    await until('a response is built', () => order.length === round);
+  }
+  assert.deepEqual(order, ['bob', 'alice', 'bob', 'alice']);
+  reader.close();
+});
+
+test('a new response passes those that have waited, but does not starve them', async () => {
+  const { budget, open } = budgetOf(4 * MIB);
+  const reader = open('reader');
   const order: string[] = [];
   const wait = (name: string) =>
-    budget.whenRoom(
+    open(name).whenRoom(
       () => budget.hasReserve,
       () => {
         order.push(name);
-        other.addUnread(2 * MIB);
+        reader.addUnread(2 * MIB);
       },
     );
-  other.addUnread(2 * MIB);
-  wait('oldest');
-  for (const round of [1, 2]) {
+  reader.addUnread(2 * MIB);
+  for (let count = 0; count < 20; count++) wait('old');
+  budget.wake();
+  await turn();
+  for (let round = 1; round <= 20; round++) {
     wait('new');
-    other.removeUnread(2 * MIB);
+    reader.removeUnread(2 * MIB);
     await until('a response is built', () => order.length === round);
   }
-  assert.deepEqual(order, ['new', 'oldest']);
-  other.close();
-});
-
-test('the newest and the oldest waiting response take turns', async () => {
-  const { budget, open } = budgetOf(4 * MIB);
-  const other = open('other');
-  other.addUnread(2 * MIB);
-  const order: number[] = [];
-  const waits = [1, 2, 3, 4, 5, 6].map((place) =>
-    budget.whenRoom(
-      () => budget.hasReserve,
-      () => order.push(place),
-    ),
-  );
-  waits[2]?.();
-  await turn();
-  assert.deepEqual(order, []);
-  other.close();
-  await until('all have run', () => order.length === 5);
-  assert.deepEqual(order, [6, 1, 5, 2, 4]);
+  assert.deepEqual(new Set(order), new Set(['new', 'old']));
+  reader.close();
 });

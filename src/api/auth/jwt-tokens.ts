@@ -5,7 +5,7 @@ import type { Credentials } from '../../kv/auth/permissions.js';
 import { authNotEnabled, KvError, oldAuthRevision } from '../../kv/errors.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
-import { FairQueue, type WaitingCall } from './fair-queue.js';
+import { LoginQueue, type WaitingCall } from './login-queue.js';
 import { SharedReads } from './shared-reads.js';
 import type { Authenticated, IssuedToken, TokenScheme } from './simple-tokens.js';
 
@@ -45,9 +45,9 @@ export class JwtTokens implements TokenScheme {
    * One signature is verified and one is made at a time, in the thread pool that the disk also
    * needs.
    */
-  readonly #verifying = new FairQueue();
+  readonly #verifying = new LoginQueue();
   /** Apart from the other queue, which must not wait for a leader. */
-  readonly #signing = new FairQueue();
+  readonly #signing = new LoginQueue();
   readonly #reads: SharedReads;
   readonly #now: () => number;
   readonly #limited: LimitedLog;

@@ -7,7 +7,7 @@ import type { CallStatus } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
 import { StatusError } from '../errors.js';
 import { Bcrypt } from './bcrypt.js';
-import { FairQueue, type WaitingCall, type Work } from './fair-queue.js';
+import { LoginQueue, type WaitingCall, type Work } from './login-queue.js';
 import { SharedReads } from './shared-reads.js';
 import type { Authenticated } from './simple-tokens.js';
 
@@ -52,7 +52,7 @@ export function noPassword(): KvError {
  */
 export class Passwords {
   readonly counts = { failed: 0 };
-  readonly #queue = new FairQueue();
+  readonly #queue = new LoginQueue();
   readonly #reads: SharedReads;
   readonly #bcrypt = new Bcrypt();
   /**

@@ -1,7 +1,7 @@
 import type { MemberApi } from '../../member/api.js';
 
 /**
- * Linearizable reads for the jobs of a FairQueue. One read serves all calls that arrived before it
+ * Linearizable reads for the jobs of a LoginQueue. One read serves all calls that arrived before it
  * began, so a flood of calls does not use up the member's limit for waiting reads.
  */
 export class SharedReads {

@@ -5,7 +5,7 @@ import type { KvResult } from '../../kv/results.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Authenticate } from '../../rpc/generated/raftkv.commands.js';
 import type { CallContext } from '../../rpc/handlers.js';
-import { FairQueue, type WaitingCall } from './fair-queue.js';
+import { LoginQueue, type WaitingCall } from './login-queue.js';
 import { SharedReads } from './shared-reads.js';
 
 /** A user whose password was verified. */
@@ -43,7 +43,7 @@ export interface TokenScheme {
  * digest of them.
  */
 export class SimpleTokens implements TokenScheme {
-  readonly #unknown = new FairQueue();
+  readonly #unknown = new LoginQueue();
   readonly #reads: SharedReads;
 
   constructor(private readonly member: MemberApi) {

@@ -1,13 +1,8 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
-import { Revocable } from '../../lib/revocable.js';
-import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from '../../net/memory-budget.js';
+import { CallMemory } from '../../net/call-memory.js';
+import type { ConnectionMemory } from '../../net/memory-budget.js';
 import type { CallMeter } from '../../rpc/call-meters.js';
-import {
-  type CallStatus,
-  type FlowControl,
-  TOO_MANY_REQUESTS,
-  type UnaryContext,
-} from '../../rpc/handlers.js';
+import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED } from '../errors.js';
 import { connectionOf, type HttpConnection, sendJson } from '../http/http-server.js';
@@ -17,22 +12,17 @@ import { ResponseWriter } from './response-writer.js';
 const METADATA_PREFIX = 'grpc-metadata-';
 
 /** A call over HTTP, as its handler sees it. */
-export class GatewayCall implements UnaryContext, FlowControl {
+export class GatewayCall implements UnaryContext {
   /** As in etcd, a client certificate does not authenticate calls of the gateway. */
   readonly peerCommonName = null;
   readonly peerAddress: string;
   readonly remainingMs = Infinity;
   isOver = false;
   readonly writer: ResponseWriter;
+  readonly budget: CallMemory;
   readonly #connection: HttpConnection;
   readonly #begunAt: number;
   #onCancel: (() => void) | null = null;
-  /** The memory of the request. */
-  #heldBytes = 0;
-  /** The size of the response for which the handler has asked for room. */
-  #wantedBytes = 0;
-  #stopWaiting: (() => void) | null = null;
-  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
 
   constructor(
     readonly request: IncomingMessage,
@@ -41,6 +31,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
     onError: (error: Error) => void,
   ) {
     this.#connection = connectionOf(request);
+    this.budget = new CallMemory(this.#connection);
     this.peerAddress = this.#connection.peerAddress;
     this.writer = new ResponseWriter(response, this.memory, onError);
     this.#begunAt = meter.begin();
@@ -67,67 +58,13 @@ export class GatewayCall implements UnaryContext, FlowControl {
     this.#onCancel = listener;
   }
 
-  charge(bytes: number): void {
-    if (!this.isOver) this.memory.add(bytes);
-  }
-
-  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
-    const revocable = new Revocable(callback);
-    this.#revocable = revocable;
-    return revocable.call;
-  }
-
-  get mayGrow(): boolean {
-    return this.memory.mayGrow;
-  }
-
-  onAuthenticated(): void {
-    this.memory.authenticate();
-  }
-
-  /** Sets the memory of the request. May reject the call. */
-  hold(bytes: number): void {
-    const more = bytes - this.#heldBytes;
-    this.#heldBytes = bytes;
-    this.charge(more);
-  }
-
   /** Sets whether `too many requests` would be true: nothing was executed, and nothing will be. */
   setRejectable(isRejectable: boolean): void {
     const reject = (): void => {
-      this.hold(0);
+      this.budget.hold(0);
       this.fail(TOO_MANY_REQUESTS);
     };
     this.#connection.rejectRequest = isRejectable && !this.isOver ? reject : null;
-  }
-
-  get flowControl(): FlowControl {
-    return this;
-  }
-
-  get isCancelled(): boolean {
-    return this.isOver || this.memory.isClosed;
-  }
-
-  /** Whether the handler had room for a large response. */
-  get hadRoom(): boolean {
-    return this.#wantedBytes > SMALL_RESPONSE_BYTES;
-  }
-
-  hasRoom(bytes: number): boolean {
-    this.#wantedBytes = bytes;
-    return this.memory.hasRoom(bytes);
-  }
-
-  whenRoom(run: () => void): void {
-    if (this.isOver) return;
-    this.#stopWaiting ??= this.memory.budget.whenRoom(
-      () => this.memory.hasRoom(this.#wantedBytes),
-      () => {
-        this.#stopWaiting = null;
-        run();
-      },
-    );
   }
 
   /**
@@ -141,8 +78,8 @@ export class GatewayCall implements UnaryContext, FlowControl {
       for (;;) {
         // Reading fails only when the connection has ended. That cancels the call.
         const next = await parts.next().catch(() => this.memory.evict());
-        if (!next || next.done || this.isCancelled) return;
-        await this.memory.budget.turns.finish(take(next.value));
+        if (!next || next.done || this.budget.isCancelled) return;
+        await this.memory.finish(take(next.value));
       }
     } finally {
       await parts.return();
@@ -155,8 +92,7 @@ export class GatewayCall implements UnaryContext, FlowControl {
     if (this.isOver) return false;
     this.isOver = true;
     this.setRejectable(false);
-    this.#stopWaiting?.();
-    this.#revocable?.revoke();
+    this.budget.end();
     this.meter.end(status, this.#begunAt);
     return true;
   }

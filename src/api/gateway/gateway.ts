@@ -100,7 +100,7 @@ export class Gateway {
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);
-      if (call.isCancelled) return;
+      if (call.budget.isCancelled) return;
       if (stream) await this.#callStream(method, stream, call);
       else if (unary) await this.#callUnary(method, unary, call);
     } catch (thrown) {
@@ -129,7 +129,7 @@ export class Gateway {
     call.onCancel(() => listener.onCancel());
     if (method.clientStreams) await this.#receiveObjects(method, call, listener);
     else await this.#receiveMessage(method, call, (message) => listener.onMessage(message));
-    if (!call.isCancelled) listener.onEnd();
+    if (!call.budget.isCancelled) listener.onEnd();
   }
 
   /** Reads a body with one message. An empty body is a message without fields. */
@@ -145,20 +145,20 @@ export class Gateway {
     function* append(part: Buffer): Generator<void, void> {
       if (body.length + part.length > maxBytes) throw tooLarge(maxBytes);
       body.append(part, Math.min(announcedBytes, maxBytes));
-      call.hold(body.capacity);
-      yield;
+      call.budget.hold(body.capacity);
+      if (call.memory.budget.scheduler.isOver) yield;
     }
     function* pass(): Generator<void, void> {
-      if (call.isCancelled) return;
+      if (call.budget.isCancelled) return;
       const message = encode(body.length === 0 ? {} : parseJson(body.take()));
-      call.hold(message.length);
-      yield;
-      if (!call.isCancelled) onMessage(message);
+      call.budget.hold(message.length);
+      if (call.memory.budget.scheduler.isOver) yield;
+      if (!call.budget.isCancelled) onMessage(message);
     }
     // A rejected call must release its body, also if the client sends nothing more.
     call.response.once('close', () => body.take());
     await call.receive(append);
-    await call.memory.budget.turns.finish(pass());
+    await call.memory.finish(pass());
   }
 
   /**
@@ -173,26 +173,27 @@ export class Gateway {
     let rest = '';
     const pass = (text: string): void => {
       const message = this.#encode(method, parseJson(Buffer.from(text, 'latin1')), call);
-      if (!call.isCancelled) listener.onMessage(message);
+      if (!call.budget.isCancelled) listener.onMessage(message);
     };
     await call.receive(function* (part) {
       const text = rest + part.toString('latin1');
       const objects = text.split(BETWEEN_OBJECTS);
-      call.hold(text.length);
+      call.budget.hold(text.length);
       // A copy, because a part of a string keeps the whole in memory.
       rest = Buffer.from(objects.pop() ?? '', 'latin1').toString('latin1');
       for (const object of objects) {
-        if (call.isCancelled) return;
-        yield pass(object);
+        if (call.budget.isCancelled) return;
+        pass(object);
+        if (call.memory.budget.scheduler.isOver) yield;
       }
       if (rest.length > MAX_OBJECT_BYTES) throw tooLarge(MAX_OBJECT_BYTES);
       if (isJson(rest)) {
         pass(rest);
         rest = '';
       }
-      call.hold(rest.length);
+      call.budget.hold(rest.length);
     });
-    if (rest.trim() !== '' && !call.isCancelled) pass(rest);
+    if (rest.trim() !== '' && !call.budget.isCancelled) pass(rest);
   }
 
   /** @throws StatusError */
@@ -216,7 +217,7 @@ function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
     response.end([...json].join(''));
     return;
   }
-  writer.write(reply.length, json, call.hadRoom);
+  writer.write(reply.length, json, call.budget.hadRoom);
   writer.afterMessages(() => response.end());
 }
 
@@ -232,11 +233,11 @@ function streamOf(method: Method, call: GatewayCall): ServerStream {
       if (call.isOver) return true;
       call.meter.onSent(message.length);
       if (!response.headersSent) response.writeHead(200, HEADERS);
-      return writer.write(message.length, lineOf(message), call.hadRoom);
+      return writer.write(message.length, lineOf(message), call.budget.hadRoom);
     },
     hasRoom(bytes) {
-      if (call.isOver || call.hasRoom(bytes)) return true;
-      call.whenRoom(() => writer.onDrain?.());
+      if (call.isOver || call.budget.hasRoom(bytes)) return true;
+      call.budget.whenRoom(() => writer.onDrain?.());
       return false;
     },
     onDrain(listener) {

@@ -57,7 +57,7 @@ export class ResponseWriter {
   #writeInTurn(): void {
     this.#isWriting = true;
     const askedAt = performance.now();
-    this.memory.budget.turns.run(() => {
+    this.memory.run(() => {
       try {
         if (!this.response.destroyed) this.#writePiece();
       } catch (thrown) {

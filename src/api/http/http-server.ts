@@ -11,6 +11,8 @@ import {
   interceptHttpParser,
   onResponseEnded,
 } from '../../lib/private-fields.js';
+import type { Task } from '../../lib/turn-scheduler.js';
+import type { ChargedConnection } from '../../net/call-memory.js';
 import {
   type ConnectionMemory,
   type Evictable,
@@ -18,7 +20,6 @@ import {
   STREAM_BYTES,
 } from '../../net/memory-budget.js';
 import { addressOf } from '../../net/peer-address.js';
-import type { Task } from '../../net/turns.js';
 
 /**
  * A connection whose request makes no progress for this time is closed. Idle connections have no
@@ -44,7 +45,7 @@ export function connectionOf({ socket }: IncomingMessage): HttpConnection {
 }
 
 /** A connection of HTTP/1.1. It has at most one request, so all that it holds belongs to that. */
-export class HttpConnection implements Evictable {
+export class HttpConnection implements ChargedConnection, Evictable {
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
   /** Set by the handler while it has not executed the request. */
@@ -56,6 +57,14 @@ export class HttpConnection implements Evictable {
   ) {
     this.peerAddress = addressOf(socket);
     this.memory = budget.open(this);
+  }
+
+  hasRoom(bytes: number): boolean {
+    return this.memory.hasRoom(bytes);
+  }
+
+  onAuthenticated(user: string): void {
+    this.memory.authenticate(user);
   }
 
   rejectRequests(): void {
@@ -170,7 +179,7 @@ export class HttpServer {
 }
 
 /**
- * Returns a listener for the data of a socket, which passes it to `onChunk` in a task of `Turns`.
+ * Returns a listener for the data of a socket, which passes it to `onChunk` when it is its turn.
  * Until then the data is charged to `memory` and stays in the socket, so that the end of the
  * connection does not overtake it.
  */
@@ -195,7 +204,7 @@ function inTurns(
     socket.pause().unshift(chunk);
     if (state === 'waiting') return;
     state = 'waiting';
-    memory.budget.turns.run(read);
+    memory.run(read);
     if (state !== 'waiting') return;
     chargedBytes = socket.readableLength;
     memory.add(chargedBytes);

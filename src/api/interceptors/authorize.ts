@@ -4,7 +4,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import type { WaitingCall } from '../auth/fair-queue.js';
+import type { WaitingCall } from '../auth/login-queue.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, statusOf } from '../errors.js';
 
@@ -57,13 +57,13 @@ export class Authorizer {
    */
   authenticate(call: CallContext): () => void {
     let onCancel: (() => void) | null = null;
-    const { peerAddress, peerCommonName, remainingMs } = call;
+    const { peerAddress, peerCommonName, remainingMs, budget } = call;
     const copy: CallContext & WaitingCall = {
       peerAddress,
       peerCommonName,
       remainingMs,
+      budget,
       metadata: (key) => call.metadata(key),
-      onAuthenticated: () => call.onAuthenticated?.(),
       onCancel: (listener) => void (onCancel = listener),
     };
     void this.check('ANYBODY', copy, undefined, copy);
@@ -78,7 +78,7 @@ export class Authorizer {
     waiting: WaitingCall,
   ): Decision {
     if (!this.member.auth.view.isEnabled) {
-      call.onAuthenticated?.();
+      call.budget.onAuthenticated('');
       return null;
     }
     if (known !== undefined) return this.#refusalOf(access, known);
@@ -86,12 +86,12 @@ export class Authorizer {
     if (token === undefined) {
       const user = this.usesCertificates ? call.peerCommonName : null;
       call.caller = user === null ? null : { user, revision: null };
-      if (user !== null) call.onAuthenticated?.();
+      if (user !== null) call.budget.onAuthenticated(user);
       return this.#refusalOf(access, call.caller);
     }
     const decide = (caller: Credentials | null): CallStatus | null => {
       call.caller = caller;
-      if (caller !== null) call.onAuthenticated?.();
+      if (caller !== null) call.budget.onAuthenticated(caller.user);
       return caller === null ? INVALID_AUTH_TOKEN : this.#refusalOf(access, caller);
     };
     const found = this.tokens.verify(token, waiting);
@@ -151,12 +151,12 @@ export class AuthorizedMessages implements WaitingCall {
     };
     const decision = this.#last ? this.#last.then(check) : check();
     if (!(decision instanceof Promise)) return act(decision);
-    this.call.charge?.(bytes + OVERHEAD_BYTES);
+    this.call.budget.charge(bytes + OVERHEAD_BYTES);
     const last = decision
       .then(act)
       .catch((thrown: unknown) => this.#refuse(statusOf(asError(thrown), this.logger)))
       .then(() => {
-        this.call.charge?.(-bytes - OVERHEAD_BYTES);
+        this.call.budget.charge(-bytes - OVERHEAD_BYTES);
         if (this.#last === last) this.#last = null;
       });
     this.#last = last;

@@ -153,7 +153,7 @@ export class Interceptors {
       const listener = handle(
         {
           send: (message) => stream.send(message),
-          hasRoom: (bytes) => stream.hasRoom?.(bytes) ?? true,
+          hasRoom: (bytes) => stream.hasRoom(bytes),
           onDrain: (onDrain) => stream.onDrain(onDrain),
           end,
         },

@@ -62,7 +62,7 @@ export function authService(
     answer: (request: Request, call: CallContext) => Input<Response>,
   ) =>
     unary(method, logger, async (request, call) => {
-      await member.linearizableRead();
+      await member.linearizableRead(call);
       return encoder.encode(member.revision, method.response.encode(answer(request, call)));
     });
 
@@ -99,7 +99,7 @@ export function authService(
     const hash = fromBase64(hashedPassword);
     if (hash !== null) return hash;
     // The errors of etcd, in its order.
-    await member.linearizableRead();
+    await member.linearizableRead(call);
     const user = member.auth.view.user(name);
     if (user === undefined) throw userNotFound();
     if (user.hasPassword) throw noPassword();
@@ -116,7 +116,7 @@ export function authService(
       }),
       unary(AuthService.Authenticate, logger, async (request, call) => {
         const { token, revision } = await login(request, call);
-        call.onAuthenticated?.();
+        call.budget.onAuthenticated(request.name);
         return encoder.encode(revision, AuthenticateResponse.encode({ token }));
       }),
       unary(AuthService.UserAdd, logger, async (request, call) => {

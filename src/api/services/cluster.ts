@@ -27,8 +27,8 @@ export function clusterService(
 
   return {
     unary: new Map([
-      unary(ClusterService.MemberList, logger, async ({ linearizable }) => {
-        if (linearizable) await member.linearizableRead();
+      unary(ClusterService.MemberList, logger, async ({ linearizable }, call) => {
+        if (linearizable) await member.linearizableRead(call);
         return encoder.encode(0, encodeMembers(member.members()));
       }),
       unary(ClusterService.MemberAdd, logger, async ({ peerURLs: given, isLearner }, call) => {

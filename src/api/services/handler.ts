@@ -84,9 +84,7 @@ export function responseStream<Request>(
     const drained = () => new Promise<void>((resolve) => (resume = resolve));
     const withRoom: ReadWithRoom = async (read, bytesOf) => {
       while (!isOver) {
-        const result = await read().then((one) =>
-          stream.hasRoom?.(bytesOf(one)) === false ? null : one,
-        );
+        const result = await read().then((one) => (stream.hasRoom(bytesOf(one)) ? one : null));
         if (result !== null) return result;
         if (!isOver) await drained();
       }

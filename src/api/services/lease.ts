@@ -94,9 +94,7 @@ export function keepAliveStream(
     get caller() {
       return context.caller ?? null;
     },
-    get isCancelled() {
-      return isOver;
-    },
+    budget: context.budget,
   };
 
   const end = (status: CallStatus | null) => {
@@ -106,7 +104,7 @@ export function keepAliveStream(
   };
   const sendReady = () => {
     while (!isOver && !isBlocked && renewals[0]?.response) {
-      context.charge?.(-RENEWAL_BYTES);
+      context.budget.charge(-RENEWAL_BYTES);
       isBlocked = !stream.send(renewals.shift()?.response as Buffer);
     }
     if (hasClientEnded && renewals.length === 0) end(null);
@@ -114,7 +112,7 @@ export function keepAliveStream(
   const renew = (id: bigint) => {
     const renewal: Renewal = { response: null };
     renewals.push(renewal);
-    context.charge?.(RENEWAL_BYTES);
+    context.budget.charge(RENEWAL_BYTES);
     member.leaseKeepAlive(id, call).then(
       ({ ttlSeconds, revision }) => {
         if (isOver) return;

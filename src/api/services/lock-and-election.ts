@@ -147,7 +147,7 @@ function observe(recipes: Recipes) {
     ElectionService.Observe,
     parts.logger,
     ({ name }, send, context, signal, withRoom) => {
-      context.charge?.(recipeBytes(name.length));
+      context.budget.charge(recipeBytes(name.length));
       return recipes.withStatus(
         run(name, new RecipeStore(parts, context, signal), send, signal, withRoom),
       );

@@ -1,6 +1,7 @@
 import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
+import { FairLimit } from '../../lib/usage.js';
 import {
   ETCD_CLUSTER_VERSION,
   ETCD_VERSION,
@@ -69,8 +70,8 @@ export function maintenanceService(
         await moveLeader(member, targetID);
         return EMPTY;
       }),
-      unary(MaintenanceService.Downgrade, logger, async (request) => {
-        await checkDowngrade(member, request);
+      unary(MaintenanceService.Downgrade, logger, async (request, call) => {
+        await checkDowngrade(member, request, call);
         const version = withoutPatch(ETCD_VERSION);
         return encoder.encode(member.revision, DowngradeResponse.encode({ version }));
       }),
@@ -148,11 +149,12 @@ const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+.*)?)?$/;
 async function checkDowngrade(
   member: MemberApi,
   { action, version }: DowngradeRequest,
+  call: CallContext,
 ): Promise<void> {
   if (action === CANCEL) return;
   if (action !== VALIDATE && action !== ENABLE) throw new StatusError(UNKNOWN_ACTION);
   if (!VERSION.test(version)) throw new StatusError(WRONG_FORMAT);
-  await member.linearizableRead();
+  await member.linearizableRead(call);
   throw new StatusError(INVALID_TARGET);
 }
 
@@ -168,14 +170,14 @@ export function snapshotHandler(
   member: Pick<MemberApi, 'openBackup' | 'status'>,
   logger: Logger,
 ): StreamHandler {
-  let open = 0;
-  return responseStream(MaintenanceService.Snapshot, logger, async (_request, send) => {
-    if (open >= MAX_SNAPSHOTS) throw new StatusError(TOO_MANY_REQUESTS);
-    open++;
+  const open = new FairLimit(MAX_SNAPSHOTS);
+  return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
+    if (!open.admits(budget.owner, 1)) throw new StatusError(TOO_MANY_REQUESTS);
+    const release = open.take(budget.owner, 1);
     try {
       await sendBackup(await member.openBackup(), send);
     } finally {
-      open--;
+      release();
     }
   });
 }

@@ -20,8 +20,10 @@ import type { Logger } from '../../lib/logger.js';
 import type { Credentials, KeyChange, LeaseId, MemberApi } from '../../member/api.js';
 import { KVService, LeaseService, type RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import {
+  type CallBudget,
   type CallContext,
   type CallStatus,
+  MEMBER_BUDGET,
   TOO_MANY_REQUESTS,
   type UnaryHandler,
 } from '../../rpc/handlers.js';
@@ -55,14 +57,17 @@ export interface RecipeParts {
 /** The key space for one call. */
 export class RecipeStore implements QueueStore {
   readonly #caller: Credentials | null;
+  /** The call of the client is charged for these requests. They go on when it is cancelled. */
+  readonly #budget: CallBudget;
 
   /** @param signal ends the waiting for keys */
   constructor(
     private readonly parts: RecipeParts,
-    { caller = null }: CallContext,
+    { caller = null, budget }: CallContext,
     private readonly signal: AbortSignal,
   ) {
     this.#caller = caller;
+    this.#budget = { ...MEMBER_BUDGET, owner: budget.owner };
   }
 
   get isUpToDate(): boolean {
@@ -76,10 +81,15 @@ export class RecipeStore implements QueueStore {
     const { services, clock } = this.parts;
     const bytes = toBuffer(method.request.encode(request));
     const response = await new Promise<Uint8Array>((resolve, reject) => {
-      services.unary(method.path, bytes, new LocalCall(clock, this.#caller), (failure, reply) => {
-        if (failure) reject(new ChannelError(failure.code, failure.message));
-        else resolve(reply as Uint8Array);
-      });
+      services.unary(
+        method.path,
+        bytes,
+        new LocalCall(clock, this.#budget, this.#caller),
+        (failure, reply) => {
+          if (failure) reject(new ChannelError(failure.code, failure.message));
+          else resolve(reply as Uint8Array);
+        },
+      );
     });
     return method.response.decode(toBuffer(response));
   }
@@ -196,8 +206,8 @@ export class Recipes {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
       // Only calls that wait are refused. The others, such as Unlock, release memory.
-      if (method.blocking && context.mayGrow === false) throw new StatusError(TOO_MANY_REQUESTS);
-      context.charge?.(recipeBytes(requestBytes));
+      if (method.blocking && !context.budget.mayGrow) throw new StatusError(TOO_MANY_REQUESTS);
+      context.budget.charge(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);
       return this.withStatus(run(request, store, cancelled.signal));
     });

@@ -140,7 +140,7 @@ export class WatchSender {
   /** If there is none, the stream is blocked until `#onDrain`. */
   #hasRoomFor(buffers: readonly Buffer[]): boolean {
     const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
-    const hasRoom = this.stream.hasRoom?.(bytes) ?? true;
+    const hasRoom = this.stream.hasRoom(bytes);
     if (!hasRoom) this.#isBlocked = true;
     return hasRoom;
   }

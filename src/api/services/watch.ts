@@ -6,6 +6,7 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
+import type { Slice } from '../../lib/turn-scheduler.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { WATCH_BYTES } from '../../member/watches/watch.js';
@@ -52,7 +53,7 @@ export function watchService(
   { progressIntervalMs: intervalMs, fragmentBytes, clock, random }: WatchServiceOptions,
 ): ServiceTable {
   const responses = new EventResponses(encoder, fragmentBytes);
-  const whole = new WholeResponses(clock);
+  const whole = new WholeResponses(member.scheduler);
   const open: StreamHandler = (stream, call) => {
     const progressIntervalMs = intervalMs + random.below(Math.ceil(intervalMs / JITTER_DIVISOR));
     return new WatchStream(stream, call, {
@@ -168,7 +169,14 @@ export class WatchStream implements StreamListener {
     );
     const noPut = filters.includes(WatchCreateRequest_FilterType.NOPUT);
     const noDelete = filters.includes(WatchCreateRequest_FilterType.NODELETE);
-    const wanted = { ...range, startRevision, prevKv, noPut, noDelete };
+    const wanted = {
+      ...range,
+      startRevision,
+      prevKv,
+      noPut,
+      noDelete,
+      owner: this.call.budget.owner,
+    };
     try {
       watch.source = member.watch(wanted, watch);
     } catch (thrown) {
@@ -183,13 +191,13 @@ export class WatchStream implements StreamListener {
     this.#activeCount++;
     if (watch.progressNotify) this.#startProgress();
     this.sender.answer(watch.watchId, { created: true }, revision);
-    this.call.charge?.(watch.sizeBytes);
+    this.call.budget.charge(watch.sizeBytes);
   }
 
   #refusalOf({ key, rangeEnd }: KeyRange, watchId: bigint): string | null {
     if (rangeEnd !== '' && rangeEnd !== FROM_KEY && rangeEnd <= key) return REFUSALS.emptyRange;
     if (watchId !== 0n && this.#watches.has(watchId)) return REFUSALS.duplicateId;
-    if (this.call.mayGrow === false) return REFUSALS.memory;
+    if (!this.call.budget.mayGrow) return REFUSALS.memory;
     return this.#watches.size >= MAX_WATCHES_PER_STREAM ? REFUSALS.tooMany : null;
   }
 
@@ -235,7 +243,7 @@ export class WatchStream implements StreamListener {
   cancelWith(watch: Subscription, cancelReason: string): void {
     watch.source.cancel();
     this.#watches.delete(watch.watchId);
-    this.call.charge?.(-watch.sizeBytes);
+    this.call.budget.charge(-watch.sizeBytes);
     this.#unchecked.delete(watch);
     if (!watch.isCompacted) this.#activeCount--;
     this.sender.answerLast(watch, { canceled: true, cancelReason }, this.context.member.revision);
@@ -287,9 +295,17 @@ export class WatchStream implements StreamListener {
     this.sender.close();
     this.#stopProgress?.();
     this.#stopListening();
-    for (const watch of this.#watches.values()) watch.source.cancel();
-    this.#watches.clear();
     this.#unchecked.clear();
+    const { scheduler } = this.context.member;
+    void scheduler.finish('watches', this.call.budget.owner, this.#cancelAll(scheduler));
+  }
+
+  *#cancelAll(slice: Slice): Generator<void, void> {
+    for (const watch of this.#watches.values()) {
+      watch.source.cancel();
+      if (slice.isOver) yield;
+    }
+    this.#watches.clear();
   }
 }
 

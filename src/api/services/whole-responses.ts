@@ -1,7 +1,8 @@
 import { joinInSteps } from '../../kv/wire/responses.js';
-import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
+import { MEMBER } from '../../lib/fair-queue.js';
 import { Fifo } from '../../lib/fifo.js';
+import type { TurnScheduler } from '../../lib/turn-scheduler.js';
 
 /** A response that waits to be joined and sent. */
 export interface WholeResponse {
@@ -25,7 +26,7 @@ export class WholeResponses {
   /** Notified when all responses are sent. */
   readonly becameIdle = new Condition();
 
-  constructor(private readonly clock: Clock) {}
+  constructor(private readonly scheduler: TurnScheduler) {}
 
   /** Meanwhile the parts of no other response should be collected. */
   get isBusy(): boolean {
@@ -41,19 +42,18 @@ export class WholeResponses {
     this.#isRunning = true;
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       await next.untilRoom();
-      if (!next.isCancelled()) await this.#send(next).catch(next.fail);
+      await this.scheduler.finish('watches', MEMBER, sendInSteps(next)).catch(next.fail);
     }
     this.#isRunning = false;
     this.becameIdle.notifyAll();
   }
+}
 
-  async #send({ parts, send, isCancelled }: WholeResponse): Promise<void> {
-    const steps = joinInSteps(parts);
-    for (;;) {
-      await new Promise<void>((resume) => this.clock.defer(resume));
-      if (isCancelled()) return;
-      const { done, value } = steps.next();
-      if (done === true) return send(value);
-    }
+function* sendInSteps({ parts, send, isCancelled }: WholeResponse): Generator<void, void> {
+  const steps = joinInSteps(parts);
+  while (!isCancelled()) {
+    const { done, value } = steps.next();
+    if (done === true) return send(value);
+    yield;
   }
 }

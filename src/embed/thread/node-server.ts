@@ -11,6 +11,7 @@ import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
 import type { MembershipChange } from '../../member/membership/change-reporter.js';
+import { MemoryBudget } from '../../net/memory-budget.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
@@ -27,6 +28,7 @@ export class NodeServer {
   readonly #phaseChanged = new Condition();
   #reader: StateReader | null = null;
   #services: LocalServices | null = null;
+  #budget = new MemoryBudget();
   #state: MemberState | null = null;
   /** Nodes that connect from now on wait for the next member. */
   #isStopping = false;
@@ -41,6 +43,7 @@ export class NodeServer {
     const session: Session = new Session(socket, {
       clock: this.#clock,
       services: () => this.#services as LocalServices,
+      budget: () => this.#budget,
       whyNoLeader: () => this.#reader?.whyNoLeader(),
       onPhase: () => {
         if (session.phase === 'closed') this.#sessions.delete(session);
@@ -65,6 +68,7 @@ export class NodeServer {
     // Watches and renewals of the former member continue with the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#reader = reader;
+    this.#budget = server.budget;
     this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
     this.#publish();
     void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
@@ -92,6 +96,7 @@ export class NodeServer {
     // reads the sockets between two turns.
     await nextTurn();
     await nextTurn();
+    await Promise.all(Array.from(this.#sessions, (session) => session.untilRead()));
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
     return this.#sessions.size > 0;
   }

@@ -4,8 +4,15 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import { TRUSTED } from '../../member/api.js';
-import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
-import { EtcdError } from '../../rpc/status.js';
+import { CallMemory, type ChargedConnection } from '../../net/call-memory.js';
+import {
+  CALL_BYTES,
+  type ConnectionMemory,
+  type MemoryBudget,
+  STREAM_BYTES,
+} from '../../net/memory-budget.js';
+import { type CallStatus, type ServerStream, TOO_MANY_REQUESTS } from '../../rpc/handlers.js';
+import { EtcdError, Status } from '../../rpc/status.js';
 import { type ByteSocket, FrameSocket } from '../frames.js';
 import {
   type CallHead,
@@ -19,10 +26,20 @@ import type { MembershipChange } from '../status.js';
 /** The number of changes that are kept for a blocked node. Older ones are dropped. */
 const MAX_WAITING_CHANGES = 100;
 
+/** The outcome of the call is unknown, as after the loss of a connection. */
+const EVICTED: CallStatus = {
+  code: Status.UNAVAILABLE,
+  message: 'memory for clients is short, and this process holds the most',
+};
+
+type NodeCall = LocalCall<CallMemory>;
+
 export interface SessionParts {
   readonly clock: Clock;
   /** Nodes send no calls before they have received a state. */
   services(): LocalServices;
+  /** That of the member which serves now. */
+  budget(): MemoryBudget;
   whyNoLeader?(): string | undefined;
   /** `phase` has changed. */
   onPhase?(): void;
@@ -30,19 +47,20 @@ export interface SessionParts {
 
 /**
  * The member's end of the connection of one node. It passes calls to the same handlers as a network
- * connection.
+ * connection, and is charged to the same budget.
  *
- * What waits for a node that does not read is limited: streams pause, only the latest state is
- * kept, and such a node starts no calls.
+ * What waits for a node that does not read is limited, and not charged: streams and reads pause,
+ * only the latest state is kept, and such a node starts no calls.
  */
 export class Session {
   /** `closing` and `drained` are what the node has last reported. */
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
   readonly #parts: SessionParts;
   readonly #frames: FrameSocket<MemberHead, NodeHead>;
-  readonly #calls = new SeededMap<number, LocalCall>();
+  readonly #calls = new SeededMap<number, NodeCall>();
   /** Streams whose `send` has returned false. */
-  readonly #paused = new Set<LocalCall>();
+  readonly #paused = new Set<NodeCall>();
+  #charged: ChargedConnection | null = null;
   #unsentState: MemberState | null = null;
   #unsentChanges: MembershipChange[] = [];
 
@@ -50,9 +68,14 @@ export class Session {
     this.#parts = parts;
     this.#frames = new FrameSocket(socket, parts.clock, {
       onFrame: (id, head, body) => this.#onFrame(id, head, body),
+      schedule: (read) => {
+        const { memory } = this.#connection;
+        memory.run(() => read(memory.budget.scheduler));
+      },
       onDrain: () => this.#onDrain(),
       onClose: () => {
-        for (const [id] of this.#calls) this.#remove(id)?.cancel();
+        const { memory } = this.#connection;
+        void memory.finish(this.#endCalls(memory, null)).then(() => memory.close());
         this.#enter('closed');
       },
     });
@@ -81,6 +104,33 @@ export class Session {
     this.#frames.close();
   }
 
+  /** Resolves when the frames that have arrived had their turn. */
+  untilRead(): Promise<void> {
+    return this.#connection.memory.finish([].values());
+  }
+
+  /** A new one after an eviction, and for a new member. */
+  get #connection(): ChargedConnection {
+    const budget = this.#parts.budget();
+    if (this.#charged?.memory.budget === budget && !this.#charged.memory.isClosed) {
+      return this.#charged;
+    }
+    const evict = (): void =>
+      this.#parts.clock.defer(() => void memory.finish(this.#endCalls(memory, EVICTED)));
+    const memory = budget.open({ peerAddress: 'local', rejectRequests() {}, evict }, true);
+    const hasRoom = (bytes: number): boolean =>
+      !memory.isSlow(this.#frames.queuedBytes) && memory.hasRoom(bytes);
+    return (this.#charged = { memory, hasRoom, onAuthenticated() {} });
+  }
+
+  /** @param status for the calls that were evicted. Null: the node has gone, and all calls end */
+  *#endCalls({ budget }: ConnectionMemory, status: CallStatus | null): Generator<void, void> {
+    for (const [id, call] of this.#calls) {
+      if (!status || call.budget.isCancelled) this.#end(id, status)?.cancel();
+      if (budget.scheduler.isOver) yield;
+    }
+  }
+
   #onFrame(id: number, head: NodeHead | null, body: Buffer): void {
     if (head?.kind === 'closing' || head?.kind === 'drained') return this.#enter(head.kind);
     const services = this.#parts.services();
@@ -95,28 +145,38 @@ export class Session {
     }
   }
 
-  #add(id: number, { user, timeoutMs, requireLeader }: CallHead): LocalCall {
+  #add(id: number, { user, timeoutMs, requireLeader }: CallHead, bytes: number): NodeCall {
     const caller = user === undefined ? TRUSTED : { user, revision: null };
-    const call = new LocalCall(this.#parts.clock, caller, timeoutMs, requireLeader);
+    const budget = new CallMemory(this.#connection);
+    const call = new LocalCall(this.#parts.clock, budget, caller, timeoutMs, requireLeader);
     this.#calls.set(id, call);
+    budget.charge(bytes);
     return call;
   }
 
   #startUnary(id: number, head: CallHead, request: Buffer, services: LocalServices): void {
-    services.unary(head.path, request, this.#add(id, head), (failure, response) => {
+    const { memory } = this.#connection;
+    const call = this.#add(id, head, CALL_BYTES + request.length);
+    if (!memory.mayExecute || memory.isClosed) return void this.#end(id, TOO_MANY_REQUESTS);
+    services.unary(head.path, request, call, (failure, response) => {
       if (failure) this.#end(id, this.#explained(failure));
       else if (this.#remove(id)) this.#frames.send(id, null, response);
     });
   }
 
   #startStream(id: number, head: CallHead, services: LocalServices): void {
-    const call = this.#add(id, head);
+    const call = this.#add(id, head, STREAM_BYTES);
     const stream: ServerStream = {
       send: (message) => {
         if (!this.#calls.get(id)) return true;
         this.#frames.send(id, null, message);
         if (this.#frames.isFull) this.#paused.add(call);
         return !this.#frames.isFull;
+      },
+      hasRoom: (bytes) => {
+        if (call.budget.hasRoom(bytes)) return true;
+        call.budget.whenRoom(() => call.onDrain?.());
+        return false;
       },
       onDrain: (listener) => (call.onDrain = listener),
       end: (status) => void this.#end(id, status),
@@ -136,7 +196,7 @@ export class Session {
   }
 
   /** Returns the call unless it had already ended. */
-  #end(id: number, status: CallStatus | null): LocalCall | undefined {
+  #end(id: number, status: CallStatus | null): NodeCall | undefined {
     const call = this.#remove(id);
     if (call === undefined) return undefined;
     // A status can be an error, whose message JSON would omit.
@@ -145,15 +205,18 @@ export class Session {
     return call;
   }
 
-  #remove(id: number): LocalCall | undefined {
+  #remove(id: number): NodeCall | undefined {
     const call = this.#calls.get(id);
     this.#calls.delete(id);
     if (call?.onDrain) this.#paused.delete(call);
+    call?.budget.end();
+    call?.budget.release();
     return call;
   }
 
   #onDrain(): void {
     this.#sendUnsent();
+    this.#parts.budget().wake();
     // A stream that pauses again moves to the end, so each has its turn.
     for (const call of this.#paused) {
       if (this.#frames.isFull) return;

@@ -9,7 +9,11 @@ import {
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from '../../kv/state-machine.js';
+import type { Steps } from '../../kv/steps.js';
+import { Condition } from '../../lib/condition.js';
+import { MEMBER } from '../../lib/fair-queue.js';
 import { LimitedLog } from '../../lib/logger.js';
+import type { TurnScheduler } from '../../lib/turn-scheduler.js';
 import type {
   Configuration,
   LogEntry,
@@ -17,7 +21,7 @@ import type {
   MemberId,
   SnapshotMarker,
 } from '../../raft/messages.js';
-import type { Clock, IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
+import type { IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
 import type { LocalContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
 import { checkChangeEntry } from '../membership/received-changes.js';
@@ -25,14 +29,6 @@ import type { PendingProposals } from '../requests/proposals.js';
 import type { WatchHub } from '../watches/hub.js';
 import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
-
-/**
- * The most bytes of results in one turn of the event loop. Small commands can have large results.
- */
-const MAX_TURN_BYTES = 16 * 1024 * 1024;
-
-/** How long commands are applied in one turn of the event loop, in ms. */
-export const MAX_TURN_MS = 20;
 
 /**
  * Keys that a command visits or changes in one turn of the event loop. A larger one continues in
@@ -65,10 +61,12 @@ export interface ApplierEvents {
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
-  private readonly clock: Clock;
+  private readonly scheduler: TurnScheduler;
   private readonly maxUnflushedBytes: number;
   private readonly applyStepKeys: number;
   readonly #ignoredCommands: LimitedLog;
+  /** Notified after each command that was applied in steps. */
+  readonly #stepsEnded = new Condition();
   /** The last one that was reported. */
   #commandVersion: number;
   /** Reads that wait until a snapshot is installed; null while none is being installed. */
@@ -84,7 +82,7 @@ export class Applier implements StateMachine {
     private readonly events: ApplierEvents,
   ) {
     const { clock, logger, tuning } = context;
-    this.clock = clock;
+    this.scheduler = context.scheduler;
     this.maxUnflushedBytes = tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
     this.applyStepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
     this.slowApplies = new SlowApplies(context);
@@ -130,58 +128,49 @@ export class Applier implements StateMachine {
     checkChangeEntry(entry, before, this.kv.removedMembers);
   }
 
-  apply(entries: readonly LogEntry[]): void | Promise<void> {
+  async apply(entries: readonly LogEntry[]): Promise<void> {
+    for (let next = 0; next < entries.length;) {
+      next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
+      if (this.#mustFlush) await this.flush();
+    }
+  }
+
+  get #mustFlush(): boolean {
+    return this.kv.pendingBytes >= this.maxUnflushedBytes;
+  }
+
+  /**
+   * Applies entries until the slice is over. Also returns after a large command, so that a flush
+   * that waits for its end runs before the next one.
+   *
+   * @returns the place of the first entry that is not applied
+   */
+  *#applyFrom(entries: readonly LogEntry[], first: number): Steps<number> {
     this.slowApplies.begin();
-    const end = this.clock.now() + MAX_TURN_MS;
-    let resultBytes = 0;
-    for (const [place, entry] of entries.entries()) {
-      const bytes = this.#beginOne(entry);
-      if (bytes === null) {
-        // Reads of the entries before it need not wait.
+    let next = first;
+    for (let mustReturn = false; !mustReturn;) {
+      const entry = entries[next++] as LogEntry;
+      const isLarge = !this.#beginOne(entry);
+      if (isLarge) yield* this.#continueOne(entry);
+      const hasPaused = isLarge || this.watches.isNotifying;
+      while (this.watches.isNotifying) {
         this.waiters.onApplied(this.kv.appliedIndex);
-        return this.#continueOne(entry, entries.slice(place + 1));
+        yield;
+        this.watches.continueNotifying();
       }
-      if (this.watches.isNotifying) {
-        return this.#applyAfter(this.#notifyWatches(), entries.slice(place + 1));
-      }
-      resultBytes += bytes;
-      if (place === entries.length - 1) break;
-      const isTooMuch =
-        resultBytes >= MAX_TURN_BYTES || this.kv.pendingBytes >= this.maxUnflushedBytes;
-      if (isTooMuch) return this.#applyAfter(this.flush(), entries.slice(place + 1));
-      if (this.clock.now() >= end) {
-        return this.#applyAfter(this.#nextTurn(), entries.slice(place + 1));
-      }
+      mustReturn = next === entries.length || hasPaused || this.#mustFlush || this.scheduler.isOver;
     }
     this.waiters.onApplied(this.kv.appliedIndex);
-    if (this.kv.pendingBytes >= this.maxUnflushedBytes) return this.flush();
+    return next;
   }
 
-  async #applyAfter(pause: Promise<void>, rest: readonly LogEntry[]): Promise<void> {
-    this.waiters.onApplied(this.kv.appliedIndex);
-    await pause;
-    await this.apply(rest);
-  }
-
-  /** Finishes a revision that concerns many watches, or has many changes. */
-  async #notifyWatches(): Promise<void> {
-    while (this.watches.isNotifying) {
-      await this.#nextTurn();
-      this.watches.continueNotifying();
-    }
-  }
-
-  #nextTurn(): Promise<void> {
-    return new Promise((resume) => this.clock.defer(resume));
-  }
-
-  /** @returns bytes of the result; null: the command is large, and not applied completely yet */
-  #beginOne(entry: LogEntry): number | null {
+  /** @returns false: the command is large, and not applied completely yet */
+  #beginOne(entry: LogEntry): boolean {
     const { payload } = entry;
     if (payload.length === 0) {
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
-      return 0;
+      return true;
     }
     const command = decodeOrRefuse(payload);
     if (command instanceof KvError) {
@@ -189,35 +178,33 @@ export class Applier implements StateMachine {
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
       this.#logIgnored(entry.index, command);
-      return 0;
+      return true;
     }
     const outcome = this.kv.beginApply(entry.index, entry.term, command, this.applyStepKeys);
-    return outcome === null ? null : this.#onApplied(entry, command, outcome);
+    if (outcome !== null) this.#onApplied(entry, command, outcome);
+    return outcome !== null;
   }
 
   /**
    * Applies the rest of a large command. Heartbeats, health checks and reads are answered between
    * its steps.
    */
-  async #continueOne(entry: LogEntry, rest: readonly LogEntry[]): Promise<void> {
+  *#continueOne(entry: LogEntry): Steps<void> {
+    // Reads of the entries before it need not wait.
+    this.waiters.onApplied(this.kv.appliedIndex);
     let outcome: ApplyOutcome | null = null;
-    while (outcome === null) {
-      await this.#nextTurn();
-      outcome = this.kv.continueApply(this.applyStepKeys);
+    try {
+      while (outcome === null) {
+        yield;
+        outcome = this.kv.continueApply(this.applyStepKeys);
+      }
+    } finally {
+      this.#stepsEnded.notifyAll();
     }
     this.#onApplied(entry, decodeCommand(entry.payload), outcome);
-    this.waiters.onApplied(this.kv.appliedIndex);
-    await this.#notifyWatches();
-    if (this.kv.pendingBytes >= this.maxUnflushedBytes) await this.flush();
-    // A flush that waits for the end of the command runs now. Otherwise large commands in a row
-    // would delay it, and with it snapshots.
-    await this.#nextTurn();
-    // With `await`, this call would keep its result in memory until the whole batch is applied.
-    if (rest.length > 0) return this.apply(rest);
   }
 
-  /** @returns bytes of the result */
-  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome): number {
+  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome): void {
     this.pending.onApplied(entry, command, outcome);
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);
@@ -226,9 +213,9 @@ export class Applier implements StateMachine {
     }
     if (command.kind === CommandKind.setTimeline) this.events.onTimeline();
     this.#checkCommandVersion();
-    if (!(outcome instanceof KvError)) return outcome.body.length;
-    if (outcome.code === 'KV_NOT_CAPABLE') this.#logIgnored(entry.index, outcome);
-    return 0;
+    if (outcome instanceof KvError && outcome.code === 'KV_NOT_CAPABLE') {
+      this.#logIgnored(entry.index, outcome);
+    }
   }
 
   #logIgnored(index: LogIndex, { message: reason }: KvError): void {
@@ -249,7 +236,7 @@ export class Applier implements StateMachine {
 
   /** Waits for the end of a large command, because a part of its changes must not be written. */
   async #flush(): Promise<void> {
-    while (this.kv.isApplying) await this.#nextTurn();
+    while (this.kv.isApplying) await this.#stepsEnded.wait();
     await this.kv.flush();
   }
 
@@ -268,7 +255,7 @@ export class Applier implements StateMachine {
 
   openBackup(): Promise<Backup> {
     return this.#inOrder(async () => {
-      while (this.kv.isApplying) await this.#nextTurn();
+      while (this.kv.isApplying) await this.#stepsEnded.wait();
       // The flush takes the changes in this turn, so the store has exactly this size afterwards.
       const { bytes, revision } = this.kv;
       await this.kv.flush();

@@ -1,18 +1,18 @@
-import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
+import { FairLimit } from '../../lib/usage.js';
 import type { RaftNode } from '../../raft/node.js';
 import { LeaseRevokeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { LeaseGrant } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { OwnedLease } from '../../rpc/generated/raftkv.status.js';
+import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';
 import type { WireWriter } from '../../rpc/wire.js';
 import {
-  type RequestContext,
   type Done,
   type LeaseGranted,
   type LeaseId,
@@ -20,8 +20,10 @@ import {
   type LeaseTimeToLive,
   promised,
   type Propose,
+  type RequestContext,
 } from '../api.js';
-import { MemberError } from '../errors.js';
+import type { MemberContext } from '../context.js';
+import { MemberError, tooManyRequests } from '../errors.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
@@ -36,7 +38,8 @@ interface Pending {
   readonly request: LeaseTimeRequest;
   /** Clock reading (ms). */
   readonly deadline: number;
-  readonly call: Pick<RequestContext, 'isCancelled'>;
+  readonly budget: CallBudget;
+  readonly release: () => void;
   readonly done: Done<number>;
 }
 
@@ -49,6 +52,7 @@ interface Pending {
  */
 export class Leases {
   readonly #pending = new Set<Pending>();
+  readonly #limit = new FairLimit(MAX_WAITING_LEASE_REQUESTS);
   /** Those that must be sent, at the end of this turn of the event loop or in the next step(). */
   #unsent: Pending[] = [];
   #isSendScheduled = false;
@@ -95,7 +99,7 @@ export class Leases {
     call: RequestContext = {},
   ): Promise<LeaseTimeToLive> {
     const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
-    await this.barrier.passed(); // this member may lag behind the leader
+    await this.barrier.passed(call); // this member may lag behind the leader
     let grantedTtlSeconds = 0;
     const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {
       while (withKeys && kv.isAttaching) yield;
@@ -154,7 +158,7 @@ export class Leases {
   #endLateOrCancelled(now: number): void {
     let error: MemberError | undefined;
     for (const pending of this.#pending) {
-      if (pending.deadline > now && pending.call.isCancelled !== true) continue;
+      if (pending.deadline > now && !pending.budget.isCancelled) continue;
       this.#end(pending, (error ??= this.#timeout()));
     }
     if (error) this.#unsent = this.#unsent.filter((pending) => this.#pending.has(pending));
@@ -170,20 +174,16 @@ export class Leases {
    * until the deadline.
    */
   #askLeader(request: LeaseTimeRequest, call: RequestContext): Promise<number> {
-    const { remainingMs = Infinity } = call;
+    const { remainingMs = Infinity, budget = MEMBER_BUDGET } = call;
     const { clock, consensus, requestTimeoutMs } = this.context;
     if (consensus.isStopped) throw stopped();
-    if (this.#pending.size >= MAX_WAITING_LEASE_REQUESTS) {
-      throw new MemberError(
-        'MEMBER_TOO_MANY_REQUESTS',
-        `${this.#pending.size} lease requests are already pending`,
-      );
-    }
+    if (!this.#limit.admits(budget.owner, 1)) throw tooManyRequests('lease requests');
     return promised((done) => {
       const pending = {
         request,
         deadline: clock.now() + Math.min(requestTimeoutMs, remainingMs),
-        call,
+        budget,
+        release: this.#limit.take(budget.owner, 1),
         done,
       };
       this.#pending.add(pending);
@@ -225,7 +225,9 @@ export class Leases {
   }
 
   #end(pending: Pending, error: MemberError | null, ttlSeconds?: number): void {
-    if (this.#pending.delete(pending)) pending.done(error, ttlSeconds);
+    if (!this.#pending.delete(pending)) return;
+    pending.release();
+    pending.done(error, ttlSeconds);
   }
 
   #timeout(): MemberError {

@@ -1,11 +1,13 @@
-import type { MemberContext } from '../context.js';
 import { type Command } from '../../kv/commands.js';
 import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
+import { MAX_WAITING_REQUESTS } from '../../raft/waiting-requests.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
-import { type RequestContext, type MemberChange, type MembershipApi, promised } from '../api.js';
+import { type MemberChange, type MembershipApi, promised, type RequestContext } from '../api.js';
+import type { MemberContext } from '../context.js';
+import { tooManyRequests } from '../errors.js';
 import { MemberError } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import type { ReadBarrier } from '../requests/reads.js';
@@ -70,8 +72,9 @@ export class Membership implements MembershipApi {
     { remainingMs = Infinity }: RequestContext = {},
   ): Promise<readonly MemberRecord[]> {
     const { clock, requestTimeoutMs, consensus } = this.context;
-    const refusal = writeRefusal(consensus, 0, this.pending.size, Infinity);
+    const refusal = writeRefusal(consensus, 0, Infinity);
     if (refusal) throw refusal;
+    if (this.pending.size >= MAX_WAITING_REQUESTS) throw tooManyRequests('writes');
     const now = clock.now();
     await promised((done) => {
       const sequence = this.pending.add(done, now + requestTimeoutMs, consensus.term);

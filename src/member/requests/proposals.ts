@@ -199,16 +199,11 @@ export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
   CommandKind.leaseCheckpoint,
   CommandKind.alarm,
 ]);
-/** If more committed entries wait to be applied, new writes are rejected, as in etcd. */
-const MAX_APPLY_GAP = 5000;
-/** The most writes of one member that may wait for their outcome. */
-export const MAX_PENDING_WRITES = 50_000;
 
 /** Why a write is rejected before it is appended; null: it is not. */
 export function writeRefusal(
   consensus: RaftStatus,
   requestBytes: number,
-  pendingWrites: number,
   maxRequestBytes: number,
 ): MemberError | null {
   if (consensus.isStopped) return new MemberError('MEMBER_STOPPED', 'the member has stopped');
@@ -219,18 +214,6 @@ export function writeRefusal(
     return new MemberError(
       'MEMBER_REQUEST_TOO_LARGE',
       `request has ${requestBytes} bytes, at most ${maxRequestBytes} with its envelope`,
-    );
-  }
-  if (pendingWrites >= MAX_PENDING_WRITES) {
-    return new MemberError(
-      'MEMBER_TOO_MANY_REQUESTS',
-      `${pendingWrites} writes wait for their outcome already`,
-    );
-  }
-  if (consensus.commitIndex - consensus.lastApplied > MAX_APPLY_GAP) {
-    return new MemberError(
-      'MEMBER_TOO_MANY_REQUESTS',
-      `${consensus.commitIndex - consensus.lastApplied} committed entries wait to be applied`,
     );
   }
   return null;

@@ -1,10 +1,11 @@
-import type { MemberContext } from '../context.js';
 import { capabilityRefusal, CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
 import type { RaftNode } from '../../raft/node.js';
-import { type RequestContext, type Done, TRUSTED } from '../api.js';
+import { MEMBER_BUDGET } from '../../rpc/handlers.js';
+import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
+import type { MemberContext } from '../context.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { OWN_COMMANDS, type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
@@ -51,13 +52,15 @@ export class Proposer {
   ): void {
     const { clock, consensus } = this.context;
     const { pending } = this;
+    const { owner } = call.budget ?? MEMBER_BUDGET;
     const kv = this.context.kv();
     const checked = decoded && this.#costs.check(kv, decoded, call.caller ?? null);
     const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
     const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.context.maxRequestBytes;
     const refusal =
-      writeRefusal(consensus, request.length, pending.size, maxRequestBytes) ??
+      writeRefusal(consensus, request.length, maxRequestBytes) ??
       (checked instanceof Error ? checked : null) ??
+      this.#costs.refusalOf(owner, request.length, cost) ??
       this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
       capabilityRefusal(kind, kv.commandVersion);
     if (refusal) {
@@ -72,7 +75,8 @@ export class Proposer {
     const now = clock.now();
     const deadline = now + this.context.requestTimeoutMs;
     call.onStep?.('Send raft proposal');
-    const timed = this.durations.timed(metricNameOf(kind, request), this.#costs.charge(cost, done));
+    const charged = this.#costs.charge(owner, request.length, cost, done);
+    const timed = this.durations.timed(metricNameOf(kind, request), charged);
     const sequence = pending.add(timed, deadline, consensus.term);
     // Other members accept the administration of users and roles only with a user
     // (`admitForwardedCommand`).

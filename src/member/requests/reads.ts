@@ -1,24 +1,23 @@
-import type { MemberContext } from '../context.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import type { RangePart, SteppedRange } from '../../kv/range.js';
 import type { KvResult } from '../../kv/results.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
 import { isSerializableTxn } from '../../kv/txn.js';
-import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { Fifo } from '../../lib/fifo.js';
+import { FairQueue } from '../../lib/fair-queue.js';
+import type { Task, TurnScheduler, WorkClass } from '../../lib/turn-scheduler.js';
+import { FairLimit } from '../../lib/usage.js';
 import type { RaftNode } from '../../raft/node.js';
+import { MAX_WAITING_REQUESTS } from '../../raft/waiting-requests.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
-import type { FlowControl, RequestProgress } from '../../rpc/handlers.js';
-import { type RequestContext, type Done, promised } from '../api.js';
+import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';
+import { type Done, promised, type RequestContext } from '../api.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
-import { MemberError } from '../errors.js';
+import type { MemberContext } from '../context.js';
+import { MemberError, tooManyRequests } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
-
-/** The most reads that may wait until their read index is applied. */
-const MAX_UNAPPLIED_READS = 50_000;
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
 const SLOW_READ_INDEX_MS = 500;
@@ -33,6 +32,7 @@ const SLOW_READ_INDEX_MS = 500;
 export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
+  readonly #pending = new FairLimit(MAX_WAITING_REQUESTS);
 
   constructor(
     private readonly context: MemberContext,
@@ -41,8 +41,8 @@ export class ReadBarrier {
   ) {}
 
   /** `pass` as a promise. */
-  passed(): Promise<void> {
-    return promised((done) => this.pass(done));
+  passed({ budget = MEMBER_BUDGET }: RequestContext = {}): Promise<void> {
+    return promised((done) => this.pass(done, undefined, { budget }));
   }
 
   /**
@@ -50,38 +50,35 @@ export class ReadBarrier {
    *
    * @param canSkipApply called when a majority has confirmed the leader, if entries are still to be
    *   applied. True: the caller does not need them
-   * @param progress receives the times of the two waits
+   * @param call receives the times of the two waits
    */
-  pass(done: Done<void>, canSkipApply?: () => boolean, progress: RequestProgress = {}): void {
+  pass(done: Done<void>, canSkipApply?: () => boolean, call: RequestContext = {}): void {
     const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
     const { waiters } = this;
-    if (waiters.size >= MAX_UNAPPLIED_READS) {
-      done(
-        new MemberError(
-          'MEMBER_TOO_MANY_REQUESTS',
-          `${waiters.size} reads wait to be answered already`,
-        ),
-      );
-      return;
-    }
+    const { owner } = call.budget ?? MEMBER_BUDGET;
+    if (!this.#pending.admits(owner, 1)) return done(tooManyRequests('reads'));
+    const release = this.#pending.take(owner, 1);
     const begunAt = clock.now();
     const deadline = begunAt + requestTimeoutMs;
-    progress.confirmedAt = Infinity;
+    call.confirmedAt = Infinity;
     this.node.readIndex(deadline, (readIndex) => {
-      progress.confirmedAt = clock.now();
+      call.confirmedAt = clock.now();
       if (readIndex === null) this.counts.failed++;
-      if (progress.confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
+      if (call.confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) {
+        release();
         done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
       } else if (lastApplied() >= readIndex || canSkipApply?.() === true) {
+        release();
         done(null);
       } else {
-        progress.appliedAt = Infinity;
+        call.appliedAt = Infinity;
         waiters.add({
           index: readIndex,
           deadline,
           resume: (end) => {
-            progress.appliedAt = clock.now();
+            call.appliedAt = clock.now();
+            release();
             done(end === 'applied' ? null : errorOf(end));
           },
         });
@@ -105,34 +102,19 @@ interface SteppedRead<T> {
   close(): void;
 }
 
-/** For calls without flow control. */
-const UNLIMITED: FlowControl = {
-  isCancelled: false,
-  hasRoom: () => true,
-  whenRoom: (run) => run(),
-};
-
 /**
  * Executes reads on what this member has applied: large ones in steps, and no faster than clients
  * receive the responses.
  */
 export class Queries {
-  readonly #long: LongReads;
-  /** Reads of one key do not wait behind those of ranges. */
-  readonly #keyTurns: ReadTurns;
-  readonly #rangeTurns: ReadTurns;
+  readonly #long = new LongReads();
 
   constructor(
     private readonly context: MemberContext,
     private readonly applier: Pick<Applier, 'read'>,
     private readonly barrier: ReadBarrier,
     private readonly durations: RequestDurations,
-  ) {
-    const { clock } = context;
-    this.#long = new LongReads(clock);
-    this.#keyTurns = new ReadTurns(clock, KEY_READS_PER_SAMPLE);
-    this.#rangeTurns = new ReadTurns(clock, 1);
-  }
+  ) {}
 
   /** Permissions are checked when the read begins. */
   range(request: RangeRequest, call: RequestContext, done: Done<KvResult>): void {
@@ -140,9 +122,10 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkRead(request);
       return kv.openRange(request);
     };
-    const turns = request.rangeEnd === '' ? this.#keyTurns : this.#rangeTurns;
+    // Reads of one key do not wait behind those of ranges.
+    const workClass = request.rangeEnd === '' ? 'gets' : 'reads';
     const timed = this.durations.timed('Range', done);
-    this.#confirmed(request.serializable, call, turns, timed, open);
+    this.#confirmed(request.serializable, call, workClass, timed, open);
   }
 
   /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
@@ -155,7 +138,7 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#rangeTurns.run(call, () => this.applier.read(read));
+    const begin = (): void => this.#run('reads', call, () => this.applier.read(read));
     if (request.serializable) this.context.clock.defer(begin);
     else this.#confirm(call, (error) => (error ? done(error) : begin()));
   }
@@ -169,7 +152,7 @@ export class Queries {
     this.#confirmed(
       isSerializableTxn(txn),
       call,
-      this.#rangeTurns,
+      'reads',
       this.durations.timed('ReadonlyTxn', done),
       open,
     );
@@ -191,24 +174,24 @@ export class Queries {
       };
       return { step, close() {} };
     };
-    return promised((done) => this.#begin(call, this.#rangeTurns, done, open));
+    return promised((done) => this.#begin(call, 'reads', done, open));
   }
 
   #confirmed(
     isSerializable: boolean,
     call: RequestContext,
-    turns: ReadTurns,
+    workClass: WorkClass,
     done: Done<KvResult>,
     open: OpenRead,
   ): void {
     if (isSerializable) {
       call.confirmedAt = 0;
-      return this.#begin(call, turns, done, open);
+      return this.#begin(call, workClass, done, open);
     }
     const onConfirmed = (error: Error | null): void => {
       call.onStep?.('Receive read index');
       if (error) done(error);
-      else this.#begin(call, turns, done, open);
+      else this.#begin(call, workClass, done, open);
     };
     this.#confirm(call, onConfirmed);
   }
@@ -217,28 +200,42 @@ export class Queries {
   #confirm(call: RequestContext, done: (error: Error | null) => void): void {
     const onEnd = (error: Error | null | undefined): void =>
       done(error === undefined ? errorOf('late') : error);
-    this.barrier.pass(call.untilCancelled?.(onEnd) ?? done, undefined, call);
+    this.barrier.pass(call.budget?.untilCancelled(onEnd) ?? done, undefined, call);
   }
 
-  #begin(call: RequestContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
-    turns.run(call, () => this.#firstStep(call, turns, done, open));
+  #begin(call: RequestContext, workClass: WorkClass, done: Done<KvResult>, open: OpenRead): void {
+    this.#run(workClass, call, () => this.#firstStep(call, workClass, done, open));
+  }
+
+  #run(workClass: WorkClass, { budget = MEMBER_BUDGET }: RequestContext, step: () => void): void {
+    this.context.scheduler.run(workClass, budget.owner, () => {
+      step();
+      return false;
+    });
   }
 
   /** Most reads need no other step. Discards the result when there is no room for it. */
-  #firstStep(call: RequestContext, turns: ReadTurns, done: Done<KvResult>, open: OpenRead): void {
-    const flow = call.flowControl ?? UNLIMITED;
-    if (flow.isCancelled) return;
-    if (!flow.hasRoom(0)) return flow.whenRoom(() => this.#begin(call, turns, done, open));
+  #firstStep(
+    call: RequestContext,
+    workClass: WorkClass,
+    done: Done<KvResult>,
+    open: OpenRead,
+  ): void {
+    const { budget = MEMBER_BUDGET } = call;
+    if (budget.isCancelled) return;
+    if (!budget.hasRoom(0)) return budget.whenRoom(() => this.#begin(call, workClass, done, open));
     this.applier.read((kv) => {
       const read = opened(open, kv, done);
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
-      if (result && flow.hasRoom(result.body.length)) return done(null, result);
-      if (!result && this.#long.hasPlace(call) && flow.hasRoom(Infinity)) {
-        return this.#long.enter(call, (place) => stepThrough(read, flow, done, place));
+      if (result && budget.hasRoom(result.body.length)) return done(null, result);
+      if (!result && this.#long.hasPlace(budget) && budget.hasRoom(Infinity)) {
+        return this.#long.enter(budget, (place) =>
+          stepThrough(this.context.scheduler, read, budget, done, place),
+        );
       }
       read.close();
-      if (result) flow.whenRoom(() => this.#begin(call, turns, done, open));
+      if (result) budget.whenRoom(() => this.#begin(call, workClass, done, open));
       else this.#beginLong(call, done, open);
     });
   }
@@ -248,20 +245,21 @@ export class Queries {
    * been received.
    */
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
-    const flow = call.flowControl ?? UNLIMITED;
-    if (!flow.hasRoom(Infinity)) return flow.whenRoom(() => this.#beginLong(call, done, open));
-    this.#long.enter(call, (place) => {
-      if (flow.isCancelled) return place.leave();
-      if (!flow.hasRoom(Infinity)) {
+    const { budget = MEMBER_BUDGET } = call;
+    if (!budget.hasRoom(Infinity)) return budget.whenRoom(() => this.#beginLong(call, done, open));
+    const begin = (place: ReadPlace): void => {
+      if (budget.isCancelled) return place.leave();
+      if (!budget.hasRoom(Infinity)) {
         place.leave();
         return this.#beginLong(call, done, open);
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) stepThrough(read, flow, done, place);
+        if (read) stepThrough(this.context.scheduler, read, budget, done, place);
         else place.leave();
       });
-    });
+    };
+    this.#long.enter(budget, (place) => this.#run('reads', call, () => begin(place)));
   }
 }
 
@@ -270,36 +268,32 @@ type OpenRead = (kv: KvStateMachine) => SteppedRange;
 /** Hashes the key space with its history through `revision`, in steps; 0 means the current one. */
 export function runHash(
   kv: KvStateMachine,
-  clock: Clock,
+  scheduler: TurnScheduler,
   revision: number,
   done: Done<KeySpaceHash>,
 ): void {
   const read = opened(() => kv.openHash(revision), kv, done);
-  if (read) stepThrough(read, UNLIMITED, done, { resume: (step) => clock.defer(step), leave() {} });
+  if (read) stepThrough(scheduler, read, MEMBER_BUDGET, done, { mayGoOn: () => true, leave() {} });
 }
 
-/**
- * Runs one step in each turn of the event loop, until the read ends or its caller has gone away.
- * Then leaves its place.
- */
+/** Runs steps until the read ends or its caller has gone away. Then leaves its place. */
 function stepThrough<T>(
+  scheduler: TurnScheduler,
   read: SteppedRead<T>,
-  flow: FlowControl,
+  budget: CallBudget,
   done: Done<T>,
   place: ReadPlace,
 ): void {
-  if (flow.isCancelled) {
-    read.close();
+  const resume = (): void => scheduler.defer('reads', budget.owner, step);
+  const step: Task = () => {
+    if (budget.isCancelled) read.close();
+    const result = budget.isCancelled ? undefined : stepped(read, done);
+    if (result === null) return place.mayGoOn(read.readBytes ?? 0, resume);
     place.leave();
-    return;
-  }
-  const result = stepped(read, done);
-  if (result === null) {
-    place.resume(() => stepThrough(read, flow, done, place), read.readBytes ?? 0);
-    return;
-  }
-  place.leave();
-  if (result !== undefined) done(null, result);
+    if (result !== undefined) done(null, result);
+    return false;
+  };
+  resume();
 }
 
 /** Null if `open` failed. Then `done` was called with the error. */
@@ -334,154 +328,75 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefin
  * result in memory.
  */
 export const MAX_LONG_READS = 4;
-/** One connection leaves a place for the others. */
-const MAX_LONG_READS_OF_CONNECTION = MAX_LONG_READS - 1;
 /** Only one read at a time goes on beyond this many bytes, as partial results are not charged. */
 const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
 /** The permission to run a read with several steps. */
 export interface ReadPlace {
-  /** Calls `step` in a later turn of the event loop. */
-  resume(step: () => void, readBytes: number): void;
+  /** Whether a read of this size may do its next step. If not, `resume` is called when it may. */
+  mayGoOn(readBytes: number, resume: () => void): boolean;
   /** Frees the place. Must be called once. */
   leave(): void;
 }
 
-/** Limits the long reads that run at the same time. The others wait in a queue. */
+/**
+ * Limits the long reads that run at the same time. The others wait in a queue. The last place is
+ * kept for a connection that has no other.
+ */
 export class LongReads {
-  /** The connection of each read that has a place. */
-  readonly #open: (string | undefined)[] = [];
-  /** The first one runs. The others wait with their next step. */
-  readonly #large: { readonly place: ReadPlace; readonly step: () => void }[] = [];
-  readonly #waiting = new WaitingReads<{
-    readonly call: RequestContext;
+  /** The connection of each read that has one of the other places. */
+  readonly #open: number[] = [];
+  #isLastFree = true;
+  /** The first one runs. The others wait. */
+  readonly #large: { readonly place: ReadPlace; readonly resume: () => void }[] = [];
+  readonly #waiting = new FairQueue<{
+    readonly budget: CallBudget;
     readonly begin: (place: ReadPlace) => void;
   }>();
 
-  constructor(private readonly clock: Pick<Clock, 'defer'>) {}
-
-  hasPlace({ peerAddress }: RequestContext): boolean {
-    return this.#hasPlaceFor(peerAddress);
+  hasPlace({ owner }: CallBudget): boolean {
+    return this.#hasOtherPlace || (this.#isLastFree && !this.#open.includes(owner[2]));
   }
 
   /** Calls `begin` when a place is free, unless the call was cancelled while it waited. */
-  enter(call: RequestContext, begin: (place: ReadPlace) => void): void {
-    if (this.hasPlace(call)) begin(this.#take(call));
-    else this.#waiting.push(call, { call, begin });
+  enter(budget: CallBudget, begin: (place: ReadPlace) => void): void {
+    if (this.hasPlace(budget)) begin(this.#take(budget));
+    else this.#waiting.push(budget.owner, { budget, begin });
   }
 
-  readonly #hasPlaceFor = (connection: string | undefined): boolean =>
-    this.#open.length < MAX_LONG_READS &&
-    this.#open.filter((other) => other === connection).length < MAX_LONG_READS_OF_CONNECTION;
+  get #hasOtherPlace(): boolean {
+    return this.#open.length < MAX_LONG_READS - 1;
+  }
 
-  #take({ peerAddress }: RequestContext): ReadPlace {
-    this.#open.push(peerAddress);
+  #take({ owner: [, , connection] }: CallBudget): ReadPlace {
+    const isLast = !this.#hasOtherPlace;
+    if (isLast) this.#isLastFree = false;
+    else this.#open.push(connection);
     const place: ReadPlace = {
-      resume: (step, readBytes) => {
+      mayGoOn: (readBytes, resume) => {
         const isNewlyLarge = readBytes > LARGE_READ_BYTES && this.#large[0]?.place !== place;
-        if (isNewlyLarge && this.#large.push({ place, step }) > 1) return;
-        this.clock.defer(step);
+        return !isNewlyLarge || this.#large.push({ place, resume }) === 1;
       },
       leave: () => {
         if (this.#large[0]?.place === place) {
           this.#large.shift();
-          const [next] = this.#large;
-          if (next) this.clock.defer(next.step);
+          this.#large.at(0)?.resume();
         }
-        this.#open.splice(this.#open.indexOf(peerAddress), 1);
+        if (isLast) this.#isLastFree = true;
+        else this.#open.splice(this.#open.indexOf(connection), 1);
         this.#beginNext();
       },
     };
     return place;
   }
 
-  /** The next read begins in a later turn: it may end at once, and so may all others that wait. */
   #beginNext(): void {
-    while (this.#open.length < MAX_LONG_READS) {
-      const next = this.#waiting.shift(this.#hasPlaceFor);
+    while (this.#hasOtherPlace) {
+      const next = this.#waiting.shift();
       if (next === undefined) return;
-      if (next.call.flowControl?.isCancelled === true) continue;
-      const place = this.#take(next.call);
-      this.clock.defer(() => next.begin(place));
+      if (next.budget.isCancelled) continue;
+      this.#waiting.charge(1);
+      next.begin(this.#take(next.budget));
     }
-  }
-}
-
-/** A queue in which connections take turns, so that a flood of reads delays others little. */
-class WaitingReads<T> {
-  /** In the order of their next turn. None is empty. */
-  readonly #connections = new Map<string | undefined, Fifo<T>>();
-
-  get isEmpty(): boolean {
-    return this.#connections.size === 0;
-  }
-
-  push({ peerAddress }: RequestContext, read: T): void {
-    const reads = this.#connections.get(peerAddress) ?? new Fifo();
-    reads.push(read);
-    this.#connections.set(peerAddress, reads);
-  }
-
-  /** @param mayRun connections for which it is false keep their place in the queue */
-  shift(mayRun?: (connection: string | undefined) => boolean): T | undefined {
-    for (const [peerAddress, reads] of this.#connections) {
-      if (mayRun?.(peerAddress) === false) continue;
-      this.#connections.delete(peerAddress);
-      if (reads.length > 1) this.#connections.set(peerAddress, reads);
-      return reads.shift();
-    }
-    return undefined;
-  }
-}
-
-/** How long reads of one kind run before the event loop gets a turn, in ms. */
-export const MAX_READ_TURN_MS = 10;
-/** Timing each read of a single key would cost 3 % of their throughput. */
-const KEY_READS_PER_SAMPLE = 17;
-
-/**
- * Spreads reads over turns of the event loop. Thousands can arrive together, or be confirmed by one
- * heartbeat. The time is summed up over turns, so that a short read costs no timer.
- *
- * Invariant: when half of the time is spent, the next turn is scheduled, which renews it. So reads
- * wait only in a turn that is really long.
- */
-class ReadTurns {
-  #spentMs = 0;
-  readonly #waiting = new WaitingReads<() => void>();
-  #isScheduled = false;
-  #reads = 0;
-
-  /** @param readsPerSample one of so many reads is timed, and counts for all of them */
-  constructor(
-    private readonly clock: Clock,
-    private readonly readsPerSample: number,
-  ) {}
-
-  /** Calls `read` now, or in a later turn after the earlier reads of its connection. */
-  run(call: RequestContext, read: () => void): void {
-    if (this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) this.#timed(read);
-    else this.#waiting.push(call, read);
-  }
-
-  #timed(read: () => void): void {
-    this.#reads = (this.#reads + 1) % this.readsPerSample;
-    if (this.#reads > 0) return read();
-    const begunAt = this.clock.now();
-    read();
-    this.#spentMs += this.readsPerSample * (this.clock.now() - begunAt);
-    if (this.#spentMs >= MAX_READ_TURN_MS / 2) this.#schedule();
-  }
-
-  #schedule(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.clock.defer(() => {
-      this.#isScheduled = false;
-      this.#spentMs = 0;
-      while (!this.#waiting.isEmpty && this.#spentMs < MAX_READ_TURN_MS) {
-        this.#timed(this.#waiting.shift()!);
-      }
-    });
   }
 }

@@ -1,9 +1,12 @@
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
+import type { Owner } from '../../lib/fair-queue.js';
+import { FairLimit } from '../../lib/usage.js';
+import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../raft/waiting-requests.js';
 import type { Done } from '../api.js';
 import type { KvReader } from '../context.js';
-import { MemberError } from '../errors.js';
+import { MemberError, tooManyRequests } from '../errors.js';
 
 /**
  * What the pending writes of a member may cost together. A write that costs at most `small` is
@@ -15,29 +18,38 @@ const LIMITS = [
   { of: 'visitedKeys', small: 1000, most: 10_000_000, text: 'keys to visit' },
 ] as const;
 
+/** If more committed entries wait to be applied, new writes are rejected, as in etcd. */
+const MAX_APPLY_GAP = 5000;
+/** A request counts with its size between these, so that one limit covers number and bytes. */
+const MIN_WRITE_BYTES = Math.ceil(MAX_WAITING_BYTES / MAX_WAITING_REQUESTS);
+const MAX_WRITE_BYTES = MAX_WAITING_BYTES / 16;
+
 export const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
 
 /** How far the log of this member reaches, and how far it is applied. */
 interface Progress {
   readonly log: { readonly lastIndex: number };
+  readonly commitIndex: number;
   readonly lastApplied: number;
 }
 
 /**
- * Limits what writes cost beyond the size of their requests, before they enter the log.
+ * Limits the pending writes and what they cost, before they enter the log. The limits refuse those
+ * who have most pending, before the limits of consensus would refuse anybody.
  *
- * Invariant: `#pending` is the sum of the large costs of the writes that wait for their outcome and
- * of those in `#unsettled`. Each cost is added once and subtracted once.
+ * Invariant: `#costs` has the large costs of the writes that wait for their outcome and of those in
+ * `#unsettled`. Each cost is taken once and released once.
  */
 export class WriteCosts {
-  readonly #pending = { copiedBytes: 0, readBytes: 0, visitedKeys: 0 };
+  readonly #requests = new FairLimit(MAX_WAITING_BYTES);
+  readonly #costs = LIMITS.map((one) => ({ ...one, limit: new FairLimit(one.most) }));
   /** Writes that have ended without an outcome, with the last index of the log at that time. */
-  readonly #unsettled: { readonly cost: WriteCost; readonly index: number }[] = [];
+  readonly #unsettled: { readonly releases: (() => void)[]; readonly index: number }[] = [];
 
   constructor(private readonly progress: Progress) {}
 
   /** @returns what the write costs, or why it is refused */
-  check(kv: KvReader, write: Write, caller: Credentials | null): WriteCost | KvError | MemberError {
+  check(kv: KvReader, write: Write, caller: Credentials | null): WriteCost | KvError {
     // The hot path: a plain put.
     if ('ignoreValue' in write && !write.ignoreValue) return NO_COST;
     const cost = kv.costOf(write);
@@ -45,32 +57,46 @@ export class WriteCosts {
     // The cost would reveal the size of keys. Only applying the write can deny it: this member may
     // lag.
     if (!isPermitted(kv, write, caller)) return NO_COST;
-    if (cost.refusal !== null) return cost.refusal;
-    this.#settle();
-    for (const { of, small, most, text } of LIMITS) {
-      const pending = this.#pending[of];
-      // A single write may exceed the limit, for example the deletion of all keys.
-      if (cost[of] <= small || pending === 0 || pending + cost[of] <= most) continue;
-      return new MemberError(
-        'MEMBER_TOO_MANY_REQUESTS',
-        `pending writes have ${pending} ${text} already`,
-      );
+    return cost.refusal ?? cost;
+  }
+
+  /** Why the write must not be added to the pending ones; null: it may. */
+  refusalOf(owner: Owner, requestBytes: number, cost: WriteCost): MemberError | null {
+    const { commitIndex, lastApplied } = this.progress;
+    if (commitIndex - lastApplied > MAX_APPLY_GAP && !this.#requests.usage.hasLargerRival(owner)) {
+      return tooManyRequests('committed entries');
     }
-    return cost;
+    if (!this.#requests.admits(owner, countedBytes(requestBytes))) return tooManyRequests('writes');
+    if (cost === NO_COST) return null;
+    this.#settle();
+    const exceeded = this.#costs.find(
+      ({ of, small, limit }) => cost[of] > small && !limit.admits(owner, cost[of]),
+    );
+    return exceeded ? tooManyRequests(exceeded.text) : null;
   }
 
   /**
-   * Counts `cost` until the write is applied. The returned callback must be called instead of
-   * `done`. A write that has timed out is still in the log, so it counts until the log is applied.
+   * Counts a write. The returned callback must be called instead of `done`. A write that has timed
+   * out is still in the log, so its cost counts until the log is applied.
    */
-  charge<T>(cost: WriteCost, done: Done<T>): Done<T> {
-    if (cost === NO_COST || isSmall(cost)) return done;
-    this.#count(cost, 1);
+  charge<T>(owner: Owner, requestBytes: number, cost: WriteCost, done: Done<T>): Done<T> {
+    const releaseRequest = this.#requests.take(owner, countedBytes(requestBytes));
+    const counted = cost === NO_COST || isSmall(cost) ? done : this.#chargeCost(owner, cost, done);
+    return (error, result) => {
+      releaseRequest();
+      counted(error, result);
+    };
+  }
+
+  #chargeCost<T>(owner: Owner, cost: WriteCost, done: Done<T>): Done<T> {
+    const releases = this.#costs
+      .filter(({ of, small }) => cost[of] > small)
+      .map(({ of, limit }) => limit.take(owner, cost[of]));
     return (error, result) => {
       if (error instanceof MemberError) {
-        this.#unsettled.push({ cost, index: this.progress.log.lastIndex });
+        this.#unsettled.push({ releases, index: this.progress.log.lastIndex });
       } else {
-        this.#count(cost, -1);
+        for (const release of releases) release();
       }
       done(error, result);
     };
@@ -81,14 +107,14 @@ export class WriteCosts {
     // A new leader may have shortened the log.
     const isApplied = (index: number) => Math.min(index, log.lastIndex) <= lastApplied;
     const first = this.#unsettled.findIndex(({ index }) => !isApplied(index));
-    for (const { cost } of this.#unsettled.splice(0, first < 0 ? Infinity : first)) {
-      this.#count(cost, -1);
+    for (const { releases } of this.#unsettled.splice(0, first < 0 ? Infinity : first)) {
+      for (const release of releases) release();
     }
   }
+}
 
-  #count(cost: WriteCost, sign: 1 | -1): void {
-    for (const { of, small } of LIMITS) if (cost[of] > small) this.#pending[of] += sign * cost[of];
-  }
+function countedBytes(requestBytes: number): number {
+  return Math.min(Math.max(requestBytes, MIN_WRITE_BYTES), MAX_WRITE_BYTES);
 }
 
 function isSmall(cost: WriteCost): boolean {

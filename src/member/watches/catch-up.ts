@@ -1,6 +1,8 @@
-import type { MemberContext } from '../context.js';
 import type { ChangeLog } from '../../kv/change-log.js';
+import type { Steps } from '../../kv/steps.js';
 import type { Condition } from '../../lib/condition.js';
+import { MEMBER } from '../../lib/fair-queue.js';
+import type { MemberContext } from '../context.js';
 import {
   hasLargePrevKvs,
   type HubWatch,
@@ -24,6 +26,11 @@ export class TurnBudget {
 
   get isSpent(): boolean {
     return this.changes <= 0 || this.bytes <= 0;
+  }
+
+  /** Grows by about 1 in a turn. */
+  get spentPart(): number {
+    return -this.changes / TURN_CHANGES - this.bytes / TURN_BYTES;
   }
 
   spend(changes: number, bytes: number): void {
@@ -111,15 +118,17 @@ function readRange(
  * the event loop.
  */
 export async function runWatchCatchUp(
-  { clock, consensus }: MemberContext,
+  { scheduler, consensus }: MemberContext,
   watches: { readonly hasWork: boolean; readonly mayHaveWork: Condition; catchUp(): void },
 ): Promise<void> {
-  while (!consensus.isStopped) {
-    if (!watches.hasWork) {
-      await watches.mayHaveWork.wait();
-      continue;
+  function* catchUp(): Steps<void> {
+    while (watches.hasWork && !consensus.isStopped) {
+      watches.catchUp();
+      yield;
     }
-    watches.catchUp();
-    await new Promise<void>((resume) => clock.defer(resume));
+  }
+  while (!consensus.isStopped) {
+    if (watches.hasWork) await scheduler.finish('watches', MEMBER, catchUp());
+    else await watches.mayHaveWork.wait();
   }
 }

@@ -4,7 +4,9 @@ import type { Steps } from '../../kv/steps.js';
 import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
+import { FairQueue, MEMBER } from '../../lib/fair-queue.js';
 import type { Random } from '../../lib/random.js';
+import { ENDLESS, type Slice } from '../../lib/turn-scheduler.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
@@ -21,8 +23,6 @@ import { WatchIndex } from './watch-index.js';
 
 /** The limit on the memory of all watches of a member. */
 const MAX_WATCH_BYTES = 512 * 1024 * 1024;
-/** How long synced watches are notified in one turn of the event loop, in ms. */
-export const MAX_NOTIFY_MS = 20;
 /** The clock is read once for this many watches or changes, because that path is hot. */
 const STEPS_PER_CLOCK_READING = 8;
 
@@ -33,8 +33,9 @@ export interface HubOptions {
   readonly maxWatchBytes?: number;
   /** Absent: deterministic, for tests. */
   readonly random?: Random;
-  /** Absent: all synced watches are notified in one turn, however long it takes. */
   readonly clock?: Pick<Clock, 'now'>;
+  /** Absent: all synced watches are notified in one turn, however long it takes. */
+  readonly slice?: Slice;
   /** See TURN_CHANGES. */
   readonly turnChanges?: number | undefined;
 }
@@ -57,15 +58,14 @@ export class WatchHub {
   readonly #synced: WatchIndex;
   readonly #unsynced = new Set<HubWatch>();
   readonly #slow = new Set<HubWatch>();
-  /** Unsynced watches that have not received events in this round. */
-  #round: HubWatch[] = [];
+  /** The unsynced watches in the order of their turns, and some that were cancelled meanwhile. */
+  #queue = new FairQueue<HubWatch>();
   readonly #recent: RecentEvents;
   readonly #large: LargeRevisions;
   readonly #held = new HeldHistory();
   /** Notifies the synced watches of `revision`; null: that is done. */
   #notifying: Steps<void> | null = null;
-  /** When (clock, ms) notifying pauses. */
-  #pauseAt = 0;
+  readonly #slice: Slice;
   #steps = 0;
   #watchBytes = 0;
   #isClosed = false;
@@ -96,6 +96,7 @@ export class WatchHub {
       turnChanges,
     );
     this.#turnChanges = turnChanges;
+    this.#slice = options.slice ?? ENDLESS;
     this.#now = () => clock?.now() ?? 0;
     this.#synced = new WatchIndex(random);
     this.#kv = kv;
@@ -147,7 +148,7 @@ export class WatchHub {
     this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
-    if (this.#unsynced.size === 0) this.#round = [];
+    if (this.#unsynced.size === 0 && this.#queue.size > 0) this.#queue = new FairQueue();
     this.mayHaveWork.notifyAll();
   }
 
@@ -173,7 +174,6 @@ export class WatchHub {
   }
 
   continueNotifying(): void {
-    this.#pauseAt = this.#now() + MAX_NOTIFY_MS;
     if (this.#notifying?.next().done !== true) return;
     this.#notifying = null;
     this.notifiedRevision = this.revision;
@@ -250,21 +250,14 @@ export class WatchHub {
     this.#synced.sweep(this.#turnChanges);
     const budget = new TurnBudget(this.#turnChanges);
     while (!budget.isSpent) {
-      const watch = this.#nextUnsynced();
-      if (watch === null) break;
-      this.#advance(watch, kv, budget);
+      const watch = this.#queue.shift();
+      if (watch === undefined) break;
+      const { spentPart } = budget;
+      if (watch.state === 'unsynced') this.#advance(watch, kv, budget);
+      this.#queue.charge(budget.spentPart - spentPart);
     }
     if (this.#unsynced.size === 0) this.#recent.clear();
     if (this.#large.hasWork) this.#large.step(kv.changes);
-  }
-
-  #nextUnsynced(): HubWatch | null {
-    if (this.#round.length === 0) this.#round = [...this.#unsynced].reverse();
-    for (;;) {
-      const watch = this.#round.pop();
-      if (watch === undefined) return null;
-      if (watch.state === 'unsynced') return watch;
-    }
   }
 
   #advance(watch: HubWatch, kv: WatchedKeys, budget: TurnBudget): void {
@@ -292,7 +285,6 @@ export class WatchHub {
     if (watch.state !== 'unsynced') return;
     if (!isTaken) return this.#setSlow(watch);
     watch.next = through + 1;
-    if (watch.next <= this.revision) return;
     this.#unsynced.delete(watch);
     this.#place(watch);
   }
@@ -314,7 +306,7 @@ export class WatchHub {
   }
 
   #mustPause(): boolean {
-    return ++this.#steps % STEPS_PER_CLOCK_READING === 0 && this.#now() >= this.#pauseAt;
+    return ++this.#steps % STEPS_PER_CLOCK_READING === 0 && this.#slice.isOver;
   }
 
   *#notifySynced(log: ChangeLog, revision: number): Steps<void> {
@@ -426,6 +418,7 @@ export class WatchHub {
     }
     watch.state = 'unsynced';
     this.#unsynced.add(watch);
+    this.#queue.push(watch.request.owner ?? MEMBER, watch);
     this.mayHaveWork.notifyAll();
   }
 

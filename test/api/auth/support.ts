@@ -1,6 +1,11 @@
 import { type AuthStore, PermissionType, ROOT } from '../../../src/kv/auth/auth-store.js';
 import type { Credentials } from '../../../src/kv/auth/permissions.js';
-import type { CallContext, CallStatus, UnaryContext } from '../../../src/rpc/handlers.js';
+import {
+  type CallContext,
+  type CallStatus,
+  MEMBER_BUDGET,
+  type UnaryContext,
+} from '../../../src/rpc/handlers.js';
 
 interface Given {
   readonly metadata?: Readonly<Record<string, string>>;
@@ -16,6 +21,7 @@ export class TestCall implements UnaryContext {
   readonly peerAddress: string;
   readonly remainingMs: number;
   caller?: Credentials | null;
+  budget = MEMBER_BUDGET;
   #listener: (() => void) | null = null;
 
   constructor(private readonly given: Given = {}) {

@@ -4,9 +4,9 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { listenForHttp } from '../../../src/api/http/listen.js';
-import { MemoryBudget } from '../../../src/net/memory-budget.js';
 import { ConnectionBudget } from '../../../src/net/connection-budget.js';
 import { ListenError } from '../../../src/net/listen-url.js';
+import { MemoryBudget } from '../../../src/net/memory-budget.js';
 import type { UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
 import { callOf, opening } from '../../http2/raw-client.js';
@@ -57,7 +57,7 @@ test('answers a client that half-closes its connection after the request', async
 
 test('a request waits for its turn, and the end of its connection does not overtake it', async (t) => {
   const budget = new MemoryBudget();
-  const turns = t.mock.method(budget.turns, 'run', () => undefined);
+  const turns = t.mock.method(budget.scheduler, 'run', () => undefined);
   const listener = await listenForHttp({
     listenUrls: ['http://127.0.0.1:0'],
     http: (request, response) => response.end(request.url),
@@ -70,7 +70,7 @@ test('a request waits for its turn, and the end of its connection does not overt
   await until('the connection waits', () => turns.mock.callCount() === 1);
   await settle();
   assert.equal(budget.bytes, GET_VERSION.length);
-  turns.mock.calls[0]!.arguments[0]!(Infinity);
+  turns.mock.calls[0]!.arguments[2]!();
   assert.match(await text(socket), /^HTTP\/1\.1 200 .*\/version$/s);
 });
 

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
 import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { CallContext, StreamHandler, UnaryHandler } from '../../../src/rpc/handlers.js';
+import { MEMBER_BUDGET } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
 import { until } from '../../until.js';
 import { TestCall, userOf, withToken, wordOf } from '../auth/support.js';
@@ -143,8 +144,11 @@ test('charges messages while their token is verified, and reports valid credenti
   let [bytes, authenticated] = [0, 0];
   const charged = (token: string): CallContext =>
     Object.assign(withToken(token), {
-      charge: (more: number) => (bytes += more),
-      onAuthenticated: () => authenticated++,
+      budget: {
+        ...MEMBER_BUDGET,
+        charge: (more: number) => (bytes += more),
+        onAuthenticated: () => authenticated++,
+      },
     });
   await outcome(PUT, charged('void'));
   assert.equal(authenticated, 0);

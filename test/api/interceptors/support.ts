@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
-import { FairQueue } from '../../../src/api/auth/fair-queue.js';
+import { LoginQueue } from '../../../src/api/auth/login-queue.js';
 import type { TokenScheme } from '../../../src/api/auth/simple-tokens.js';
 import {
   Audit,
@@ -33,7 +33,7 @@ const tokens: TokenScheme = {
   verify: (token, call) => {
     const caller = token === 'void' ? null : { user: token.replace('late ', ''), revision: null };
     return token.startsWith('late')
-      ? new FairQueue().run(call, () => setImmediate(caller))
+      ? new LoginQueue().run(call, () => setImmediate(caller))
       : caller;
   },
 };

@@ -10,7 +10,6 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { ElectionService } from '../../../src/rpc/generated/v3electionpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
-import type { CallContext } from '../../../src/rpc/handlers.js';
 import type { Input } from '../../../src/rpc/message.js';
 import type { Method } from '../../../src/rpc/service.js';
 import { Status } from '../../../src/rpc/status.js';
@@ -18,6 +17,7 @@ import { testTable, WAIT } from '../../http2/served.js';
 import { put, startLeader } from '../../member/support.js';
 import { memoryChannel } from '../../memory-channel.js';
 import { until } from '../../until.js';
+import { TestCall } from '../auth/support.js';
 import { enableUsers } from '../auth/support.js';
 import { watchedMember } from './watch-support.js';
 
@@ -219,7 +219,7 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
     clock: new SystemClock(),
     logger: silentLogger,
   };
-  const context = { caller: { user: 'alice', revision: member.authStore.revision } } as CallContext;
+  const context = new TestCall({ caller: { user: 'alice', revision: member.authStore.revision } });
   const listeners = member.authListeners;
   const waits = new RecipeStore(parts, context, new AbortController().signal).untilEvent(
     { key: 'a' },
@@ -244,7 +244,7 @@ test('a request of a recipe reaches its handler in the same turn, as a request o
   const services = new LocalServices([table], 1024, silentLogger);
   const parts = { member, services, clock: new SystemClock(), logger: silentLogger };
   const caller = { user: 'alice', revision: 1 };
-  const store = new RecipeStore(parts, { caller } as CallContext, new AbortController().signal);
+  const store = new RecipeStore(parts, new TestCall({ caller }), new AbortController().signal);
   const send = (value: Buffer) => store.call({ ...KVService.Put, path: WAIT }, { value });
   const refused = send(Buffer.alloc(1));
   assert.deepEqual([seen.contexts[0]?.caller, seen.contexts[0]?.remainingMs], [caller, Infinity]);

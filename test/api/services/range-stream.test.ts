@@ -69,6 +69,7 @@ function stream(
           void Promise.resolve(onPart(parts.length, listener)).then(() => setImmediate(onDrain));
           return false;
         },
+        hasRoom: () => true,
         onDrain: (run) => (onDrain = run),
         end: (status) => resolve({ parts, status }),
       },

@@ -6,8 +6,9 @@ import { bboltChunks } from '../../../src/backup/format/bbolt.js';
 import { withHash } from '../../../src/backup/format/hash.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { SnapshotResponse } from '../../../src/rpc/generated/etcdserverpb.js';
-import type { CallContext } from '../../../src/rpc/handlers.js';
+import { MEMBER_BUDGET } from '../../../src/rpc/handlers.js';
 import { until } from '../../until.js';
+import { TestCall } from '../auth/support.js';
 import { FakeMember } from '../fake-member.js';
 import { FakeStream } from './watch-support.js';
 
@@ -17,8 +18,11 @@ function ask(
   member: FakeMember,
   handler = snapshotHandler(member, silentLogger),
   stream = new FakeStream(),
+  user = '',
 ) {
-  const listener = handler(stream, {} as CallContext);
+  const call = new TestCall();
+  call.budget = { ...MEMBER_BUDGET, owner: [user, '10.0.0.7', 1] };
+  const listener = handler(stream, call);
   listener.onMessage(Buffer.alloc(0));
   return { stream, listener };
 }
@@ -66,15 +70,20 @@ test('waits for a slow client, and closes the backup when the client cancels', a
   assert.equal(stream.ended, undefined);
 });
 
-test('permits eight concurrent snapshots', async () => {
+test('permits eight concurrent snapshots, but not all of one user', async () => {
   const member = new FakeMember();
   member.backupChunks = await backupWith(1);
   const handler = snapshotHandler(member, silentLogger);
-  const full = Array.from({ length: 8 }, () => {
+  const stall = (user: string) => {
     const stream = new FakeStream();
     stream.isRead = false;
-    return ask(member, handler, stream);
-  });
+    return ask(member, handler, stream, user);
+  };
+  const full = Array.from({ length: 6 }, () => stall('bob'));
+  const tooMany = stall('bob').stream;
+  await until('the seventh of the user has ended', () => tooMany.ended !== undefined);
+  assert.equal(tooMany.ended?.message, 'etcdserver: too many requests');
+  full.push(stall('alice'), stall('carol'));
   await until('all have begun', () => full.every(({ stream }) => stream.sent.length > 0));
   const refused = ask(member, handler).stream;
   await until('the refused one has ended', () => refused.ended !== undefined);
@@ -89,6 +98,6 @@ test('permits eight concurrent snapshots', async () => {
 
 test('ends a call without a request', () => {
   const stream = new FakeStream();
-  snapshotHandler(new FakeMember(), silentLogger)(stream, {} as CallContext).onEnd();
+  snapshotHandler(new FakeMember(), silentLogger)(stream, new TestCall()).onEnd();
   assert.deepEqual(stream.ended, { code: 13, message: 'expected one request, found none' });
 });

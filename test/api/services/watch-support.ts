@@ -140,7 +140,7 @@ export async function watchedMember() {
   const encoder = new ResponseEncoder(member);
   const responses = new EventResponses(encoder, FRAGMENT_BYTES);
   const clock = new ManualClock();
-  const whole = new WholeResponses(clock);
+  const whole = new WholeResponses(member.scheduler);
   const open = (call: CallContext = new TestCall()) => {
     const stream = new FakeStream();
     const context = {

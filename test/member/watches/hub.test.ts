@@ -4,7 +4,7 @@ import { CommandKind } from '../../../src/kv/commands.js';
 import type { WatchRequest } from '../../../src/member/api.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { TURN_BYTES, TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
-import { type HubOptions, MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
+import { type HubOptions, WatchHub } from '../../../src/member/watches/hub.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -334,10 +334,10 @@ test('reads the large previous values of one revision in parts', async () => {
 });
 
 test('notifies many watches in several turns, and reports no progress before', async () => {
-  let now = 0;
-  const { hub, put, watch } = await start({ clock: { now: () => now } });
+  const slice = { isOver: false };
+  const { hub, put, watch } = await start({ slice });
   const watches = Array.from({ length: 100 }, () => watch({ key: 'a' }));
-  for (const { listener } of watches) listener.beforeEvents = () => (now += MAX_NOTIFY_MS / 10);
+  watches[10]!.listener.beforeEvents = () => (slice.isOver = true);
   const notified = () => watches.filter(({ listener }) => listener.received.length === 1).length;
   put('a');
   assert.ok(notified() <= 20, `${notified()} watches in one turn`);

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { CommandKind } from '../../../src/kv/commands.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../../../src/member/api.js';
-import { MAX_NOTIFY_MS, WatchHub } from '../../../src/member/watches/hub.js';
+import { WatchHub } from '../../../src/member/watches/hub.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -165,8 +165,7 @@ class WatchSimulation {
     public driver: Driver,
     isLate: boolean,
   ) {
-    let now = 0;
-    const late = { turnChanges: 1, clock: { now: () => (now += MAX_NOTIFY_MS) } };
+    const late = { turnChanges: 1, slice: { isOver: true } };
     this.hub = new WatchHub(driver.machine, isLate ? late : {});
   }
 

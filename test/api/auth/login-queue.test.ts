@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FairQueue } from '../../../src/api/auth/fair-queue.js';
+import { LoginQueue } from '../../../src/api/auth/login-queue.js';
 import { TestCall } from './support.js';
 
 /** Records the order in which the jobs run. */
 function recording() {
-  const queue = new FairQueue();
+  const queue = new LoginQueue();
   const order: string[] = [];
   const add = (
     peerAddress: string,

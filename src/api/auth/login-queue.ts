@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import { asError } from '../../lib/errors.js';
+import { FairQueue } from '../../lib/fair-queue.js';
 import { withoutPort } from '../../net/peer-address.js';
 import type { UnaryContext } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
@@ -29,12 +30,7 @@ interface Job {
 interface Connection {
   readonly address: string;
   readonly jobs: Set<Job>;
-  /** Its place in the rotation. */
-  path: readonly string[];
 }
-
-/** Groups, or connections at the lowest level. The first one has the turn. None is empty. */
-type Rotation = Map<string, Rotation | Connection>;
 
 /**
  * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
@@ -44,9 +40,10 @@ type Rotation = Map<string, Rotation | Connection>;
  * The queue has no limit that a flood could reach: the memory of a call is charged to its
  * connection, and a cancelled call leaves at once.
  */
-export class FairQueue {
+export class LoginQueue {
   readonly #connections = new Map<string, Connection>();
-  readonly #rotation: Rotation = new Map();
+  /** Each of `#connections` is in it once, or has the running job. */
+  readonly #queue = new FairQueue<Connection>();
   readonly #failed = new LRUCache<string, true>({ max: MAX_FAILED });
   #isRunning = false;
 
@@ -58,7 +55,7 @@ export class FairQueue {
    */
   run<T>(call: WaitingCall, work: Work<T>, group = ''): Promise<T> {
     const address = call.peerAddress;
-    const connection = this.#connections.get(address) ?? { address, jobs: new Set(), path: [] };
+    const connection = this.#connections.get(address) ?? { address, jobs: new Set() };
     return new Promise((resolve, reject) => {
       const run: Job['run'] = async (endTurn) => {
         let isCancelled = false;
@@ -75,11 +72,11 @@ export class FairQueue {
       const job = { run, group };
       call.onCancel(() => {
         call.onCancel(null);
-        this.#remove(connection, job);
+        connection.jobs.delete(job);
         reject(CANCELLED);
       });
       connection.jobs.add(job);
-      if (connection.jobs.size === 1) this.#place(connection, job);
+      if (!this.#connections.has(address)) this.#place(connection);
       if (!this.#isRunning) void this.#runAll();
     });
   }
@@ -92,74 +89,30 @@ export class FairQueue {
   async #runAll(): Promise<void> {
     this.#isRunning = true;
     let jobsLeft = JOBS_PER_TURN;
-    for (let next = firstIn(this.#rotation); next; next = firstIn(this.#rotation)) {
-      const { path, jobs } = next;
-      const [job] = jobs;
-      await job?.run(() => (jobsLeft = 0));
-      if (job) this.#remove(next, job);
-      if (--jobsLeft > 0) continue;
-      // Callers that arrive in this turn of the event loop come before those that had their turn.
+    for (let next = this.#queue.shift(); next; next = this.#queue.shift()) {
+      const [job] = next.jobs;
+      let cost = 1;
+      if (job) {
+        await job.run(() => (cost = JOBS_PER_TURN));
+        next.jobs.delete(job);
+        this.#queue.charge(cost / JOBS_PER_TURN);
+        jobsLeft -= cost;
+      }
+      this.#place(next);
+      if (jobsLeft > 0) continue;
       await setImmediate();
-      moveToEnd(this.#rotation, path);
       jobsLeft = JOBS_PER_TURN;
     }
     this.#isRunning = false;
   }
 
-  #remove(connection: Connection, job: Job): void {
-    const { address, jobs, path } = connection;
-    jobs.delete(job);
-    const [next] = jobs;
-    if (next) return this.#place(connection, next);
-    this.#connections.delete(address);
-    remove(this.#rotation, path);
-  }
-
-  /**
-   * Puts the connection into the groups of its next job. It keeps its place if they stay the same.
-   */
-  #place(connection: Connection, next: Job): void {
-    const { address, path: before } = connection;
-    const path = [
-      withoutPort(address),
-      this.#failed.has(address) ? 'failed' : 'other',
-      next.group,
-      address,
-    ];
-    if (path.every((key, level) => key === before[level])) return;
-    connection.path = path;
+  /** Puts the connection into the groups of its next job. Forgets it if it has none. */
+  #place(connection: Connection): void {
+    const { address } = connection;
+    const [next] = connection.jobs;
+    if (!next) return void this.#connections.delete(address);
     this.#connections.set(address, connection);
-    insert(this.#rotation, path, connection);
-    remove(this.#rotation, before);
+    const path = [withoutPort(address), this.#failed.has(address), next.group, address];
+    this.#queue.push(path, connection);
   }
-}
-
-function firstIn(rotation: Rotation): Connection | undefined {
-  const [first] = rotation.values();
-  return first instanceof Map ? firstIn(first) : first;
-}
-
-function insert(
-  rotation: Rotation,
-  [key = '', ...rest]: readonly string[],
-  connection: Connection,
-): void {
-  const child =
-    rotation.get(key) ?? (rest.length === 0 ? connection : new Map<string, Connection>());
-  rotation.set(key, child);
-  if (child instanceof Map) insert(child, rest, connection);
-}
-
-function remove(rotation: Rotation, [key = '', ...rest]: readonly string[]): void {
-  const child = rotation.get(key);
-  if (child instanceof Map) remove(child, rest);
-  if (!(child instanceof Map) || child.size === 0) rotation.delete(key);
-}
-
-function moveToEnd(rotation: Rotation, [key = '', ...rest]: readonly string[]): void {
-  const child = rotation.get(key);
-  if (child === undefined) return;
-  rotation.delete(key);
-  rotation.set(key, child);
-  if (child instanceof Map) moveToEnd(child, rest);
 }

@@ -1,0 +1,136 @@
+import type { Clock } from './clock.js';
+import { asError } from './errors.js';
+import { FairQueue, type Owner } from './fair-queue.js';
+
+/** How long tasks run before the event loop continues with timers, disks and sockets. */
+export const TURN_MS = 10;
+/** How long the tasks of one owner run while those of others wait. */
+export const SLICE_MS = 2;
+
+/** The classes of work, in the order in which they run. `gets` are reads of one key. */
+export type WorkClass = 'consensus' | 'apply' | 'watches' | 'gets' | 'reads' | 'input';
+
+/**
+ * Does one step of limited size, or small steps until the slice is over. Must not throw.
+ *
+ * @returns true if work remains. Then it is called again in a later turn
+ */
+export type Task = () => boolean;
+
+/** The time that the running task has. */
+export interface Slice {
+  readonly isOver: boolean;
+}
+
+/** For work that no scheduler interrupts. */
+export const ENDLESS: Slice = { isOver: false };
+
+class Lane extends FairQueue<{ readonly owner: Owner; readonly task: Task }> {
+  isRunning = false;
+}
+
+/**
+ * Divides the time of the event loop, so that no work for clients delays heartbeats, and no user
+ * delays the others much. A turn begins with its first task, and has one deadline.
+ *
+ * A task runs at once while the turn has time left and no task of its class waits. Waiting tasks
+ * run in the next turn. Their classes divide it equally, and each runs at least one task. Within a
+ * class, owners take turns.
+ *
+ * Invariant: tasks of one class never run inside each other. While a task waits, a turn is open, so
+ * the next one is scheduled.
+ */
+export class TurnScheduler implements Slice {
+  readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
+    consensus: new Lane(),
+    apply: new Lane(),
+    watches: new Lane(),
+    gets: new Lane(),
+    reads: new Lane(),
+    input: new Lane(),
+  };
+  readonly #inOrder = Object.values(this.#lanes);
+  /** Clock readings (ms). Null: no turn is open, or no task runs. */
+  #turnEnd: number | null = null;
+  #sliceEnd: number | null = null;
+
+  constructor(private readonly clock: Pick<Clock, 'now' | 'defer'>) {}
+
+  get isOver(): boolean {
+    return this.#sliceEnd !== null && this.clock.now() >= this.#sliceEnd;
+  }
+
+  /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */
+  run(workClass: WorkClass, owner: Owner, task: Task): void {
+    const lane = this.#lanes[workClass];
+    const now = this.clock.now();
+    const end = this.#sliceEnd ?? this.#openTurn(now);
+    const mustWait = now >= end || lane.isRunning || lane.size > 0;
+    if (mustWait || this.#runSlice(lane, task, end)) lane.push(owner, { owner, task });
+  }
+
+  /** Like `run`, but never calls `task` before it returns. */
+  defer(workClass: WorkClass, owner: Owner, task: Task): void {
+    this.#openTurn(this.clock.now());
+    this.#lanes[workClass].push(owner, { owner, task });
+  }
+
+  /** Runs a generator as a task. Resolves to its result, or rejects with its error. */
+  finish<T>(workClass: WorkClass, owner: Owner, steps: Iterator<void, T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.run(workClass, owner, () => {
+        try {
+          const next = steps.next();
+          if (!next.done) return true;
+          resolve(next.value);
+        } catch (thrown) {
+          reject(asError(thrown));
+        }
+        return false;
+      });
+    });
+  }
+
+  /** @returns the deadline of the turn */
+  #openTurn(now: number): number {
+    if (this.#turnEnd === null) this.clock.defer(this.#nextTurn);
+    return (this.#turnEnd ??= now + TURN_MS);
+  }
+
+  readonly #nextTurn = (): void => {
+    this.#turnEnd = null;
+    const waiting = this.#inOrder.filter(({ size }) => size > 0);
+    for (const [place, lane] of waiting.entries()) {
+      const now = this.clock.now();
+      const leftMs = this.#openTurn(now) - now;
+      this.#runLane(lane, now, now + leftMs / (waiting.length - place));
+    }
+  };
+
+  /**
+   * Ends early with a task that has work left. So one large read keeps turns short, and its steps
+   * are in different turns also on a simulated clock, which stands still meanwhile.
+   */
+  #runLane(lane: Lane, now: number, end: number): void {
+    for (let next = lane.shift(); next; next = now < end ? lane.shift() : undefined) {
+      const begunAt = now;
+      const sliceEnd = lane.size > 0 ? Math.min(end, now + SLICE_MS) : end;
+      const hasWorkLeft = this.#runSlice(lane, next.task, sliceEnd);
+      now = this.clock.now();
+      lane.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
+      if (hasWorkLeft) return lane.push(next.owner, next);
+    }
+  }
+
+  #runSlice(lane: Lane, task: Task, end: number): boolean {
+    const outerEnd = this.#sliceEnd;
+    this.#sliceEnd = end;
+    lane.isRunning = true;
+    try {
+      return task();
+    } finally {
+      lane.isRunning = false;
+      this.#sliceEnd = outerEnd;
+    }
+  }
+}

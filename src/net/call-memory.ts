@@ -1,0 +1,98 @@
+import type { Owner } from '../lib/fair-queue.js';
+import { Revocable } from '../lib/revocable.js';
+import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js';
+
+/** What the memory of a call needs of its connection. */
+export interface ChargedConnection {
+  readonly memory: ConnectionMemory;
+  /** Whether a read may begin or continue whose reply has this size. */
+  hasRoom(bytes: number): boolean;
+  onAuthenticated(user: string): void;
+}
+
+/** The `CallBudget` of a client's call, whatever its protocol. */
+export class CallMemory {
+  #chargedBytes = 0;
+  /** The part of it that `hold` has charged. */
+  #heldBytes = 0;
+  /** The size of the reply for which the handler has asked for room. */
+  #wantedBytes = 0;
+  #isOver = false;
+  #stopWaiting: (() => void) | null = null;
+  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
+
+  constructor(private readonly connection: ChargedConnection) {}
+
+  get owner(): Owner {
+    return this.connection.memory.owner;
+  }
+
+  get isCancelled(): boolean {
+    return this.#isOver || this.connection.memory.isClosed;
+  }
+
+  get mayGrow(): boolean {
+    return this.connection.memory.mayGrow;
+  }
+
+  /** Whether the handler had room for a large response. */
+  get hadRoom(): boolean {
+    return this.#wantedBytes > SMALL_RESPONSE_BYTES;
+  }
+
+  get isWaitingForRoom(): boolean {
+    return this.#stopWaiting !== null;
+  }
+
+  onAuthenticated(user: string): void {
+    this.connection.onAuthenticated(user);
+  }
+
+  charge(bytes: number): void {
+    if (this.#isOver) return;
+    this.#chargedBytes += bytes;
+    this.connection.memory.add(bytes);
+  }
+
+  /** Sets the memory of the request. May reject the call. */
+  hold(bytes: number): void {
+    const more = bytes - this.#heldBytes;
+    this.#heldBytes = bytes;
+    if (more !== 0) this.charge(more);
+  }
+
+  hasRoom(bytes: number): boolean {
+    this.#wantedBytes = bytes;
+    return this.connection.hasRoom(bytes);
+  }
+
+  whenRoom(run: () => void): void {
+    if (this.#isOver) return;
+    this.#stopWaiting ??= this.connection.memory.whenRoom(
+      () => this.connection.hasRoom(this.#wantedBytes),
+      () => {
+        this.#stopWaiting = null;
+        run();
+      },
+    );
+  }
+
+  untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
+    const revocable = new Revocable(callback);
+    this.#revocable = revocable;
+    return revocable.call;
+  }
+
+  /** Ends the waits of the handler, and ignores its further charges. */
+  end(): void {
+    this.#isOver = true;
+    this.#stopWaiting?.();
+    this.#revocable?.revoke();
+  }
+
+  /** Releases all charges. Call it once, when nothing keeps the call any more. */
+  release(): void {
+    this.#isOver = true;
+    this.connection.memory.add(-this.#chargedBytes);
+  }
+}

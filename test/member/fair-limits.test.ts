@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CommandKind } from '../../src/kv/commands.js';
+import { promised, type RequestContext } from '../../src/member/api.js';
+import type { MemberError } from '../../src/member/errors.js';
+import type { Member } from '../../src/member/member.js';
+import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
+import { settle } from '../manual-clock.js';
+import { memberHome } from './support.js';
+
+const LARGE_PUT = PutRequest.encode({ key: 'k', value: Buffer.alloc(256 * 1024) });
+
+const requests: Record<string, (member: Member, call: RequestContext) => Promise<unknown>> = {
+  writes: (member, call) =>
+    promised((done) => member.propose(CommandKind.put, LARGE_PUT, call, done)),
+  reads: (member, call) => member.linearizableRead(call),
+  renewals: (member, call) => member.leaseKeepAlive(1n, call),
+};
+
+for (const [kind, request] of Object.entries(requests)) {
+  test(`the pending ${kind} of one user leave room for those of another`, async (t) => {
+    // Without a leader, all requests stay pending.
+    const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
+    const refused = new Set<string>();
+    const send = (user: string, connection: number): void =>
+      void request(member, { budget: { ...MEMBER_BUDGET, owner: [user, 'a', connection] } }).catch(
+        ({ code }: MemberError) => code === 'MEMBER_TOO_MANY_REQUESTS' && refused.add(user),
+      );
+    for (let round = 0; round < 1000 && refused.size === 0; round++) {
+      for (let connection = 0; connection < 100; connection++) send('bob', connection);
+      await settle();
+    }
+    send('alice', 100);
+    await settle();
+    assert.deepEqual([...refused], ['bob']);
+  });
+}
