@@ -1,16 +1,34 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CallError } from '../cluster/harness.js';
-import { auth, type Method, methods } from '../wire/etcd-messages.js';
-import type { Decoded, Fields } from '../wire/protobuf.js';
+import { auth, messages, type Method, methods } from '../wire/etcd-messages.js';
+import { framed, GrpcConnection } from '../wire/grpc-connection.js';
+import { type Decoded, encode, type Fields } from '../wire/protobuf.js';
 import type { Ledger } from './ledger.js';
 import { MAX_TXN_OPS, type Member } from './members.js';
-import { base64, below, callAt, httpAt, MIB, NO_SPACE, times } from './requests.js';
+import {
+  base64,
+  below,
+  callAt,
+  HOST,
+  httpAt,
+  metadataOf,
+  MIB,
+  NO_SPACE,
+  times,
+  WATCH_PATH,
+} from './requests.js';
 import type { Verdict } from './verdict.js';
 
 const PASSWORD = 'the right password';
 /** The user whose password is guessed. */
 export const VICTIM = 'victim';
+/** The users of the troubles. They have all permissions. */
+export const HOSTILE_USERS = ['mallory', 'trudy'] as const;
+/** More memory than most hostile connections hold, and less than a fair part of the budget. */
+const WATCHES = 2_000;
+/** Without users, only its address distinguishes the honest client. */
+const OTHER_HOST = '127.0.0.2';
 const PAUSE_MS = 200;
 /** A large request that stores nothing. */
 const LARGE_COMPARISON = {
@@ -38,18 +56,48 @@ export class HonestClient {
 
   async enableUsers(): Promise<void> {
     const exists = /already exists/;
-    for (const name of ['root', VICTIM]) {
+    for (const name of ['root', VICTIM, ...HOSTILE_USERS]) {
       await this.call(auth.userAdd, { name, password: PASSWORD }, exists);
     }
     await this.call(auth.roleAdd, { name: 'root' }, exists);
-    await this.call(auth.userGrantRole, { user: 'root', role: 'root' });
+    for (const user of ['root', ...HOSTILE_USERS]) {
+      await this.call(auth.userGrantRole, { user, role: 'root' });
+    }
     await this.call(auth.enable, {}, /user name is empty/);
     this.#hasUsers = true;
   }
 
   /** A new token for this member. Empty without users. */
-  logIn(member: Member): Promise<string> {
-    return this.#insist(`login at ${member.name}`, () => this.#logIn(member));
+  logIn(member: Member, user = 'root'): Promise<string> {
+    return this.#insist(`login at ${member.name}`, () => this.#logIn(member, user));
+  }
+
+  /**
+   * Opens many watches on one connection, as an API server of Kubernetes does.
+   *
+   * @returns closes them. If they have ended before, the storm fails
+   */
+  async watch(member: Member): Promise<() => void> {
+    const metadata = metadataOf(await this.logIn(member));
+    const connection = await this.#insist(`connecting to ${member.name}`, () =>
+      GrpcConnection.open(HOST, member.port, this.#hasUsers ? HOST : OTHER_HOST),
+    );
+    const create = (index: number): Buffer =>
+      framed(encode(messages.WatchRequest, { create_request: { key: `watched/${index}` } }));
+    let isClosed = false;
+    const onEnd = ({ message }: { message: string }): void => {
+      if (isClosed || !member.isOnDuty) return;
+      this.verdict.report('the honest client keeps its watches', `${member.name}: ${message}`);
+    };
+    connection.start(WATCH_PATH, Buffer.concat(times(WATCHES, create)), onEnd, metadata, true);
+    await this.verdict.eventually('the honest client is served', 'watching', async () => {
+      const watches = (await member.metrics()).get('etcd_debugging_mvcc_watcher_total') ?? 0;
+      assert.ok(watches >= WATCHES, `${member.name} has ${watches} watches`);
+    });
+    return () => {
+      isClosed = true;
+      connection.close();
+    };
   }
 
   /** Calls any member. Resolves to null if the error matches `expected`. */
@@ -175,9 +223,9 @@ export class HonestClient {
     }
   }
 
-  async #logIn({ port }: Member): Promise<string> {
+  async #logIn({ port }: Member, name = 'root'): Promise<string> {
     if (!this.#hasUsers) return '';
-    const { token } = await callAt(port, auth.authenticate, { name: 'root', password: PASSWORD });
+    const { token } = await callAt(port, auth.authenticate, { name, password: PASSWORD });
     assert.ok(typeof token === 'string', 'the response has no token');
     return token;
   }

@@ -8,6 +8,7 @@ import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
 export const HOST = '127.0.0.1';
+export const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 export const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 /** After this time a client gives up a request. */
 const ATTEMPT_MS = 30_000;

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { checkBudgetLimit, checkAtRest, checkFiles, checkNoAlarm, leadership } from './checks.js';
+import { checkAtRest, checkBudgetLimit, checkFiles, checkNoAlarm, leadership } from './checks.js';
 import { HonestClient } from './honest-client.js';
 import { Ledger, LEDGER_FOLDER } from './ledger.js';
 import { ELECTION_TIMEOUT_MS, type Member, prepareMembers, startAll } from './members.js';
@@ -10,8 +10,8 @@ import { LARGE_KEYS, Scene, SMALL_KEYS, type Trouble } from './trouble.js';
 import { Verdict } from './verdict.js';
 
 const OWN_PROGRAM = fileURLToPath(new URL('../..', import.meta.url));
-/** The goal is 100 ms. On a busy machine the same work can need several times the CPU time. */
-export const DEFAULT_MAX_TURN_MS = 500;
+/** For an idle machine. On a busy one the same work can need several times the CPU time. */
+export const DEFAULT_MAX_TURN_MS = 100;
 /** The time for the harm of a wave to develop. No assertion depends on it. */
 const HOLD_MS = 1_000;
 
@@ -120,11 +120,13 @@ class Storm {
     // A member may notice a shortage after the wave that has caused it.
     honest.expectsAlarm ||= troubles.some(({ raisesAlarm }) => raisesAlarm);
 
+    const closeWatches = await Promise.all([leader, follower].map((one) => honest.watch(one)));
     await Promise.all(troubles.map((trouble, index) => trouble.run(scenes[index] as Scene)));
     await verdict.wait(HOLD_MS);
     await honest.useEverything();
     await Promise.all(members.map((member) => checkBudgetLimit(member, verdict)));
 
+    for (const close of closeWatches) close();
     this.close();
     await Promise.all(scenes.map((scene) => scene.repair()));
     const after = await leadership(members, verdict);

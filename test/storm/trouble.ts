@@ -2,7 +2,7 @@ import type { ClientRequest } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
-import type { HonestClient } from './honest-client.js';
+import { type HonestClient, HOSTILE_USERS } from './honest-client.js';
 import type { Ledger } from './ledger.js';
 import type { Member } from './members.js';
 import { HOST, sendHttp, times } from './requests.js';
@@ -47,6 +47,7 @@ export class Scene {
   /** What was drawn from the seed, for the report. */
   readonly parameters: string[] = [];
   #target: Member | null = null;
+  #user: string | null = null;
   #isClosed = false;
   readonly #closers: (() => void)[] = [];
   readonly #repairs: (() => Promise<void>)[] = [];
@@ -73,9 +74,9 @@ export class Scene {
     return value;
   }
 
-  /** A valid token for the target. Empty without users. */
+  /** A valid token of a hostile user for the target. Empty without users. */
   logIn(): Promise<string> {
-    return this.stage.honest.logIn(this.target);
+    return this.stage.honest.logIn(this.target, (this.#user ??= this.pick('user', HOSTILE_USERS)));
   }
 
   /** Opens gRPC connections to the target. Waits for a target that restarts. */

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export type Assertion =
   | 'no member exits'
   | 'the honest client is served'
+  | 'the honest client keeps its watches'
   | 'no term changes without a fault'
   | 'no turn is long'
   | 'an error that means "not applied" is true'

@@ -114,9 +114,9 @@ export class GrpcConnection {
   }
 
   /** Resolves once the socket is connected; rejects if it cannot be. */
-  static open(host: string, port: number): Promise<GrpcConnection> {
+  static open(host: string, port: number, localAddress?: string): Promise<GrpcConnection> {
     return new Promise((resolve, reject) => {
-      const socket = connect(port, host);
+      const socket = connect({ port, host, ...(localAddress && { localAddress }) });
       socket.once('error', reject);
       socket.once('connect', () => {
         socket.off('error', reject);

@@ -3,9 +3,9 @@ import { messages, methods } from '../../wire/etcd-messages.js';
 import { framed, type GrpcConnection } from '../../wire/grpc-connection.js';
 import { encode, type Fields } from '../../wire/protobuf.js';
 import { checkFiles } from '../checks.js';
-import { below, callOn, KIB, metadataOf, MIB, NO_SPACE, times } from '../requests.js';
+import { below, callOn, KIB, metadataOf, MIB, NO_SPACE, times, WATCH_PATH } from '../requests.js';
 import type { Scene, Trouble } from '../trouble.js';
-import { leaveOpen, WATCH_PATH } from './grpc.js';
+import { leaveOpen } from './grpc.js';
 
 const IS_FULL = new RegExp(NO_SPACE);
 

@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
+  END_HEADERS,
   frame,
+  HEADERS,
   largeWindow,
   opening,
   PING,
@@ -8,11 +10,21 @@ import {
   SETTINGS,
   uint32,
 } from '../../http2/raw-client.js';
+import { collidingStreamIds } from '../../lib/collisions.js';
 import { auth, messages, methods } from '../../wire/etcd-messages.js';
 import { framed, type GrpcConnection } from '../../wire/grpc-connection.js';
 import { encode } from '../../wire/protobuf.js';
 import { VICTIM } from '../honest-client.js';
-import { below, callOn, KIB, type Metadata, metadataOf, MIB, times } from '../requests.js';
+import {
+  below,
+  callOn,
+  KIB,
+  type Metadata,
+  metadataOf,
+  MIB,
+  times,
+  WATCH_PATH,
+} from '../requests.js';
 import { LARGE_KEYS, SMALL_KEYS, type Trouble } from '../trouble.js';
 import {
   callFrames,
@@ -27,7 +39,6 @@ import {
   streamOfCall,
 } from './frames.js';
 
-export const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 const KEEP_ALIVE_PATH = methods.leaseKeepAlive.path;
 const CANCEL = uint32(8);
 const SMALL_GET = encode(methods.range.request, { key: 'none' });
@@ -85,6 +96,20 @@ export const GRPC_TROUBLES: readonly Trouble[] = [
         times(calls, (call) => callFrames(call, call === 0 ? first : block)),
       );
       await scene.waitUntilSent(times(connections, () => scene.send([opening, frames]).resume()));
+    },
+  },
+  {
+    name: 'colliding-ids',
+    description: 'calls whose stream ids fall into one bucket of a Map, and then a disconnect',
+    async run(scene) {
+      const connections = scene.between('connections', 1, 3);
+      const ids = collidingStreamIds(scene.between('calls', 20_000, 30_000));
+      const block = headerBlock(scene.pick('path', [methods.range.path, WATCH_PATH]));
+      const frames = Buffer.concat(ids.map((id) => frame(HEADERS, END_HEADERS, id, block)));
+      const sockets = times(connections, () => scene.send([opening, frames]).resume());
+      await scene.waitUntilSent(sockets);
+      await sleep(500);
+      for (const socket of sockets) socket.end();
     },
   },
   {
