@@ -41,3 +41,11 @@ export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
  * accepted under another setting.
  */
 export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
+
+/**
+ * The most proposals, and the most reads, that wait for a leader. A member divides the same limits
+ * among its clients, so consensus need not refuse whoever comes last.
+ */
+export const MAX_WAITING_REQUESTS = 50_000;
+/** The most bytes of these proposals. */
+export const MAX_WAITING_BYTES = 64 * 1024 * 1024;

@@ -1,11 +1,7 @@
+import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../lib/limits.js';
 import { OverloadedError, StoppedError } from './errors.js';
 import type { ReadIndexDone } from './leader-state.js';
 import type { LogIndex, Term } from './messages.js';
-
-/** Limit of proposals that wait for a leader, and of reads. */
-export const MAX_WAITING_REQUESTS = 50_000;
-/** Limit of the bytes of these proposals. */
-export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 
 /**
  * `appended`: the proposal is in the leader's log, and may be committed. `refused`: it was

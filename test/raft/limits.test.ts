@@ -1,15 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
 import { isOneStep } from '../../src/raft/configuration.js';
 import { OverloadedError } from '../../src/raft/errors.js';
 import { MAX_READS_PER_ROUND, ReadRounds } from '../../src/raft/leader-state.js';
 import type { LogIndex } from '../../src/raft/messages.js';
-import {
-  MAX_WAITING_BYTES,
-  MAX_WAITING_REQUESTS,
-  type ProposalOutcome,
-  WaitingRequests,
-} from '../../src/raft/waiting-requests.js';
+import { type ProposalOutcome, WaitingRequests } from '../../src/raft/waiting-requests.js';
 
 function proposal(into: ProposalOutcome[], deadline = Infinity, bytes = 1) {
   return {
