@@ -1,5 +1,5 @@
-import { FIRST_COMMAND_VERSION } from './commands.js';
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
+import { FIRST_COMMAND_VERSION } from './commands.js';
 import type { KeyString } from './key.js';
 import { KeyHistory, KeyIndex } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';

@@ -1,9 +1,8 @@
-import { contextWith } from './context.js';
-import type { KvReader } from '../../src/member/context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AlarmType } from '../../src/kv/alarms.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
+import type { KvReader } from '../../src/member/context.js';
 import {
   CorruptionChecker,
   membersThatDiffer,
@@ -12,6 +11,7 @@ import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { CompactionRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
+import { contextWith } from './context.js';
 import { put, startLeader } from './support.js';
 
 const differing: readonly (readonly [

@@ -1,4 +1,3 @@
-import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
@@ -6,6 +5,7 @@ import { KvError } from '../../src/kv/errors.js';
 import { SlowApplies } from '../../src/member/apply/slow-applies.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { ManualClock } from '../manual-clock.js';
+import { contextWith } from './context.js';
 
 const command = decodeCommand(encodeCommand(CommandKind.txn, 1, 1, Buffer.alloc(40)));
 

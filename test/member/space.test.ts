@@ -1,4 +1,3 @@
-import { contextWith } from './context.js';
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../src/member/member-disk.js';
@@ -6,6 +5,7 @@ import { OpenView } from '../../src/member/space/open-views.js';
 import { SpaceReclaimer } from '../../src/member/space/space-reclaimer.js';
 import { LevelDatabase } from '../../src/storage/leveldb/level-database.js';
 import { temporaryDisk } from '../storage/fixtures.js';
+import { contextWith } from './context.js';
 
 const MIB = 1024 * 1024;
 

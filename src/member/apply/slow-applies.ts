@@ -1,10 +1,10 @@
-import type { LocalContext } from '../context.js';
 import { type Command, CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
 import { LimitedLog } from '../../lib/logger.js';
 import type { Clock } from '../../raft/ports.js';
+import type { LocalContext } from '../context.js';
 import { metricNameOf } from '../requests/request-durations.js';
 
 const NAMES: ReadonlyMap<number, string> = new Map(

@@ -1,8 +1,8 @@
-import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseCheckpoints } from '../../rpc/generated/raftkv.commands.js';
 import type { Propose } from '../api.js';
+import type { MemberContext } from '../context.js';
 
 /** How often the leader looks for leases that need a checkpoint. */
 const SCAN_INTERVAL_MS = 5000;

@@ -1,9 +1,9 @@
-import type { MemberContext } from '../context.js';
 import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { Propose } from '../api.js';
+import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { Checkpoints } from './checkpoints.js';
 

@@ -1,8 +1,8 @@
-import type { MemberContext } from '../context.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { Propose } from '../api.js';
+import type { MemberContext } from '../context.js';
 import type { AutoCompaction } from '../options.js';
 
 const MINUTE_MS = 60_000;

@@ -1,4 +1,3 @@
-import type { MemberContext } from '../context.js';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
@@ -8,6 +7,7 @@ import { formatId } from '../../lib/ids.js';
 import type { MemberId } from '../../raft/messages.js';
 import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { Propose } from '../api.js';
+import type { MemberContext } from '../context.js';
 import { InconsistentError } from '../errors.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */

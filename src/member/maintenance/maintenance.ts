@@ -1,20 +1,20 @@
-import type { MemberContext } from '../context.js';
 import { type Alarm, type AlarmRequest, encodeAlarmCommand } from '../../kv/alarms.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
 import {
-  type RequestContext,
   type DiskSpaceStatus,
   type MaintenanceApi,
   promised,
   type Propose,
+  type RequestContext,
 } from '../api.js';
 import type { Applier } from '../apply/applier.js';
 import type { Flusher } from '../apply/flusher.js';
-import type { MaintenanceMeters } from '../status/meters.js';
+import type { MemberContext } from '../context.js';
 import type { DiskUsage } from '../space/disk-usage.js';
 import type { SpaceReclaimer } from '../space/space-reclaimer.js';
+import type { MaintenanceMeters } from '../status/meters.js';
 
 /** Handles the requests of operators: alarms, compaction and defragmentation. */
 export class Maintenance implements MaintenanceApi {

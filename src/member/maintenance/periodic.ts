@@ -1,5 +1,5 @@
-import type { MemberContext } from '../context.js';
 import type { Applier } from '../apply/applier.js';
+import type { MemberContext } from '../context.js';
 
 /** How often a member runs its maintenance, in ms. */
 export const MAINTENANCE_POLL_MS = 500;

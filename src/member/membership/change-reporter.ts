@@ -1,7 +1,7 @@
-import type { MemberContext } from '../context.js';
 import { type Command, CommandKind } from '../../kv/commands.js';
 import { decodeMemberChange, type MemberRecord } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
+import type { MemberContext } from '../context.js';
 
 /** A change of its members that a self-managed cluster has made by itself. */
 export interface MembershipChange {

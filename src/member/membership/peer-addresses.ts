@@ -1,8 +1,8 @@
-import type { MemberContext } from '../context.js';
 import { decodeCommand } from '../../kv/commands.js';
 import { decodeMemberChange, membersText } from '../../kv/members.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/node.js';
 import type { PeerAddress } from '../../raft/ports.js';
+import type { MemberContext } from '../context.js';
 import type { KnownMembers } from './known-members.js';
 
 /**

@@ -1,4 +1,3 @@
-import type { MemberContext } from '../context.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import {
   changedMembers,
@@ -13,6 +12,7 @@ import type { Configuration } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
 import type { FollowerStatus } from '../../raft/status.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { MemberContext } from '../context.js';
 import type { MemberErrorCode } from '../errors.js';
 
 export type ChangeRequest = Omit<MemberChangeRequest, 'change'> & { readonly change: MemberChange };

@@ -1,4 +1,3 @@
-import type { MemberContext } from '../context.js';
 import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
@@ -7,6 +6,7 @@ import { hasPut } from '../../kv/txn.js';
 import { formatId } from '../../lib/ids.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import type { DiskSpaceStatus, Propose } from '../api.js';
+import type { MemberContext } from '../context.js';
 import type { DiskUsage } from './disk-usage.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */

@@ -1,7 +1,7 @@
-import type { MemberContext } from '../context.js';
 import { noSpace } from '../../kv/alarms.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { KvStoreOnDisk } from '../../storage/kv-store.js';
+import type { MemberContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
 
 const MIB = 1024 * 1024;

@@ -1,8 +1,8 @@
-import type { MemberContext } from '../context.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import { majorityOf } from '../../raft/node.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
+import type { MemberContext } from '../context.js';
 import type { Lessor } from '../leases/lessor.js';
 import type { ChangeReporter } from '../membership/change-reporter.js';
 import type { Proposer } from '../requests/proposer.js';
