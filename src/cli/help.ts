@@ -1,7 +1,7 @@
 import yargs, { type Argv, type Options } from 'yargs';
+import { serverHelp } from '../config/help.js';
 import { boolean } from '../config/option.js';
-import { optionKeys, options } from '../config/options.js';
-import { serverHelp } from '../config/reference.js';
+import { options } from '../config/options.js';
 import { type Command, nameOf } from './command.js';
 import { commands } from './commands/index.js';
 import { badArguments } from './failure.js';
@@ -57,7 +57,12 @@ function screenFor(usage: string): Argv {
     .wrap(WIDTH);
 }
 
-async function commandHelp({ usage, description, flags = {}, examples }: Command): Promise<string> {
+export async function commandHelp({
+  usage,
+  description,
+  flags = {},
+  examples,
+}: Command): Promise<string> {
   let screen = screenFor(`${usage}\n\n${description}`)
     .options(flags)
     .group(Object.keys(flags), 'Flags:')
@@ -71,22 +76,6 @@ async function commandHelp({ usage, description, flags = {}, examples }: Command
 
 function summaryOf({ description }: Command): string {
   return description.replace(/\.( [\s\S]*)?$/, '');
-}
-
-/** The text of docs/reference/commands.md. */
-export async function commandReference(): Promise<string> {
-  const chapters = commands.map(async (command) => {
-    return (
-      `\n## ${nameOf(command)}\n\n\`\`\`text\n` +
-      `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
-    );
-  });
-  return `# Commands
-
-All commands, as in \`raftkv <command> --help\`. For global flags, see \`raftkv --help\`; for
-exit codes and environment variables, [command-line.md](command-line.md); for the flags
-of \`raftkv server\`, [config/README.md](../../config/README.md).
-${(await Promise.all(chapters)).join('')}`;
 }
 
 /** Defines all commands and flags in yargs, which completes them. @throws Failure */
@@ -131,8 +120,7 @@ async function complete(argv: readonly string[]): Promise<void> {
 /** yargs would complete short flags with two dashes. */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
   const ofServer: Record<string, Options> = Object.fromEntries(
-    optionKeys.map((key) => {
-      const { flag, kind, help } = options[key];
+    Object.values(options).map(({ flag, kind, help }) => {
       const choices =
         /^[\w.|-]+$/.test(kind.label) && kind.label.includes('|')
           ? { choices: kind.label.split('|') }

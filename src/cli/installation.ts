@@ -23,7 +23,7 @@ export async function readConfig({
   serverFlags,
 }: Invocation): Promise<GatheredOptions & LoadedConfig> {
   const flags = file === undefined ? serverFlags : [`--config-file=${file}`, ...serverFlags];
-  const gathered = await gatherOptions({ args: flags, environment: process.env });
+  const gathered = await gatherOptions(flags, process.env);
   return { ...gathered, ...resolveOptions(gathered, false) };
 }
 

@@ -8,6 +8,7 @@ import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
 import type { LoadedConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
@@ -51,7 +52,7 @@ export async function main([, ...args]: readonly string[]): Promise<void> {
 /** Runs `raftkv server`. Returns the exit code when the server has stopped. */
 export async function runServer(args: readonly string[]): Promise<number> {
   if (args.some((arg) => /^(--?help|-h)$/.test(arg))) {
-    const { serverHelp } = await import('../config/reference.js');
+    const { serverHelp } = await import('../config/help.js');
     await writeOut([serverHelp()]);
     return OK;
   }
@@ -93,7 +94,7 @@ interface Loaded extends LoadedConfig {
 }
 
 async function load(args: readonly string[]): Promise<Loaded> {
-  const gathered = await gatherOptions({ args, environment: process.env });
+  const gathered = await gatherOptions(args, process.env);
   const loaded = resolveOptions(await withDiscovered(gathered, hasData), process.stderr.isTTY);
   await identityAtStart(loaded.config); // report errors before anything is created
   return { ...loaded, etcdVariables: etcdVariables(gathered) };
@@ -119,8 +120,8 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
       commit: COMMIT,
       node: process.version,
       dataDir: config.dataDir,
-      listenPeerUrls: config.listenPeerUrls.map(({ url }) => url),
-      listenClientUrls: config.listenClientUrls.map(({ url }) => url),
+      listenPeerUrls: urlsOf(config.listenPeerUrls),
+      listenClientUrls: urlsOf(config.listenClientUrls),
     },
     'starting member',
   );

@@ -7,8 +7,19 @@ import type { Kind } from './option.js';
 
 /** Signature algorithms of JSON Web Tokens (RFC 7518, RFC 8037). */
 const SIGN_METHODS = [
-  ...(['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512'] as const),
-  ...(['ES256', 'ES384', 'ES512', 'EdDSA', 'HS256', 'HS384', 'HS512'] as const),
+  'RS256',
+  'RS384',
+  'RS512',
+  'PS256',
+  'PS384',
+  'PS512',
+  'ES256',
+  'ES384',
+  'ES512',
+  'EdDSA',
+  'HS256',
+  'HS384',
+  'HS512',
 ] as const;
 
 type SignMethod = (typeof SIGN_METHODS)[number];
@@ -119,23 +130,27 @@ export function readJwtKeys(
   { signMethod, publicKey, privateKey, ttlMs }: JwtPlan,
   option: string,
 ): JwtKeys {
-  const file = (name: string, path: string): NamedKeyFile => ({
-    shown: `${option}: ${name} ${path}`,
-    path,
-  });
-  const secretFile = privateKey === null ? null : file('priv-key', privateKey);
-  if (signMethod.startsWith('HS') && secretFile !== null) {
-    const secret = readCredential(secretFile.path, secretFile.shown);
+  const secretName = `${option}: priv-key ${privateKey}`;
+  const secret = privateKey === null ? null : readCredential(privateKey, secretName);
+  if (signMethod.startsWith('HS') && secret) {
     if (secret.length === 0) {
-      throw new ConfigError(`${secretFile.shown} is empty, but must contain the secret`);
+      throw new ConfigError(`${secretName} is empty, but must contain the secret`);
     }
     const key = createSecretKey(secret);
     return { signMethod, signing: key, verifying: key, ttlMs };
   }
-  const signing = secretFile === null ? null : privateKeyIn(secretFile, signMethod);
-  const given = publicKey === null ? null : publicKeyIn(file('pub-key', publicKey), signMethod);
-  const derived = signing === null ? null : createPublicKey(signing);
-  if (given !== null && derived !== null && !given.equals(derived)) {
+  const signing = secret && fitting(privateKeyIn(secret, secretName), signMethod, secretName);
+  const publicName = `${option}: pub-key ${publicKey}`;
+  const given =
+    publicKey === null
+      ? null
+      : fitting(
+          publicKeyIn(readCredential(publicKey, publicName), publicName),
+          signMethod,
+          publicName,
+        );
+  const derived = signing && createPublicKey(signing);
+  if (given && derived && !given.equals(derived)) {
     throw new ConfigError(
       `${option}: pub-key ${publicKey} and priv-key ${privateKey} do not belong together`,
     );
@@ -145,43 +160,30 @@ export function readJwtKeys(
   return { signMethod, signing, verifying, ttlMs };
 }
 
-interface NamedKeyFile {
-  readonly shown: string;
-  readonly path: string;
-}
-
-function privateKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
-  const bytes = readCredential(file.path, file.shown);
-  let key: KeyObject;
+function privateKeyIn(bytes: Buffer, shown: string): KeyObject {
   try {
-    key = createPrivateKey(bytes);
+    return createPrivateKey(bytes);
   } catch {
     throw new ConfigError(
-      `${file.shown} does not contain a private key in PEM format without a passphrase`,
+      `${shown} does not contain a private key in PEM format without a passphrase`,
     );
   }
-  return fitting(key, signMethod, file);
 }
 
 /** A public key, or a certificate that has one. */
-function publicKeyIn(file: NamedKeyFile, signMethod: SignMethod): KeyObject {
-  const bytes = readCredential(file.path, file.shown);
+function publicKeyIn(bytes: Buffer, shown: string): KeyObject {
   // Node would use its public key.
   if (/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(bytes.toString('latin1'))) {
-    throw new ConfigError(`${file.shown} is a private key; use priv-key`);
+    throw new ConfigError(`${shown} is a private key; use priv-key`);
   }
-  let key: KeyObject;
   try {
-    key = createPublicKey(bytes);
+    return createPublicKey(bytes);
   } catch {
-    throw new ConfigError(
-      `${file.shown} contains neither a public key nor a certificate in PEM format`,
-    );
+    throw new ConfigError(`${shown} contains neither a public key nor a certificate in PEM format`);
   }
-  return fitting(key, signMethod, file);
 }
 
-function fitting(key: KeyObject, signMethod: SignMethod, { shown }: NamedKeyFile): KeyObject {
+function fitting(key: KeyObject, signMethod: SignMethod, shown: string): KeyObject {
   const { asymmetricKeyType: type = '', asymmetricKeyDetails: details = {} } = key;
   const wanted = signMethod === 'EdDSA' ? 'ed25519' : signMethod.startsWith('ES') ? 'ec' : 'rsa';
   if (type !== wanted) {

@@ -2,12 +2,7 @@ import { requireBackupDir } from './backups.js';
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
-import {
-  type EnvironmentVariables,
-  type GatheredOptions,
-  parseServerFlags,
-  readEnvironment,
-} from './flags.js';
+import { type GatheredOptions, parseServerFlags, readEnvironment } from './flags.js';
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
@@ -23,34 +18,20 @@ import {
 } from './server-config.js';
 import { withTlsDefaults } from './tls.js';
 import { checkUnsupported } from './unsupported.js';
-import type { HostPort } from './urls.js';
-
-/** The sources of options besides files. */
-export interface ConfigSources {
-  /** The arguments after `raftkv server`. */
-  readonly args: readonly string[];
-  readonly environment: EnvironmentVariables;
-  /** Selects the default of --log-format. */
-  readonly stderrIsTerminal: boolean;
-}
+import { urlsOf } from './urls.js';
 
 /**
  * Merges all sources: flags override environment variables, which override the file.
  *
- * @throws ConfigError
- */
-export async function loadConfig(sources: ConfigSources): Promise<LoadedConfig> {
-  return resolveOptions(await gatherOptions(sources), sources.stderrIsTerminal);
-}
-
-/**
+ * @param args the arguments after `raftkv server`
  * @throws ConfigError when a source cannot be read, or contains an unknown or unsupported option
  */
 export async function gatherOptions(
-  sources: Pick<ConfigSources, 'args' | 'environment'>,
+  args: readonly string[],
+  variables: NodeJS.ProcessEnv,
 ): Promise<GatheredOptions> {
-  const flags = parseServerFlags(sources.args);
-  const environment = readEnvironment(sources.environment);
+  const flags = parseServerFlags(args);
+  const environment = readEnvironment(variables);
   const path = (flags.get('config-file') ?? environment.given.get('config-file'))?.text;
   const file = path === undefined ? null : (await import('./file.js')).readConfigFile(path);
   const given = new Map([...(file?.given ?? []), ...environment.given, ...flags]);
@@ -64,7 +45,7 @@ export async function gatherOptions(
   return { given, warnings };
 }
 
-/** @throws ConfigError */
+/** @param stderrIsTerminal selects the default of --log-format. @throws ConfigError */
 export function resolveOptions(
   { given, warnings }: GatheredOptions,
   stderrIsTerminal: boolean,
@@ -169,7 +150,6 @@ export function effectiveOptions(
 }
 
 function derivedValue(key: OptionKey, config: ServerConfig): string | null {
-  const urlText = (urls: readonly HostPort[]): string => urls.map(({ url }) => url).join();
   switch (key) {
     case 'name':
     case 'dataDir':
@@ -187,7 +167,7 @@ function derivedValue(key: OptionKey, config: ServerConfig): string | null {
     case 'listenPeerUrls':
     case 'initialAdvertisePeerUrls':
     case 'advertiseClientUrls':
-      return urlText(config[key]);
+      return urlsOf(config[key]).join();
     case 'initialCluster':
       return config.bootstrap instanceof ConfigError
         ? null

@@ -3,8 +3,8 @@ import { ConfigError } from './errors.js';
 import type { GatheredOptions } from './flags.js';
 import type { Given } from './option.js';
 import { options } from './options.js';
-import { type Resolver, srvName, systemResolver, targetAddress } from './srv.js';
-import { advertised, type HostPort } from './urls.js';
+import { type Resolver, srvName, type SrvTarget, systemResolver, targetAddress } from './srv.js';
+import { advertised, type HostPort, urlsOf } from './urls.js';
 
 /** DNS has no usable records for the members of the cluster. */
 class DiscoveryError extends RaftkvError {
@@ -25,35 +25,21 @@ const SERVICES = [
  * @throws DiscoveryError, ConfigError
  */
 export async function withDiscovered(
-  { given, warnings }: GatheredOptions,
+  gathered: GatheredOptions,
   hasData: (dataDir: string) => Promise<boolean>,
   resolver: Resolver = systemResolver,
 ): Promise<GatheredOptions> {
-  const domain = textOf(given, 'discoverySrv');
-  if (domain === '') return { given, warnings };
-  const place = `--${options.discoverySrv.flag}`;
-  const name = textOf(given, 'name');
-  if (await hasData(textOf(given, 'dataDir') || `${name}.raftkv`)) return { given, warnings };
-  const members = await membersOf(
-    domain,
-    textOf(given, 'discoverySrvName'),
-    name,
-    ownUrls(given),
-    resolver,
-  );
-  return {
-    given: new Map(given).set(options.initialCluster.flag, { place, text: members }),
-    warnings,
-  };
+  const { given } = gathered;
+  if (textOf(given, 'discoverySrv') === '') return gathered;
+  if (await hasData(textOf(given, 'dataDir') || `${textOf(given, 'name')}.raftkv`)) return gathered;
+  const members = { place: '--discovery-srv', text: await membersOf(given, resolver) };
+  return { ...gathered, given: new Map(given).set('initial-cluster', members) };
 }
 
-async function membersOf(
-  domain: string,
-  serviceName: string,
-  name: string,
-  own: readonly HostPort[],
-  resolver: Resolver,
-): Promise<string> {
+async function membersOf(given: ReadonlyMap<string, Given>, resolver: Resolver): Promise<string> {
+  const domain = textOf(given, 'discoverySrv');
+  const name = textOf(given, 'name');
+  const own = ownUrls(given);
   const ownAddresses = await Promise.all(
     own.map(async (url) => ({ url, addresses: await addressesOf(url, resolver) })),
   );
@@ -62,7 +48,7 @@ async function membersOf(
   let nextNumber = 0;
   let isListed = false;
   for (const [service, scheme] of SERVICES) {
-    const recordName = srvName(service, serviceName, domain);
+    const recordName = srvName(service, textOf(given, 'discoverySrvName'), domain);
     const targets = await resolver.services(recordName).catch((thrown: unknown) => {
       failures.push(`${recordName}: ${asError(thrown).message}`);
       return [];
@@ -90,7 +76,7 @@ async function membersOf(
     throw new DiscoveryError(`error querying DNS SRV records: ${failures.join('; ')}`);
   }
   if (isListed) return members.join();
-  const urls = own.map(({ url }) => url).join();
+  const urls = urlsOf(own).join();
   throw new DiscoveryError(
     `cannot find local member "${name}" (${urls}) in SRV records of ${domain}: ${members.join()}`,
   );
@@ -100,10 +86,7 @@ async function membersOf(
  * The host name and its addresses, each with the port. Two URLs with a common entry are the same
  * member.
  */
-async function addressesOf(
-  { host, port }: { host: string; port: number },
-  resolver: Resolver,
-): Promise<string[]> {
+async function addressesOf({ host, port }: SrvTarget, resolver: Resolver): Promise<string[]> {
   const addresses = await resolver.addresses(host).catch(() => []);
   return [host, ...addresses].map((address) => `${address.toLowerCase()} ${port}`);
 }
@@ -122,10 +105,11 @@ function textOf(given: ReadonlyMap<string, Given>, key: keyof typeof options): s
 
 /** @throws ConfigError when --discovery-srv is given with --initial-cluster or --join */
 export function checkDiscoveryFlags(given: ReadonlyMap<string, Given>): void {
-  if (textOf(given, 'discoverySrv') !== '' && textOf(given, 'join') !== '') {
+  if (textOf(given, 'discoverySrv') === '') return;
+  if (textOf(given, 'join') !== '') {
     throw new ConfigError('--join and --discovery-srv cannot be used together; remove one');
   }
-  if (textOf(given, 'discoverySrv') === '' || textOf(given, 'initialCluster') === '') return;
+  if (textOf(given, 'initialCluster') === '') return;
   throw new ConfigError(
     'multiple discovery or bootstrap flags are set. ' +
       'Choose one of "initial-cluster" or "discovery-srv"',

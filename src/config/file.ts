@@ -4,10 +4,10 @@ import { asError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import { readablePath } from './credentials.js';
 import { ConfigError } from './errors.js';
-import { isBooleanFlag } from './flags.js';
+import { type GatheredOptions, isBooleanFlag } from './flags.js';
 import { didYouMean } from './names.js';
 import type { Given } from './option.js';
-import { currentName, findOption, optionKeys, options } from './options.js';
+import { currentName, findOption, optionFlags } from './options.js';
 
 /** The sections of etcd's configuration file. They turn a key into the name of a flag. */
 const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
@@ -20,7 +20,7 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
  * This module and its parser are loaded only when there is a file.
  * @throws ConfigError with the file and line
  */
-export function readConfigFile(path: string): { given: Map<string, Given>; warnings: string[] } {
+export function readConfigFile(path: string): GatheredOptions {
   const lines = new LineCounter();
   // With this schema, all values are text: 0123 keeps its digits.
   const document = parseDocument(readSource(path), {
@@ -37,8 +37,7 @@ export function readConfigFile(path: string): { given: Map<string, Given>; warni
   const warnings: string[] = [];
   const set = (flag: string, value: unknown, place: string): void => {
     if (isBooleanFlag(flag) === undefined) {
-      const known = optionKeys.map((key) => options[key].flag);
-      throw new ConfigError(`${place}: unknown key${didYouMean(flag, known)}`);
+      throw new ConfigError(`${place}: unknown key${didYouMean(flag, optionFlags)}`);
     }
     const text = asText(flag, value, place);
     if (text === '') return;

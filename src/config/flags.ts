@@ -1,8 +1,7 @@
 import { ConfigError } from './errors.js';
-import { type FlagWord, splitCommandLine } from './go-flags.js';
 import { didYouMean, nearest } from './names.js';
 import { boolean, type Given } from './option.js';
-import { currentName, environmentName, findOption, optionKeys, options } from './options.js';
+import { currentName, environmentName, findOption, optionFlags } from './options.js';
 import { isUnsupportedBoolean } from './unsupported.js';
 
 /** All options that were given, by the current name of each flag. */
@@ -13,11 +12,8 @@ export interface GatheredOptions {
 }
 
 /** Flags that select or stand for options. */
-const FLAGS_WITHOUT_OPTION: readonly string[] = ['config-file', 'feature-gates'];
-const FLAGS: readonly string[] = [
-  ...FLAGS_WITHOUT_OPTION,
-  ...optionKeys.map((key) => options[key].flag),
-];
+const FLAGS_WITHOUT_OPTION = ['config-file', 'feature-gates'];
+const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 
 /**
  * Reads flags as Go's flag package does: `--name n1`, `--name=n1` and `-name n1`.
@@ -25,24 +21,30 @@ const FLAGS: readonly string[] = [
  * @throws ConfigError
  */
 export function parseServerFlags(argv: readonly string[]): Map<string, Given> {
-  const { flags, args, dashed } = splitCommandLine(argv, {
-    read: readServerFlag,
-    missingValue: (word) => new ConfigError(`${word} needs a value: write ${word}=VALUE`),
-  });
-  const stray = dashed === null ? args[0] : '--';
+  const given = new Map<string, Given>();
+  const rest = [...argv];
+  let stray: string | undefined;
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    if (word === '--') throw notFlag(word);
+    if (word === '-' || !word.startsWith('-')) {
+      // Reported last: a wrong flag explains it better.
+      stray ??= word;
+      continue;
+    }
+    const [, name, value] = /^--?([a-zA-Z][^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
+    if (name === undefined) throw notFlag(word);
+    const isBoolean = isBooleanFlag(name);
+    if (isBoolean === undefined) {
+      const advice = didYouMean(name, FLAGS, '--') || '; see raftkv server --help';
+      throw new ConfigError(`unknown flag ${word.replace(/=[\s\S]*/, '')}${advice}`);
+    }
+    // A boolean takes a value only after `=`.
+    const text = value ?? (isBoolean ? 'true' : rest.shift());
+    if (text === undefined) throw new ConfigError(`${word} needs a value: write ${word}=VALUE`);
+    given.set(currentName(name), { place: `--${name}`, text });
+  }
   if (stray !== undefined) throw notFlag(stray);
-  return new Map(
-    [...flags].map(([flag, text]) => [currentName(flag), { place: `--${flag}`, text }]),
-  );
-}
-
-function readServerFlag(word: string): FlagWord {
-  const [, name, value] = /^--?([a-zA-Z][^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
-  if (name === undefined) throw notFlag(word);
-  const isBoolean = isBooleanFlag(name);
-  if (isBoolean !== undefined) return { name, isBoolean, value };
-  const advice = didYouMean(name, FLAGS, '--') || '; see raftkv server --help';
-  throw new ConfigError(`unknown flag ${word.replace(/=[\s\S]*/, '')}${advice}`);
+  return given;
 }
 
 function notFlag(word: string): ConfigError {
@@ -57,8 +59,6 @@ export function isBooleanFlag(name: string): boolean | undefined {
   const option = findOption(name);
   return option === undefined ? isUnsupportedBoolean(name) : option.kind === boolean;
 }
-
-export type EnvironmentVariables = Readonly<Record<string, string | undefined>>;
 
 /** The ETCD_* variables whose values are in use. */
 export function etcdVariables({ given }: GatheredOptions): string[] {
@@ -84,18 +84,13 @@ const OTHER_VARIABLES = new RegExp(
  * Reads the variables RAFTKV_* and, for those who replace etcd, ETCD_*, by flag name. RAFTKV_* have
  * precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
  */
-export function readEnvironment(environment: EnvironmentVariables): {
-  given: Map<string, Given>;
-  warnings: string[];
-} {
+export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions {
   const etcd = new Map<string, Given>();
   const own = new Map<string, Given>();
   const warnings: string[] = [];
   for (const [place, text] of Object.entries(environment)) {
     const [, prefix, name = ''] = /^(RAFTKV|ETCD)_(.*)/.exec(place) ?? [];
-    if (prefix === undefined || text === undefined || text === '' || OTHER_VARIABLES.test(place)) {
-      continue;
-    }
+    if (!prefix || !text || OTHER_VARIABLES.test(place)) continue;
     const flag = currentName(name.toLowerCase().replaceAll('_', '-'));
     if (isBooleanFlag(flag) !== undefined) {
       (prefix === 'ETCD' ? etcd : own).set(flag, { place, text });

@@ -100,32 +100,24 @@ export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): 
 }
 
 /** A duration such as 10s. In milliseconds. */
-export function duration(leastMs: number, mostMs: number): Kind<number> {
+export function duration(leastMs: number, mostMs: number, read = parseGoDuration): Kind<number> {
   return {
     label: 'duration',
-    parse: (given, name) => boundedMs(parseGoDuration(given), given, name, leastMs, mostMs),
+    parse(given, name) {
+      const valueMs = read(given) ?? NaN;
+      if (valueMs >= leastMs && valueMs <= mostMs) return valueMs;
+      const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
+      throw new ConfigError(
+        `${name}: expected a duration such as 500ms, 10s or 2h, ${bounds}, found "${given}"`,
+      );
+    },
   };
 }
 
 /** A number of milliseconds, or a duration: as etcd's two Raft intervals. */
 export function milliseconds(leastMs: number, mostMs: number): Kind<number> {
-  const parse = (given: string, name: string) =>
-    boundedMs(parseGoInteger(given) ?? parseGoDuration(given), given, name, leastMs, mostMs);
-  return { label: 'milliseconds', parse };
-}
-
-function boundedMs(
-  valueMs: number | null,
-  given: string,
-  name: string,
-  leastMs: number,
-  mostMs: number,
-): number {
-  if (valueMs !== null && valueMs >= leastMs && valueMs <= mostMs) return valueMs;
-  const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
-  throw new ConfigError(
-    `${name}: expected a duration such as 500ms, 10s or 2h, ${bounds}, found "${given}"`,
-  );
+  const read = (given: string) => parseGoInteger(given) ?? parseGoDuration(given);
+  return { ...duration(leastMs, mostMs, read), label: 'milliseconds' };
 }
 
 export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {

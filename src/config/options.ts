@@ -55,9 +55,9 @@ export function currentName(flag: string): string {
   return FORMER_NAMES.get(name) ?? name;
 }
 
-const optionByFlag = new Map<string, Option<unknown>>(
-  optionKeys.map((key) => [options[key].flag, options[key]]),
-);
+const optionByFlag = new Map(Object.values(options).map((option) => [option.flag, option]));
+
+export const optionFlags = [...optionByFlag.keys()];
 
 /** @param flag its current or a former name */
 export function findOption(flag: string): Option<unknown> | undefined {

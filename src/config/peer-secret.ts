@@ -68,7 +68,7 @@ export function createPeerSecret(path: string): void {
 
 export interface PeerPort extends SecretOptions {
   readonly listenPeerUrls: readonly HostPort[];
-  readonly peerTls: Pick<TlsPlan, 'requiresClientCertificate'>;
+  readonly peerTls: TlsPlan;
 }
 
 /** A URL at which anybody can act as a member, and what to do about it. Null if there is none. */

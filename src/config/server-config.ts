@@ -11,7 +11,15 @@ import { type NameOf, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
 import { type SelfManagementConfig, selfManagementOf } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
-import { advertised, type HostPort, isLoopback, isWildcard, parseUrl } from './urls.js';
+import {
+  advertised,
+  hasSameUrls,
+  type HostPort,
+  isLoopback,
+  isWildcard,
+  parseUrl,
+  urlsOf,
+} from './urls.js';
 
 /**
  * The valid configuration of a server. Most options keep the name and value of their definition;
@@ -55,7 +63,7 @@ export interface ProgramValues {
   readonly hasDiscoverFunction?: boolean;
 }
 
-export function isSelfManaged(values: Pick<OptionValues, 'join'> & ProgramValues): boolean {
+export function isSelfManaged(values: OptionValues & ProgramValues): boolean {
   return values.join.length > 0 || values.hasDiscoverFunction === true;
 }
 
@@ -245,7 +253,7 @@ function bootstrapOf(
 ): Bootstrap {
   const { name, initialCluster, initialClusterToken, listenPeerUrls } = values;
   if (initialCluster instanceof ConfigError) throw initialCluster;
-  const ownUrls = peerUrls.map(({ url }) => url);
+  const ownUrls = urlsOf(peerUrls);
   const members = initialCluster ?? [{ name, peerURLs: ownUrls }];
   const own = members.find((member) => member.name === name);
   if (own === undefined) {
@@ -255,7 +263,7 @@ function bootstrapOf(
         `use one of these names, or add ${name}`,
     );
   }
-  if (own.peerURLs.toSorted().join() !== ownUrls.toSorted().join()) {
+  if (!hasSameUrls(own.peerURLs, ownUrls)) {
     throw new ConfigError(
       `${nameOf('initialCluster')} has ${name}=${own.peerURLs.join()}, ` +
         `but ${nameOf('initialAdvertisePeerUrls')} is ${ownUrls.join()}; make them equal`,
@@ -272,7 +280,7 @@ function bootstrapOf(
 }
 
 /** For a member without data. @throws ConfigError */
-export function requireBootstrap({ bootstrap }: Pick<ServerConfig, 'bootstrap'>): Bootstrap {
+export function requireBootstrap({ bootstrap }: ServerConfig): Bootstrap {
   if (bootstrap instanceof ConfigError) throw bootstrap;
   return bootstrap;
 }

@@ -1,5 +1,4 @@
 import { promises as dns } from 'node:dns';
-import { lookup } from 'node:dns/promises';
 
 /** Host and port of a service in DNS (RFC 2782). */
 export interface SrvTarget {
@@ -26,7 +25,7 @@ export const systemResolver: Resolver = {
       .map(({ name: host, port }) => ({ host: host.replace(/\.$/, ''), port }));
   },
   async addresses(host) {
-    return (await lookup(host, { all: true })).map(({ address }) => address);
+    return (await dns.lookup(host, { all: true })).map(({ address }) => address);
   },
 };
 

@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import type { SecureVersion } from 'node:tls';
 import type { NamedFile, TlsRules } from '../tls/certificate-files.js';
 import { filesIn } from '../tls/certificate-folder.js';
 import { hasAllowList, notMemberReason } from '../tls/peer-certificate.js';
@@ -8,6 +7,7 @@ import { ciphersOf, type TlsPlan } from '../tls/port-tls.js';
 import { isCredential, readablePath } from './credentials.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionKey, OptionValues } from './options.js';
+import type { PeerPort } from './peer-secret.js';
 import { type HostPort, isLoopback, isWildcard, withPort } from './urls.js';
 
 type FileKey = { [K in OptionKey]: OptionValues[K] extends string | null ? K : never }[OptionKey];
@@ -92,53 +92,41 @@ export function tlsPlans(
     const [cn, hostname] = [nameOf('peerCertAllowedCn'), nameOf('peerCertAllowedHostname')];
     throw new ConfigError(`${cn} and ${hostname} cannot be used together`);
   }
-  const needs = (
-    urls: readonly HostPort[],
-    plan: TlsPlan,
-    [listen, cert, key, auto, auth]: readonly OptionKey[],
-  ) => checkPort(urls, plan, { listen, cert, key, auto, auth }, nameOf);
-  needs(values.listenClientUrls, client, [
-    'listenClientUrls',
-    'certFile',
-    'keyFile',
-    'autoTls',
-    'clientCertAuth',
-  ]);
-  for (const listen of ['listenMetricsUrls', 'listenClientHttpUrls'] as const) {
-    needs(values[listen], client, [listen, 'certFile', 'keyFile', 'autoTls', 'clientCertAuth']);
+  for (const listen of ['listenClientUrls', 'listenMetricsUrls', 'listenClientHttpUrls'] as const) {
+    checkPort(
+      values[listen],
+      client,
+      [listen, 'certFile', 'keyFile', 'autoTls', 'clientCertAuth'],
+      nameOf,
+    );
   }
-  needs(values.listenPeerUrls, peer, [
-    ...([
-      'listenPeerUrls',
-      'peerCertFile',
-      'peerKeyFile',
-      'peerAutoTls',
-      'peerClientCertAuth',
-    ] as const),
-  ]);
+  checkPort(
+    values.listenPeerUrls,
+    peer,
+    ['listenPeerUrls', 'peerCertFile', 'peerKeyFile', 'peerAutoTls', 'peerClientCertAuth'],
+    nameOf,
+  );
   return { client, peer };
 }
-
-type PortOptions = Record<'listen' | 'cert' | 'key' | 'auto' | 'auth', OptionKey | undefined>;
 
 function checkPort(
   urls: readonly HostPort[],
   plan: TlsPlan,
-  keys: PortOptions,
+  keys: readonly OptionKey[],
   nameOf: NameOf,
 ): void {
-  const name = (key: keyof PortOptions): string => nameOf(keys[key] as OptionKey);
+  const [listen, cert, key, auto, auth] = keys.map(nameOf);
   const secure = urls.find(({ isSecure }) => isSecure);
   if (secure && !plan.cert && !plan.isAuto) {
     throw new ConfigError(
-      `${name('listen')} ${secure.url}: https:// needs ${nameOf('tlsDir')}, ` +
-        `or ${name('cert')} and ${name('key')}, or ${name('auto')}`,
+      `${listen} ${secure.url}: https:// needs ${nameOf('tlsDir')}, ` +
+        `or ${cert} and ${key}, or ${auto}`,
     );
   }
   if (plan.isAuto && plan.requiresClientCertificate) {
     throw new ConfigError(
-      `${name('auto')} cannot verify certificates, but ${name('auth')} requires it; ` +
-        `use ${name('cert')} and ${name('key')} instead`,
+      `${auto} cannot verify certificates, but ${auth} requires it; ` +
+        `use ${cert} and ${key} instead`,
     );
   }
 }
@@ -154,8 +142,8 @@ function pairs(
     const [given, missing] = file(cert) === null ? [key, cert] : [cert, key];
     throw new ConfigError(`${nameOf(given)} needs ${nameOf(missing)}`);
   }
-  const [cert, key] = server.map(file) as [NamedFile | null, NamedFile | null];
-  const [clientCert, clientKey] = client.map(file) as [NamedFile | null, NamedFile | null];
+  const [cert = null, key = null] = server.map(file);
+  const [clientCert, clientKey] = client.map(file);
   return { cert, key, clientCert: clientCert ?? cert, clientKey: clientKey ?? key };
 }
 
@@ -176,14 +164,11 @@ function rulesOf(
   return {
     ciphers: cipherSuites.length === 0 ? null : ciphersOf(cipherSuites),
     minVersion: VERSIONS[tlsMinVersion],
-    maxVersion: tlsMaxVersion === '' ? 'TLSv1.3' : VERSIONS[tlsMaxVersion],
+    maxVersion: VERSIONS[tlsMaxVersion || 'TLS1.3'],
   };
 }
 
-const VERSIONS: Readonly<Record<'TLS1.2' | 'TLS1.3', SecureVersion>> = {
-  'TLS1.2': 'TLSv1.2',
-  'TLS1.3': 'TLSv1.3',
-};
+const VERSIONS = { 'TLS1.2': 'TLSv1.2', 'TLS1.3': 'TLSv1.3' } as const;
 
 /**
  * Warns about TLS options that have no effect on a URL without TLS, and about a certificate that
@@ -257,12 +242,8 @@ function peerCertificateWarnings(
   ];
 }
 
-interface TlsOptions extends Pick<
-  OptionValues,
-  'listenClientUrls' | 'listenPeerUrls' | 'peerSecretFile'
-> {
-  readonly peerSecret?: string | undefined;
+interface TlsOptions extends PeerPort {
+  readonly listenClientUrls: readonly HostPort[];
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly clientTls: TlsPlan;
-  readonly peerTls: TlsPlan;
 }

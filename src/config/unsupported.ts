@@ -7,7 +7,7 @@ import { currentName, environmentName } from './options.js';
  * Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a
  * warning.
  */
-const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
+export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   [
     'backend-batch-interval backend-batch-limit backend-bbolt-freelist-type ' +
       'bootstrap-defrag-threshold-megabytes ' +
@@ -51,7 +51,7 @@ const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
 ];
 
 /** Flags that are rejected, unless their value turns the feature off. */
-const REJECTED: typeof IGNORED = [
+export const REJECTED: typeof IGNORED = [
   [
     'discovery discovery-config discovery-endpoints discovery-token',
     'use --initial-cluster or --discovery-srv',
@@ -102,17 +102,4 @@ export function checkUnsupported(flag: string, { text, place }: Given): string |
   if (reason === undefined || name === 'logger') return null;
   if (ignored.has(name) || OFF.includes(text)) return `${place} has no effect: ${reason}`;
   throw new ConfigError(`${place} is not supported by raftkv ${VERSION}: ${reason}; remove it`);
-}
-
-/** The table of these flags in config/README.md. */
-export function unsupportedReference(): string {
-  const rows = (table: typeof IGNORED, result: string) =>
-    table.map(
-      ([flags, reason]) => `| \`${flags.replaceAll(' ', '`, `')}\` | ${result} | ${reason} |\n`,
-    );
-  return [
-    '| Flag of etcd | In raftkv | Reason |\n| --- | --- | --- |\n',
-    ...rows(IGNORED, 'ignored'),
-    ...rows(REJECTED, 'rejected, unless it is off'),
-  ].join('');
 }

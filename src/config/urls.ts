@@ -76,3 +76,12 @@ export function withPort(at: HostPort, port: number): HostPort {
   const shown = host.includes(':') ? `[${host}]` : host;
   return { ...at, port, url: `${isSecure ? 'https' : 'http'}://${shown}:${port}` };
 }
+
+export function urlsOf(places: readonly HostPort[]): string[] {
+  return places.map(({ url }) => url);
+}
+
+/** Their order does not matter. */
+export function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
+  return one.toSorted().join() === other.toSorted().join();
+}

@@ -2,8 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Restorer } from '../backup/restore/offers.js';
 import { removeDownload, RestoreSource } from '../backup/restore/source.js';
 import { ConfigError } from '../config/errors.js';
-import { initialClusterText, initialMemberRecords, memberIdOf } from '../config/initial-cluster.js';
+import {
+  initialClusterText,
+  type InitialMember,
+  initialMemberRecords,
+  memberIdOf,
+} from '../config/initial-cluster.js';
 import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
+import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
@@ -90,7 +96,7 @@ export function logIgnoredOptions(
   const ignored: { readonly option: string; readonly given: string; readonly stored?: string }[] =
     [];
   const compare = (option: string, given: readonly string[], stored: readonly string[]): void => {
-    if (given.toSorted().join() !== stored.toSorted().join()) {
+    if (!hasSameUrls(given, stored)) {
       ignored.push({ option, given: given.join(), stored: stored.join() });
     }
   };
@@ -101,11 +107,10 @@ export function logIgnoredOptions(
       stored: initialClusterText(members),
     });
   } else if (initialCluster !== null) {
-    const urlsOf = (all: readonly { readonly peerURLs: readonly string[] }[]) =>
-      all.flatMap(({ peerURLs }) => peerURLs);
-    compare('--initial-cluster', urlsOf(initialCluster), urlsOf(members));
+    const peerUrlsOf = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
+    compare('--initial-cluster', peerUrlsOf(initialCluster), peerUrlsOf(members));
   }
-  const advertised = config.initialAdvertisePeerUrls.map(({ url }) => url);
+  const advertised = urlsOf(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
   // The token is not stored, but the ids of the initial members depend on it.
   if (!members.some(({ id, peerURLs }) => id === memberIdOf(peerURLs, initialClusterToken))) {

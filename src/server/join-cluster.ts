@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
+import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
@@ -89,7 +90,7 @@ export async function joinCluster(
  */
 export function requireNewCluster(config: ServerConfig, answers: readonly ClusterAnswer[]): void {
   const { memberId, clusterId, members } = requireBootstrap(config);
-  const ownUrls = config.initialAdvertisePeerUrls.map(({ url }) => url);
+  const ownUrls = urlsOf(config.initialAdvertisePeerUrls);
   const running = answers.filter(({ description }) => description.clusterId !== clusterId);
   const isRunning = outnumber(running, members);
   // A member that lags behind, or has no data, reports a lower version than its cluster has.
@@ -342,10 +343,6 @@ export function otherPeerUrls({
   return bootstrap.members
     .filter((member) => member.name !== name)
     .flatMap(({ peerURLs }) => peerURLs);
-}
-
-function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
-  return one.toSorted().join() === other.toSorted().join();
 }
 
 /**

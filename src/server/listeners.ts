@@ -7,7 +7,7 @@ import type { BackupCounts } from '../backup/schedule.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, withPort } from '../config/urls.js';
+import { type HostPort, urlsOf, withPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
@@ -93,7 +93,7 @@ export async function openClientListeners(
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
 
   const metricsServer = await listenForHttp({
-    listenUrls: listenMetricsUrls.map(({ url }) => url),
+    listenUrls: urlsOf(listenMetricsUrls),
     http: metricsRoutes(routes),
     tls,
     connections: new ConnectionBudget(limits.metrics),
@@ -115,7 +115,7 @@ export async function openClientListeners(
   const pages = httpRoutes(config.enableGrpcGateway ? { ...routes, gateway, console } : routes);
   const isApart = listenClientHttpUrls.length > 0;
   const pagesServer = await listenForHttp({
-    listenUrls: listenClientHttpUrls.map(({ url }) => url),
+    listenUrls: urlsOf(listenClientHttpUrls),
     http: pages,
     tls,
     connections,
@@ -127,7 +127,7 @@ export async function openClientListeners(
     ...shared,
     connections,
     budget,
-    listenUrls: listenClientUrls.map(({ url }) => url),
+    listenUrls: urlsOf(listenClientUrls),
     tls,
     http: isApart ? servedElsewhere(VERSION) : pages,
     onDrain: () => gateway.drain(),
@@ -159,7 +159,7 @@ export function openWaitingListeners(
   reason: () => string,
 ): Promise<OpenListener> {
   return listenForHttp({
-    listenUrls: clientSideUrls(config).map(({ url }) => url),
+    listenUrls: urlsOf(clientSideUrls(config)),
     http: waitingRoutes({ logger, version: VERSION, access: httpAccess(config) }, reason),
     tls,
     connections: new ConnectionBudget(limits.clients),

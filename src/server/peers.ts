@@ -1,4 +1,5 @@
 import type { ServerConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
@@ -140,7 +141,7 @@ export class PeerNetwork {
     // members.
     const isConfigured = listenPeerUrls.length > 0 || peersOf(member).length === 0;
     return startPeerServer(this.transport, {
-      listenUrls: isConfigured ? listenPeerUrls.map(({ url }) => url) : peerUrlsOf(member.memberId),
+      listenUrls: isConfigured ? urlsOf(listenPeerUrls) : peerUrlsOf(member.memberId),
       tls: this.#tls?.server ?? null,
       handler: member.peerHandler,
       isRemoved: (id) => member.removedIds.has(id),

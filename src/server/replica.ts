@@ -2,7 +2,7 @@ import type { OpenListener } from '../api/http/listen.js';
 import type { Restorer } from '../backup/restore/offers.js';
 import type { SelfManagementConfig } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, isWildcard } from '../config/urls.js';
+import { type HostPort, isWildcard, urlsOf } from '../config/urls.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
@@ -74,7 +74,7 @@ export class Replica {
     const complete = (at: HostPort) =>
       isWildcard(at.host) ? withHost(at, host || 'localhost') : at;
     const initialAdvertisePeerUrls = peerUrls.map(complete);
-    this.#peerURLs = initialAdvertisePeerUrls.map(({ url }) => url).sort();
+    this.#peerURLs = urlsOf(initialAdvertisePeerUrls).sort();
     logger.info({ name: config.name, peerURLs: this.#peerURLs }, 'advertising this replica');
     const advertiseClientUrls = config.advertiseClientUrls.map(complete);
     return { ...config, initialAdvertisePeerUrls, advertiseClientUrls };
@@ -116,7 +116,7 @@ export class Replica {
     const server = await startJoiningMemberServer(
       { logger, secret },
       {
-        listenUrls: config.listenPeerUrls.map(({ url }) => url),
+        listenUrls: urlsOf(config.listenPeerUrls),
         tls: peerTls?.server ?? null,
         maxConnections: connectionLimitsOfProcess().peers,
         join: {

@@ -3,6 +3,7 @@ import { type Candidate, chooseBeginning, type Restorer } from '../backup/restor
 import { ConfigError } from '../config/errors.js';
 import { type IdentifiedMember, initialMemberRecords } from '../config/initial-cluster.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
@@ -188,7 +189,7 @@ async function answerWhileWaiting(
   const limits = connectionLimitsOfProcess();
   const describe = (): Replica => ({
     id: memberId,
-    peerURLs: config.initialAdvertisePeerUrls.map(({ url }) => url),
+    peerURLs: urlsOf(config.initialAdvertisePeerUrls),
     cluster: undefined,
     leaderId: 0n,
     firstRevision: 0,
@@ -202,7 +203,7 @@ async function answerWhileWaiting(
     const peers = await startJoiningMemberServer(
       { logger, secret: security.secret ?? null },
       {
-        listenUrls: config.listenPeerUrls.map(({ url }) => url),
+        listenUrls: urlsOf(config.listenPeerUrls),
         tls: peerTls?.server ?? null,
         maxConnections: limits.peers,
         join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },

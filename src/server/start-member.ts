@@ -1,5 +1,6 @@
 import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -113,7 +114,7 @@ function memberOptions(
     memberId,
     clusterId,
     name: config.name,
-    clientURLs: config.advertiseClientUrls.map(({ url }) => url),
+    clientURLs: urlsOf(config.advertiseClientUrls),
     initialMembers,
     joinedMembers,
     ...(firstRevision === undefined ? {} : { firstRevision }),

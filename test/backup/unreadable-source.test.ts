@@ -7,9 +7,9 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
-import { loadConfig } from '../../src/config/config.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { startServer } from '../../src/server/server.js';
+import { loadConfig } from '../config/load.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
 

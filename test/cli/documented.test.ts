@@ -8,7 +8,7 @@ import { nameOf } from '../../src/cli/command.js';
 import { commands } from '../../src/cli/commands/index.js';
 import { ExitCode } from '../../src/cli/failure.js';
 import { acceptedFlags } from '../../src/cli/globals.js';
-import { commandReference } from '../../src/cli/help.js';
+import { commandHelp } from '../../src/cli/help.js';
 import { command } from './in-process.js';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -16,6 +16,22 @@ const guide = readdirSync(join(root, 'docs', 'how-to'))
   .map((page) => readFileSync(join(root, 'docs', 'how-to', page), 'utf8'))
   .join('\n');
 const chapter = readFileSync(join(root, 'docs', 'reference', 'command-line.md'), 'utf8');
+
+/** The text of docs/reference/commands.md. */
+async function commandReference(): Promise<string> {
+  const chapters = commands.map(async (command) => {
+    return (
+      `\n## ${nameOf(command)}\n\n\`\`\`text\n` +
+      `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
+    );
+  });
+  return `# Commands
+
+All commands, as in \`raftkv <command> --help\`. For global flags, see \`raftkv --help\`; for
+exit codes and environment variables, [command-line.md](command-line.md); for the flags
+of \`raftkv server\`, [config/README.md](../../config/README.md).
+${(await Promise.all(chapters)).join('')}`;
+}
 
 test('docs/reference/commands.md matches the help of the commands', async () => {
   const file = join(root, 'docs', 'reference', 'commands.md');

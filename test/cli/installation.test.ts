@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { planLayouts, serverArguments } from '../../src/cli/commands/dev.js';
 import type { Finding } from '../../src/cli/doctor.js';
-import { loadConfig } from '../../src/config/config.js';
 import { optionKeys } from '../../src/config/options.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
+import { loadConfig } from '../config/load.js';
 import { command } from './in-process.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-installation-'));

@@ -3,8 +3,8 @@ import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { authToken, type JwtPlan, readJwtKeys } from '../../src/config/auth-token.js';
-import { loadConfig } from '../../src/config/config.js';
 import { Authority } from '../tls/certificates.js';
+import { loadConfig } from './load.js';
 
 const authority = new Authority();
 after(() => authority.remove());

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import fc from 'fast-check';
-import { gatherOptions, loadConfig } from '../../src/config/config.js';
+import { gatherOptions } from '../../src/config/config.js';
 import { isExposed, prepareDataDir } from '../../src/config/directories.js';
 import { ConfigError } from '../../src/config/errors.js';
 import { etcdVariables } from '../../src/config/flags.js';
@@ -14,6 +14,7 @@ import { type LoadedConfig, requireBootstrap } from '../../src/config/server-con
 import type { HostPort } from '../../src/config/urls.js';
 import { identityAtStart } from '../../src/server/data-directory.js';
 import { chooseFreePorts } from '../../src/server/listeners.js';
+import { loadConfig } from './load.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-config-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -74,7 +75,7 @@ test('flags override the environment, which overrides the file, which overrides 
     ['from-flag', 30, 400, 7, 5000],
   );
   assert.equal((await load([], environment)).config.name, 'ours');
-  assert.deepEqual(etcdVariables(await gatherOptions({ args: [], environment })), [
+  assert.deepEqual(etcdVariables(await gatherOptions([], environment)), [
     'ETCD_HEARTBEAT_INTERVAL',
   ]);
 });

@@ -28,10 +28,7 @@ function resolverOf(
 }
 
 async function discovered(args: readonly string[], resolver: Resolver, hasData = false) {
-  const gathered = await gatherOptions({
-    args: ['--discovery-srv=e.test', ...args],
-    environment: {},
-  });
+  const gathered = await gatherOptions(['--discovery-srv=e.test', ...args], {});
   const { given, warnings } = await withDiscovered(gathered, async () => hasData, resolver);
   return { ...resolveOptions({ given, warnings }, false), given };
 }

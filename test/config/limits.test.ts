@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
 import { DEFAULT_PROGRESS_INTERVAL_MS } from '../../src/api/services/watch.js';
-import { loadConfig } from '../../src/config/config.js';
 import { DEFAULT_QUOTA_BYTES } from '../../src/config/groups/maintenance.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import {
@@ -22,6 +21,7 @@ import { MIN_DESCRIPTORS } from '../../src/net/descriptors.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { encodeArgs } from '../../src/transport/messages.js';
+import { loadConfig } from './load.js';
 
 test('accepts the values of etcd for --max-request-bytes, and warns about large ones', async () => {
   for (const [given, expected, warning] of [

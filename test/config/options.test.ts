@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { loadConfig } from '../../src/config/config.js';
 import { isBooleanFlag } from '../../src/config/flags.js';
 import { boolean } from '../../src/config/option.js';
 import {
@@ -13,6 +12,7 @@ import {
 } from '../../src/config/options.js';
 import type { ServerConfig } from '../../src/config/server-config.js';
 import { unsupportedFlags } from '../../src/config/unsupported.js';
+import { loadConfig } from './load.js';
 
 const load = (...args: string[]) => loadConfig({ args, environment: {}, stderrIsTerminal: false });
 

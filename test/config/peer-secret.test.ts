@@ -4,11 +4,11 @@ import { chmodSync, statSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { loadConfig } from '../../src/config/config.js';
 import { createPeerSecret, openPeerSecret } from '../../src/config/peer-secret.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { Authority } from '../tls/certificates.js';
+import { loadConfig } from './load.js';
 
 const authority = new Authority();
 after(() => authority.remove());

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type GivenByProgram, loadConfig, programConfig } from '../../src/config/config.js';
+import { type GivenByProgram, programConfig } from '../../src/config/config.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
+import { loadConfig } from './load.js';
 
 const nameOf = (key: string): string => key;
 

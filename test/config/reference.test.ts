@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { loadConfig } from '../../src/config/config.js';
+import { serverHelp } from '../../src/config/help.js';
 import { optionKeys, options } from '../../src/config/options.js';
-import { exampleFile, optionReference, serverHelp } from '../../src/config/reference.js';
 import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
-import { unsupportedReference } from '../../src/config/unsupported.js';
+import { loadConfig } from './load.js';
+import { exampleFile, optionReference, unsupportedReference } from './pages.js';
 
 const folder = fileURLToPath(new URL('../../config', import.meta.url));
 const read = (name: string): string => readFileSync(join(folder, name), 'utf8');

@@ -3,11 +3,11 @@ import { writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { loadConfig } from '../../src/config/config.js';
 import { openPeerSecret } from '../../src/config/peer-secret.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { loadConfig } from './load.js';
 
 const load = (flags: string) =>
   loadConfig({ args: flags.split(' '), environment: {}, stderrIsTerminal: false });

@@ -1,46 +1,5 @@
 import type { Option } from './option.js';
-import { environmentName, groups, optionKeys, options } from './options.js';
-
-/** The table of all options in config/README.md. */
-export function optionReference(): string {
-  const rows = optionKeys.map((key) => {
-    const { flag, kind, defaultText, help } = options[key];
-    return (
-      `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ` +
-      `${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`
-    );
-  });
-  return [
-    '| Flag and key | Value | Default | Description |\n| --- | --- | --- | --- |\n',
-    ...rows,
-  ].join('');
-}
-
-/** The text of config/raftkv.example.yaml: every key with its default, commented out. */
-export function exampleFile(): string {
-  return [
-    '# All options of `raftkv server` with their defaults. Uncomment the options to change.',
-    '#',
-    '#   raftkv server --config-file raftkv.yaml',
-    '#',
-    `# Flags (--name) override environment variables (${environmentName('name')}), ` +
-      'which override this file. The file can also be JSON.',
-    ...inGroups(
-      (group) => ['', `# ---- ${group} ----`],
-      ({ flag, defaultText, help }) => [
-        '',
-        `# ${help}`,
-        `# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
-      ],
-    ),
-    '',
-  ].join('\n');
-}
-
-function yamlOf(defaultText: string | null): string {
-  if (defaultText === null) return '';
-  return /^$|\{/.test(defaultText) ? `'${defaultText}'` : defaultText;
-}
+import { groups } from './options.js';
 
 /** The output of `raftkv server --help`. */
 export function serverHelp(): string {
@@ -76,7 +35,8 @@ export function serverHelp(): string {
   ].join('\n');
 }
 
-function inGroups(
+/** The lines of all options, in the order of the help. */
+export function inGroups(
   heading: (group: string) => string[],
   lines: (option: Option<unknown>) => string[],
 ): string[] {

@@ -1,0 +1,58 @@
+// The generated parts of the folder `config`.
+import { inGroups } from '../../src/config/help.js';
+import { environmentName, optionKeys, options } from '../../src/config/options.js';
+import { IGNORED, REJECTED } from '../../src/config/unsupported.js';
+
+/** The table of all options in config/README.md. */
+export function optionReference(): string {
+  const rows = optionKeys.map((key) => {
+    const { flag, kind, defaultText, help } = options[key];
+    return (
+      `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ` +
+      `${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`
+    );
+  });
+  return [
+    '| Flag and key | Value | Default | Description |\n| --- | --- | --- | --- |\n',
+    ...rows,
+  ].join('');
+}
+
+/** The text of config/raftkv.example.yaml: every key with its default, commented out. */
+export function exampleFile(): string {
+  return [
+    '# All options of `raftkv server` with their defaults. Uncomment the options to change.',
+    '#',
+    '#   raftkv server --config-file raftkv.yaml',
+    '#',
+    `# Flags (--name) override environment variables (${environmentName('name')}), ` +
+      'which override this file. The file can also be JSON.',
+    ...inGroups(
+      (group) => ['', `# ---- ${group} ----`],
+      ({ flag, defaultText, help }) => [
+        '',
+        `# ${help}`,
+        `# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
+      ],
+    ),
+    '',
+  ].join('\n');
+}
+
+function yamlOf(defaultText: string | null): string {
+  if (defaultText === null) return '';
+  return /^$|\{/.test(defaultText) ? `'${defaultText}'` : defaultText;
+}
+
+/** The table of the flags of etcd that raftkv lacks, in config/README.md. */
+export function unsupportedReference(): string {
+  const rows = (table: typeof IGNORED, result: string) =>
+    table.map(
+      ([flags, reason]) => `| \`${flags.replaceAll(' ', '`, `')}\` | ${result} | ${reason} |\n`,
+    );
+  return [
+    '| Flag of etcd | In raftkv | Reason |\n| --- | --- | --- |\n',
+    ...rows(IGNORED, 'ignored'),
+    ...rows(REJECTED, 'rejected, unless it is off'),
+  ].join('');
+}
