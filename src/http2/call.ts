@@ -30,6 +30,7 @@ export interface Connection extends ChargedConnection {
   readonly lastReceivedAt: number;
   readonly isSlow: boolean;
   authenticateEarly(call: UnaryContext): void;
+  interruptFrame(resume: () => void): void;
   onSent(): void;
   onFinished(call: Call): void;
   reset(call: Call, code: ErrorCode): void;
@@ -103,12 +104,19 @@ export abstract class Call implements CallContext, SendingCall {
   /** Takes a part of the request. */
   receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     this.count(end - start, isLast);
+    this.#inflatedBytes = 0;
+    this.#read(bytes, start, end, isLast);
+  }
+
+  /** A frame can have thousands of messages, so they take turns. */
+  #read(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (!this.isLive) return;
     const reader = (this.#reader ??= this.#createReader());
-    this.#inflatedBytes = 0;
-    reader.push(bytes, start, end);
+    const next = reader.push(bytes, start, end, this.connection.memory.budget.scheduler);
     if (this.isOver) return;
-    if (!isLast) {
+    if (next < end) {
+      this.connection.interruptFrame(() => this.#read(bytes, next, end, isLast));
+    } else if (!isLast) {
       this.budget.hold(reader.heldBytes + this.waitingBytes);
     } else if (reader.isOpen) {
       this.failWith({ code: Status.INTERNAL, message: 'the request ends within a message' });
@@ -125,7 +133,7 @@ export abstract class Call implements CallContext, SendingCall {
     };
     return new MessageReader(onLength, (flag, bytes) => {
       if (!this.isLive) return;
-      // The limit is for all messages of a frame together, because they are handled in one turn.
+      // The limit is for all messages of a frame together, as they may be handled in one turn.
       const maxBytes = Math.max(1, this.connection.limit.bytes - this.#inflatedBytes);
       const message = decompressed(flag, this.head.encoding, bytes, maxBytes);
       if (!Buffer.isBuffer(message)) return this.failWith(message);

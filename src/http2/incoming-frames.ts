@@ -95,6 +95,11 @@ export class IncomingFrames<H extends Head> {
     return this.#reader.push(chunk, slice);
   }
 
+  /** See `FrameReader.pause`. */
+  pause(): void {
+    this.#reader.pause();
+  }
+
   #take(
     type: number,
     flags: number,
@@ -269,6 +274,7 @@ export class FrameReader {
   /** A buffer for an incomplete frame: first for its header, then for the whole frame. */
   #partial: Buffer | null = null;
   #partialBytes = 0;
+  #isPaused = false;
 
   constructor(onFrame: OnFrame, preface: Buffer = PREFACE) {
     this.#onFrame = onFrame;
@@ -287,9 +293,10 @@ export class FrameReader {
    *   call it again
    */
   push(chunk: Buffer, slice = ENDLESS): number {
+    this.#isPaused = false;
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
-    for (let checkAt = BYTES_PER_CHECK; at < chunk.length;) {
+    for (let checkAt = BYTES_PER_CHECK; at < chunk.length && !this.#isPaused;) {
       const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : sizeOf(chunk, at);
       if (at + size > chunk.length) {
         this.#keep(chunk, at, size);
@@ -302,6 +309,11 @@ export class FrameReader {
       checkAt = at + BYTES_PER_CHECK;
     }
     return at;
+  }
+
+  /** Lets `push` return after the frame that it is delivering. */
+  pause(): void {
+    this.#isPaused = true;
   }
 
   #readPreface(chunk: Buffer): number {

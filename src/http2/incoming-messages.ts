@@ -1,3 +1,4 @@
+import { ENDLESS } from '../lib/turn-scheduler.js';
 import { gunzipSync, inflateSync } from 'node:zlib';
 import { GrowingBuffer } from '../lib/growing-buffer.js';
 import type { CallStatus } from '../rpc/handlers.js';
@@ -55,24 +56,27 @@ export class MessageReader {
     return this.#length !== null || this.#received.length > 0;
   }
 
-  push(bytes: Buffer, start: number, end: number): void {
+  /** @returns `end`, or the start of the next message if the slice is over before it */
+  push(bytes: Buffer, start: number, end: number, slice = ENDLESS): number {
     for (let at = start; at < end;) {
       const wanted = this.#length ?? MESSAGE_PREFIX_BYTES;
       const size = Math.min(end - at, wanted - this.#received.length);
       this.#received.append(bytes.subarray(at, at + size), wanted);
       at += size;
-      if (this.#received.length < wanted) return;
+      if (this.#received.length < wanted) break;
       const complete = this.#received.take();
       const isPrefix = this.#length === null;
       if (isPrefix) {
         this.#flag = complete[0] as number;
         this.#length = complete.readUInt32BE(1);
-        if (!this.onLength(this.#length)) return;
+        if (!this.onLength(this.#length)) break;
         if (this.#length > 0) continue;
       }
       this.#length = null;
       this.onMessage(this.#flag, isPrefix ? EMPTY : complete);
+      if (at < end && slice.isOver) return at;
     }
+    return end;
   }
 }
 

@@ -84,6 +84,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
+  /** Reads the rest of a frame, which comes before `#input`. */
+  #resumeFrame: (() => void) | null = null;
   /** The part of `memory` that does not belong to calls. */
   #ownBytes = 0;
   /** The connection closes after its last call. */
@@ -268,6 +270,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.memory.addUnread(queuedBytes);
   }
 
+  /** Calls `resume` in a later turn, before the next frame is read. */
+  interruptFrame(resume: () => void): void {
+    this.#resumeFrame = resume;
+    this.#frames.pause();
+  }
+
   /** Called after a message was sent or queued. */
   onSent(): void {
     if (this.#output.isCongested) this.#countMemory();
@@ -303,25 +311,33 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#pingedAt = 0;
     this.#input = chunk;
     this.memory.run(this.#readInput);
-    if (this.#input === EMPTY) return;
+    if (!this.#hasInput) return;
     this.#stream.pause();
     this.#countMemory();
   }
 
+  get #hasInput(): boolean {
+    return this.#input !== EMPTY || this.#resumeFrame !== null;
+  }
+
   readonly #readInput: Task = () => {
     const input = this.#input;
+    const resumeFrame = this.#resumeFrame;
     let readBytes = input.length;
     this.#input = EMPTY;
+    this.#resumeFrame = null;
     try {
-      if (!this.#isClosed) readBytes = this.#frames.push(input, this.memory.budget.scheduler);
+      if (!this.#isClosed) resumeFrame?.();
+      if (this.#hasInput) readBytes = 0;
+      else if (!this.#isClosed) readBytes = this.#frames.push(input, this.memory.budget.scheduler);
     } catch (thrown) {
       this.#fail(thrown);
     }
     // Requests in a small rest must not keep the whole chunk in memory.
     if (readBytes < input.length) this.#input = viewOrCopy(input, readBytes, input.length);
-    else if (this.#stream.isPaused()) this.#stream.resume();
+    if (!this.#hasInput && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
-    return this.#input !== EMPTY;
+    return this.#hasInput;
   };
 
   onData(

@@ -469,6 +469,41 @@ test('the end of a connection with many calls takes turns, and so do their deadl
   }
 });
 
+test('the messages of one frame take turns, and later frames wait for them', async (t) => {
+  const clock = stopTime(t);
+  const received: string[] = [];
+  const slow: StreamHandler = () => ({
+    onMessage(bytes) {
+      clock.jump(1);
+      received.push(bytes.toString());
+    },
+    onEnd: () => received.push('end'),
+    onCancel() {},
+  });
+  const server = grpcServer({ tables: [{ unary: new Map(), streams: new Map([[STREAM, slow]]) }] });
+  const [near, far] = duplexPair();
+  server.accept(near);
+  const texts = Array.from({ length: 300 }, (_, place) => String(place));
+  const hundred = (first: number, flags = 0): Buffer =>
+    frame(
+      DATA,
+      flags,
+      1,
+      Buffer.concat(texts.slice(first, first + 100).map((one) => message(one))),
+    );
+  const input = Buffer.concat([opening, openCall(1, STREAM), hundred(0), hundred(100)]);
+  // The second frame arrives in two parts, and the third alone.
+  for (const chunk of [input.subarray(0, -10), input.subarray(-10), hundred(200, END_STREAM)]) {
+    far.write(chunk);
+  }
+  for (let last = 0; last <= texts.length; last = received.length) {
+    await turn();
+    assert.ok(received.length - last <= 30, `${received.length - last} messages in one turn`);
+  }
+  assert.deepEqual(received, [...texts, 'end']);
+  near.destroy();
+});
+
 test('a user with many connections does not evict one who holds more on a single one', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 4 * MIB, isAuthEnabled: () => true });
