@@ -72,7 +72,7 @@ export class ScheduledBackups {
   constructor(
     private readonly member: BackupMember,
     private readonly name: string,
-    private readonly plan: BackupPlan,
+    readonly plan: BackupPlan,
     private readonly ports: BackupPorts,
   ) {
     this.#graceMs = Math.min(Math.max(GRACE_PART * plan.intervalMs, MIN_GRACE_MS), MAX_GRACE_MS);

@@ -5,7 +5,7 @@ import { gatherOptions, resolveOptions } from '../config/config.js';
 import type { GatheredOptions } from '../config/flags.js';
 import { openPeerSecret } from '../config/peer-secret.js';
 import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
-import { isWildcard, withPort } from '../config/urls.js';
+import { isWildcard, withHost } from '../config/urls.js';
 import { silentLogger } from '../lib/logger.js';
 import { type NamedFile, TlsFileSource } from '../tls/certificate-files.js';
 import { isSecureUrl } from '../tls/listeners.js';
@@ -33,7 +33,7 @@ export function ownEndpoint(config: ServerConfig): string {
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
   // A replica completes its client URL with the host of its peer URL, or with its address.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
-  return withPort({ ...at, host: named?.host || 'localhost' }, at.port).url;
+  return withHost(at, named?.host || 'localhost').url;
 }
 
 /**

@@ -279,6 +279,11 @@ function bootstrapOf(
   return { ...identified, memberId };
 }
 
+/** All URLs to listen on, except those for peers. */
+export function clientSideUrls(config: ServerConfig): HostPort[] {
+  return [...config.listenClientUrls, ...config.listenMetricsUrls, ...config.listenClientHttpUrls];
+}
+
 /** For a member without data. @throws ConfigError */
 export function requireBootstrap({ bootstrap }: ServerConfig): Bootstrap {
   if (bootstrap instanceof ConfigError) throw bootstrap;

@@ -68,7 +68,7 @@ export function isLoopback(host: string): boolean {
 
 /** The URL to advertise for a URL to listen on: a wildcard becomes localhost. */
 export function advertised(listen: HostPort): HostPort {
-  return isWildcard(listen.host) ? withPort({ ...listen, host: 'localhost' }, listen.port) : listen;
+  return isWildcard(listen.host) ? withHost(listen, 'localhost') : listen;
 }
 
 export function withPort(at: HostPort, port: number): HostPort {
@@ -84,4 +84,8 @@ export function urlsOf(places: readonly HostPort[]): string[] {
 /** Their order does not matter. */
 export function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
   return one.toSorted().join() === other.toSorted().join();
+}
+
+export function withHost(at: HostPort, host: string): HostPort {
+  return withPort({ ...at, host }, at.port);
 }

@@ -3,7 +3,7 @@ import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
-import type { BackupCounts } from '../backup/schedule.js';
+import type { ScheduledBackups } from '../backup/schedule.js';
 import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
@@ -18,10 +18,7 @@ import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import { type Labels, MetricsText, type Series } from './text.js';
 
 /** The backups that a member writes to `--backup-dir`. */
-interface Backups {
-  readonly counts: BackupCounts;
-  readonly intervalMs: number;
-}
+type Backups = Pick<ScheduledBackups, 'counts' | 'plan'>;
 
 interface Certificate {
   readonly file: string;
@@ -43,8 +40,8 @@ export interface MetricsSources {
   readonly clientRequests: ClientRequests;
   readonly logins: LoginCounts;
   /** Connections to the client port. */
-  readonly connections: Pick<ConnectionBudget, 'open' | 'refused' | 'limit'>;
-  readonly budget: Pick<MemoryBudget, 'bytes' | 'limitBytes' | 'evictions'>;
+  readonly connections: ConnectionBudget;
+  readonly budget: MemoryBudget;
   /** Results of /health. */
   readonly health: { readonly successes: number; readonly failures: number };
 }
@@ -76,14 +73,8 @@ function withoutLagTimer(text: string): string {
 }
 
 /** The metrics without those of the process. */
-async function memberMetrics({
-  member,
-  disk,
-  peers,
-  calls,
-  clientRequests,
-  ...others
-}: MetricsSources): Promise<string> {
+async function memberMetrics(sources: MetricsSources): Promise<string> {
+  const { member, disk, peers, calls, backups } = sources;
   const [status, meters] = [member.status(), member.meters()];
   const out = new MetricsText();
   addVersions(out, status);
@@ -93,10 +84,10 @@ async function memberMetrics({
   addLimits(out, meters);
   addPeers(out, peers, status.memberId, meters.members);
   addCalls(out, calls);
-  addClients(out, clientRequests, others);
-  if (others.backups) addBackups(out, others.backups, status.clusterId);
+  addClients(out, sources);
+  if (backups) addBackups(out, backups, status.clusterId);
   // Last, because after an `await` the memory for clients would include this request.
-  addCertificates(out, await others.certificates());
+  addCertificates(out, await sources.certificates());
   return out.text;
 }
 
@@ -455,13 +446,7 @@ function addCalls(out: MetricsText, calls: CallMeters): void {
 
 function addClients(
   out: MetricsText,
-  clientRequests: ClientRequests,
-  {
-    connections,
-    budget,
-    health,
-    logins,
-  }: Pick<MetricsSources, 'connections' | 'budget' | 'health' | 'logins'>,
+  { clientRequests, connections, budget, health, logins }: MetricsSources,
 ): void {
   const requests = [...clientRequests].flatMap(([client_api_version, counts]) =>
     (['stream', 'unary'] as const).map((type): Series<number> => [
@@ -507,7 +492,7 @@ function addCertificates(out: MetricsText, certificates: readonly Certificate[])
   );
 }
 
-function addBackups(out: MetricsText, { counts, intervalMs }: Backups, clusterId: bigint): void {
+function addBackups(out: MetricsText, { counts, plan }: Backups, clusterId: bigint): void {
   const { completed, failed, latestTime, latestBytes } = counts;
   // With this label, a query finds the latest backup of a cluster, whichever member has written it.
   const ofCluster = (value: number): Series<number>[] => [
@@ -518,7 +503,7 @@ function addBackups(out: MetricsText, { counts, intervalMs }: Backups, clusterId
   out.gauge(
     'raftkv_backup_interval_seconds',
     'Time between two backups.',
-    ofCluster(intervalMs / 1000),
+    ofCluster(plan.intervalMs / 1000),
   );
   out.gauge(
     'raftkv_backup_latest_timestamp_seconds',

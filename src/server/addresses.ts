@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { parseAddress } from '../config/self-management.js';
 import { type Resolver, systemResolver } from '../config/srv.js';
-import { type HostPort, isLoopback, withPort } from '../config/urls.js';
+import { type HostPort, isLoopback, withHost } from '../config/urls.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 
@@ -49,10 +49,6 @@ export async function discoverAddresses(
         removeListener();
       });
   });
-}
-
-export function withHost(at: HostPort, host: string): HostPort {
-  return withPort({ ...at, host }, at.port);
 }
 
 /**

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClusterMember } from '../backup/restore/new-member.js';
 import type { Restorer } from '../backup/restore/offers.js';
 import { removeDownload, RestoreSource } from '../backup/restore/source.js';
 import { ConfigError } from '../config/errors.js';
@@ -12,26 +13,17 @@ import { requireBootstrap, type ServerConfig } from '../config/server-config.js'
 import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
-import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { NewIdentity } from '../member/membership/joining-member.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import type { PeerSecurity } from '../transport/dial.js';
-import { findOtherCluster, joinCluster, type Joined, requireNewCluster } from './join-cluster.js';
+import { findOtherCluster, joinCluster, requireNewCluster } from './join-cluster.js';
 import { awaitBootstrap, type BootstrapParts } from './restore-cluster.js';
 
 /** The identity with which a member starts. */
-export interface OwnIdentity {
-  readonly memberId: bigint;
-  readonly clusterId: bigint;
-  /** The members of a new cluster. Empty when the member joins a cluster or has data. */
-  readonly initialMembers: readonly MemberRecord[];
-  /** The members of the cluster that it joins. Otherwise empty. */
-  readonly joinedMembers: readonly MemberRecord[];
-  /** For the initial members of a self-managed cluster. */
-  readonly firstRevision?: number;
+export interface OwnIdentity extends NewIdentity {
   /** The member has started before, and ignores the bootstrap options. */
   readonly hasData: boolean;
 }
@@ -73,28 +65,23 @@ export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {
   return { memberId, clusterId, initialMembers, joinedMembers: [], hasData: false };
 }
 
-function identityOf({ memberId, clusterId, members }: Joined): OwnIdentity {
+function identityOf({ memberId, clusterId, members }: ClusterMember): OwnIdentity {
   return { memberId, clusterId, joinedMembers: members, initialMembers: [], hasData: false };
 }
 
 /**
  * Logs bootstrap options that differ from the stored data. They are ignored, except for the name.
  */
-export function logIgnoredOptions(
-  config: ServerConfig,
-  { memberId }: Pick<OwnIdentity, 'memberId'>,
-  members: readonly MemberRecord[],
-  logger: Logger,
-): void {
+export function logIgnoredOptions(config: ServerConfig, member: Member, logger: Logger): void {
   const { dataDir, name, initialCluster, initialClusterToken, discoverySrv } = config;
-  const own = members.find(({ id }) => id === memberId);
+  const members = member.members();
+  const own = members.find(({ id }) => id === member.memberId);
   // A member that has just joined has no member list yet.
   if (own === undefined) return;
   if (own.name !== '' && own.name !== name) {
     logger.info({ dataDir, formerName: own.name, name }, 'changing the name of the member');
   }
-  const ignored: { readonly option: string; readonly given: string; readonly stored?: string }[] =
-    [];
+  const ignored: object[] = [];
   const compare = (option: string, given: readonly string[], stored: readonly string[]): void => {
     if (!hasSameUrls(given, stored)) {
       ignored.push({ option, given: given.join(), stored: stored.join() });
@@ -141,7 +128,10 @@ export async function otherClusterError(
     await sleep(LEADERLESS_TIMEOUTS * electionTimeoutMs, undefined, { ref: false });
     if (member.isStopped || member.status().leaderId !== null) return null;
     const { memberId, clusterId } = member;
-    const other = await findOtherCluster(member, member.members(), security);
+    const other = await findOtherCluster(
+      { memberId, clusterId, members: member.members() },
+      security,
+    );
     if (other === null) continue;
     // A leader may have connected from another address in the meantime.
     if (member.isStopped || member.status().leaderId !== null) return null;

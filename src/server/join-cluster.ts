@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClusterMember } from '../backup/restore/new-member.js';
 import { ConfigError } from '../config/errors.js';
+import { initialClusterText } from '../config/initial-cluster.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
@@ -29,14 +31,6 @@ const RETRY_PAUSE_MS = 250;
 const BOOTSTRAP_TIMEOUTS = 2;
 const BOOTSTRAP_PAUSE_MS = 50;
 
-/** The identity that a cluster has assigned to a new member. */
-export interface Joined {
-  readonly clusterId: bigint;
-  readonly memberId: bigint;
-  /** Including the new member. */
-  readonly members: readonly MemberRecord[];
-}
-
 /** The cluster description from the member at a peer URL. */
 export interface ClusterAnswer {
   readonly url: string;
@@ -54,7 +48,7 @@ export async function joinCluster(
   config: ServerConfig,
   security: PeerSecurity,
   logger: Logger,
-): Promise<Joined> {
+): Promise<ClusterMember> {
   const bootstrap = requireBootstrap(config);
   const urls = otherPeerUrls(config);
   if (urls.length === 0) {
@@ -65,19 +59,15 @@ export async function joinCluster(
   }
   let deadline = Infinity;
   for (;;) {
-    const { joined, why } = findOwnCluster(
-      bootstrap,
-      config.name,
-      await askMembers(urls, security, logger),
-    );
-    if (joined) {
+    const joined = findOwnCluster(bootstrap, config.name, await askMembers(urls, security, logger));
+    if (typeof joined !== 'string') {
       requireUpToDate(joined.commandVersion);
       requireUnstarted(joined.own);
       return { clusterId: joined.clusterId, memberId: joined.own.id, members: joined.members };
     }
     const now = performance.now();
     deadline = Math.min(deadline, now + JOIN_TIMEOUT_MS);
-    if (now >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', why);
+    if (now >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', joined);
     await sleep(RETRY_PAUSE_MS);
   }
 }
@@ -121,7 +111,7 @@ export function requireNewCluster(config: ServerConfig, answers: readonly Cluste
         'MEMBER_REMOVED',
         `member ${formatPaddedId(memberId)} was removed from cluster ` +
           `${formatPaddedId(description.clusterId)}; ` +
-          `${HOW_TO_JOIN}`,
+          HOW_TO_JOIN,
       );
     }
   }
@@ -143,7 +133,7 @@ export async function awaitInitialMembers(
   const deadline = performance.now() + BOOTSTRAP_TIMEOUTS * config.electionTimeoutMs;
   let silent = otherPeerUrls(config);
   while (silent.length > 0 && performance.now() < deadline && !isStopped()) {
-    const answers = await askMembers(silent, security, silentLogger);
+    const answers = await askMembers(silent, security);
     requireNoOtherCluster(answers, clusterId);
     if (isBootstrapped(answers, clusterId)) return;
     silent = silent.filter((url) => !answers.some((answer) => answer.url === url));
@@ -168,7 +158,7 @@ export async function requireNoSecondCluster(
   );
   if (members.length === 0 || members.length + added.length > bootstrap.members.length) return;
   const urls = added.flatMap(({ peerURLs }) => peerURLs);
-  const answers = await askMembers(urls, security, silentLogger);
+  const answers = await askMembers(urls, security);
   // After --force-new-cluster, the former cluster knows the name of this member.
   const second = answers.find(({ description }) =>
     description.members.some(({ id, name }) => id === bootstrap.memberId && name === ''),
@@ -215,9 +205,8 @@ export async function latestDescription(
   urls: readonly string[],
   cluster: { readonly clusterId: bigint; readonly timeline: Timeline },
   security: PeerSecurity,
-  logger: Logger,
 ): Promise<ClusterDescription | null> {
-  const answers = (await askMembers(urls, security, logger)).filter(({ description }) =>
+  const answers = (await askMembers(urls, security)).filter(({ description }) =>
     isSameCluster(description, cluster),
   );
   // Each membership change adds a member or a removed id.
@@ -232,13 +221,12 @@ export async function latestDescription(
  * cannot have a majority. Returns one of the answers, and null when a majority is possible.
  */
 export async function findOtherCluster(
-  { clusterId, memberId }: Pick<Joined, 'clusterId' | 'memberId'>,
-  members: readonly MemberRecord[],
+  { clusterId, memberId, members }: ClusterMember,
   security: PeerSecurity,
 ): Promise<ClusterAnswer | null> {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const urls = voters.filter(({ id }) => id !== memberId).flatMap(({ peerURLs }) => peerURLs);
-  const answers = await askMembers(urls, security, silentLogger);
+  const answers = await askMembers(urls, security);
   const others = answers.filter(({ description }) => description.clusterId !== clusterId);
   return outnumber(others, voters) ? (others[0] ?? null) : null;
 }
@@ -262,8 +250,10 @@ function requireUnstarted({ id, name }: ClusterDescription_Member): void {
   );
 }
 
+type OwnCluster = ClusterDescription & { own: ClusterDescription_Member };
+
 /**
- * Finds the cluster that this member was added to.
+ * Finds the cluster that this member was added to, or returns why there is none.
  *
  * @throws MemberError when the answers are from several clusters
  */
@@ -271,12 +261,12 @@ function findOwnCluster(
   bootstrap: Bootstrap,
   name: string,
   answers: readonly ClusterAnswer[],
-): { joined: (ClusterDescription & { own: ClusterDescription_Member }) | null; why: string } {
+): OwnCluster | string {
   let why =
     'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
     'given URLs; check that their members run, ' +
     'and that this member has the same --peer-secret-file or TLS options';
-  let joined: (ClusterDescription & { own: ClusterDescription_Member }) | null = null;
+  let joined: OwnCluster | null = null;
   for (const { url, description } of answers) {
     const found = ownMemberIn(bootstrap, name, description);
     if (typeof found === 'string') {
@@ -295,7 +285,7 @@ function findOwnCluster(
       joined = { ...description, own: found };
     }
   }
-  return { joined, why };
+  return joined ?? why;
 }
 
 /**
@@ -305,7 +295,7 @@ function findOwnCluster(
 export async function askMembers(
   urls: readonly string[],
   security: PeerSecurity,
-  logger: Logger,
+  logger = silentLogger,
 ): Promise<readonly ClusterAnswer[]> {
   const answers = await Promise.all(
     urls.map(async (url) => {
@@ -335,10 +325,7 @@ function isAt({ memberId, members }: ClusterDescription, url: string): boolean {
 }
 
 /** The peer URLs of the other members in --initial-cluster. Empty when the flag is invalid. */
-export function otherPeerUrls({
-  bootstrap,
-  name,
-}: Pick<ServerConfig, 'bootstrap' | 'name'>): string[] {
+export function otherPeerUrls({ bootstrap, name }: ServerConfig): string[] {
   if (bootstrap instanceof ConfigError) return [];
   return bootstrap.members
     .filter((member) => member.name !== name)
@@ -373,9 +360,5 @@ function ownMemberIn(
  * In the format of `--initial-cluster`. A member that has not started has its id instead of a name.
  */
 function textOf({ members }: ClusterDescription): string {
-  return members
-    .flatMap(({ id, name, peerURLs }) =>
-      peerURLs.map((url) => `${name === '' ? formatId(id) : name}=${url}`),
-    )
-    .join(',');
+  return initialClusterText(members.map((one) => ({ ...one, name: one.name || formatId(one.id) })));
 }

@@ -1,16 +1,14 @@
-import type { LoginCounts } from '../api/auth/passwords.js';
 import type { HttpAccess } from '../api/http/access.js';
 import { listenForClients, listenForHttp, type OpenListener } from '../api/http/listen.js';
 import { httpRoutes, metricsRoutes, servedElsewhere, waitingRoutes } from '../api/http/routes.js';
-import type { ClientRequests } from '../api/interceptors/interceptors.js';
-import type { BackupCounts } from '../backup/schedule.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
-import type { ServerConfig } from '../config/server-config.js';
+import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { type HostPort, urlsOf, withPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
+import type { MetricsSources } from '../metrics/metrics.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import {
   type ConnectionLimits,
@@ -21,28 +19,19 @@ import {
 import { assertCanListen } from '../net/listener.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ServiceTable } from '../rpc/handlers.js';
-import type { DiskMeters } from '../storage/leveldb/level-disk.js';
-import type { CertificateInUse } from '../tls/certificate-files.js';
-import type { ServerTls } from '../tls/port-tls.js';
-import type { PeerMeters } from '../transport/peer-meters.js';
+import type { PeerSecret } from '../tls/peer-secret.js';
+import type { PortTls, ServerTls } from '../tls/port-tls.js';
+import { startJoiningMemberServer } from '../transport/server.js';
 
 /** What the listeners serve. */
-export interface ListenerParts {
+export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
   readonly member: Member;
   readonly tables: readonly ServiceTable[];
-  readonly clientRequests: ClientRequests;
-  readonly logins: LoginCounts;
-  readonly disk: DiskMeters;
-  /** Null when the member writes no scheduled backups. */
-  readonly backups: BackupCounts | null;
-  readonly peers: PeerMeters;
   /** For https URLs. */
   readonly tls: ServerTls | null;
-  /** Those of all ports, for the metrics. */
-  readonly certificates: () => Promise<readonly CertificateInUse[]>;
   readonly logger: Logger;
-  readonly limits: ConnectionLimits;
   readonly budget: MemoryBudget;
   /** gRPC requests wait until it resolves. HTTP requests do not. */
   readonly serving: Promise<void>;
@@ -54,7 +43,7 @@ export interface ClientListeners {
   /** Empty unless `--listen-client-http-urls` is set. */
   readonly httpUrls: readonly string[];
   /** Closes the client connections, so that clients use another member. Metrics stay available. */
-  readonly disconnectClients: () => Promise<void>;
+  readonly disconnectClients: () => Promise<unknown>;
 }
 
 /**
@@ -66,10 +55,10 @@ export interface ClientListeners {
 export async function openClientListeners(
   config: ServerConfig,
   parts: ListenerParts,
-  onOpened: (close: () => Promise<unknown>) => void,
+  onOpened: (close: () => unknown) => void,
 ): Promise<ClientListeners> {
   const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const { member, tables, backups, tls, logger, limits, budget, serving } = parts;
+  const { member, tables, tls, logger, budget, serving } = parts;
   if (clientSideUrls(config).length === 0) {
     return { clientUrls: [], httpUrls: [], disconnectClients: () => Promise.resolve() };
   }
@@ -80,16 +69,10 @@ export async function openClientListeners(
     import('../api/http/console.js'),
   ]);
   const calls = new CallMeters(config.metrics === 'extensive');
+  const limits = connectionLimits();
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
-  const metrics = metricsPage({
-    ...parts,
-    backups: backups &&
-      config.backups && { counts: backups, intervalMs: config.backups.intervalMs },
-    calls,
-    connections,
-    health,
-  });
+  const metrics = metricsPage({ ...parts, calls, connections, health });
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
 
   const metricsServer = await listenForHttp({
@@ -137,14 +120,39 @@ export async function openClientListeners(
     keepaliveMinTimeMs: config.grpcKeepaliveMinTimeMs,
   });
   const { shutdownGraceMs } = config;
-  const disconnectClients = async () =>
-    void (await Promise.all([server.close(shutdownGraceMs), pagesServer.close(shutdownGraceMs)]));
+  const disconnectClients = () =>
+    Promise.all([server.close(shutdownGraceMs), pagesServer.close(shutdownGraceMs)]);
   onOpened(disconnectClients);
   return {
     clientUrls: server.addresses,
     httpUrls: pagesServer.addresses,
     disconnectClients,
   };
+}
+
+/** What a member needs to open its ports. */
+export interface Ports {
+  readonly config: ServerConfig;
+  readonly logger: Logger;
+  readonly clientTls: PortTls | null;
+  readonly peerTls: PortTls | null;
+  readonly secret: PeerSecret | null;
+}
+
+/** Answers other replicas while this one is no member yet. @throws ListenError */
+export function openWaitingPeerPort(
+  { config, logger, peerTls, secret }: Ports,
+  describe: () => Replica,
+) {
+  return startJoiningMemberServer(
+    { logger, secret },
+    {
+      listenUrls: urlsOf(config.listenPeerUrls),
+      tls: peerTls?.server ?? null,
+      maxConnections: connectionLimitsOfProcess().peers,
+      join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },
+    },
+  );
 }
 
 /**
@@ -154,22 +162,17 @@ export async function openClientListeners(
  * @throws ListenError
  */
 export function openWaitingListeners(
-  config: ServerConfig,
-  { tls, logger, limits }: Pick<ListenerParts, 'tls' | 'logger' | 'limits'>,
+  { config, clientTls, logger }: Ports,
+  limits: ConnectionLimits,
   reason: () => string,
 ): Promise<OpenListener> {
   return listenForHttp({
     listenUrls: urlsOf(clientSideUrls(config)),
     http: waitingRoutes({ logger, version: VERSION, access: httpAccess(config) }, reason),
-    tls,
+    tls: clientTls?.server ?? null,
     connections: new ConnectionBudget(limits.clients),
     logger,
   });
-}
-
-/** All URLs to listen on, except those for peers. */
-export function clientSideUrls(config: ServerConfig): HostPort[] {
-  return [...config.listenClientUrls, ...config.listenMetricsUrls, ...config.listenClientHttpUrls];
 }
 
 function httpAccess(config: ServerConfig): HttpAccess {
@@ -206,14 +209,12 @@ export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfi
     const port = listenClientUrls[position]?.port ?? 0;
     return needsPort(url) && port !== 0 ? withPort(url, port) : url;
   });
-  const listenMetricsUrls = await withFreePorts(config.listenMetricsUrls);
-  const listenClientHttpUrls = await withFreePorts(config.listenClientHttpUrls);
   return {
     ...config,
     listenClientUrls,
-    listenMetricsUrls,
-    listenClientHttpUrls,
     advertiseClientUrls,
+    listenMetricsUrls: await withFreePorts(config.listenMetricsUrls),
+    listenClientHttpUrls: await withFreePorts(config.listenClientHttpUrls),
   };
 }
 

@@ -1,6 +1,6 @@
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
-import { type Logger, silentLogger } from '../lib/logger.js';
+import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import { clusterOf } from '../member/membership/rediscovery.js';
@@ -115,12 +115,7 @@ export class PeerNetwork {
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
     const { timeline } = this.#incarnations;
-    const found = await latestDescription(
-      this.#urls,
-      { clusterId, timeline },
-      this.security,
-      silentLogger,
-    );
+    const found = await latestDescription(this.#urls, { clusterId, timeline }, this.security);
     if (found === null) return null;
     const isRemoved = found.removedIds.includes(memberId);
     if (isRemoved && found.timeline && canBelieve(timeline, found.timeline)) this.onRemoved();
@@ -158,6 +153,6 @@ export class PeerNetwork {
   }
 }
 
-function peersOf(member: Pick<Member, 'memberId' | 'members'>): readonly MemberRecord[] {
+function peersOf(member: Member): readonly MemberRecord[] {
   return member.members().filter((record) => record.id !== member.memberId);
 }

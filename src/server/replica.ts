@@ -2,9 +2,8 @@ import type { OpenListener } from '../api/http/listen.js';
 import type { Restorer } from '../backup/restore/offers.js';
 import type { SelfManagementConfig } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, isWildcard, urlsOf } from '../config/urls.js';
+import { type HostPort, isWildcard, urlsOf, withHost } from '../config/urls.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
-import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import type { Member } from '../member/member.js';
 import type { Discovery } from '../member/membership/discovery.js';
@@ -14,29 +13,21 @@ import {
   WAITING_TO_JOIN,
 } from '../member/membership/joining-member.js';
 import { admitReplica, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
-import { type ConnectionLimits, connectionLimitsOfProcess } from '../net/descriptors.js';
+import type { ConnectionLimits } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
 import { isSecureUrl } from '../tls/listeners.js';
-import type { PeerSecret } from '../tls/peer-secret.js';
-import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica, type JoinHandler, requestAdmission } from '../transport/join.js';
 import { PEER_URL } from '../transport/peer-urls.js';
-import { startJoiningMemberServer } from '../transport/server.js';
-import { discoverAddresses, type Discovered, ownAddress, withHost } from './addresses.js';
-import { openWaitingListeners } from './listeners.js';
+import { discoverAddresses, type Discovered, ownAddress } from './addresses.js';
+import { openWaitingListeners, openWaitingPeerPort, type Ports } from './listeners.js';
 
 const ADDRESS_PAUSE_MS = 1_000;
 const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
   'to start sooner, set the peer URL to advertise';
 
-export interface ReplicaParts extends SelfManagementConfig {
-  readonly config: ServerConfig;
-  readonly logger: Logger;
-  readonly clientTls: PortTls | null;
-  readonly peerTls: PortTls | null;
-  readonly secret: PeerSecret | null;
+export interface ReplicaParts extends Ports, SelfManagementConfig {
   /** See ServerHooks. */
   readonly signal?: AbortSignal | undefined;
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
@@ -66,9 +57,8 @@ export class Replica {
    * @throws ListenError, or the reason of the signal
    */
   async open(limits: ConnectionLimits): Promise<ServerConfig> {
-    const { config, clientTls, logger } = this.parts;
-    const ports = { tls: clientTls?.server ?? null, logger, limits };
-    this.#probes = await openWaitingListeners(config, ports, () => this.#reason());
+    const { config, logger } = this.parts;
+    this.#probes = await openWaitingListeners(this.parts, limits, () => this.#reason());
     const peerUrls = config.initialAdvertisePeerUrls;
     const host = peerUrls.find((at) => !isWildcard(at.host))?.host ?? (await this.#ownAddress());
     const complete = (at: HostPort) =>
@@ -91,7 +81,7 @@ export class Replica {
 
   /** For a replica without data: waits until it has joined or bootstrapped a cluster. */
   readonly join = async (restorer: Restorer | null): Promise<NewIdentity> => {
-    const { config, logger, peerTls, secret, voters, allowsBootstrap } = this.parts;
+    const { logger, secret, voters, allowsBootstrap } = this.parts;
     const signal = this.#starting;
     const discovery = this.#discovery(signal);
     const describe: Discovery['describe'] = async (url) => {
@@ -113,18 +103,7 @@ export class Replica {
       restorer,
     });
     this.#reason = () => joining.reason;
-    const server = await startJoiningMemberServer(
-      { logger, secret },
-      {
-        listenUrls: urlsOf(config.listenPeerUrls),
-        tls: peerTls?.server ?? null,
-        maxConnections: connectionLimitsOfProcess().peers,
-        join: {
-          describe: () => joining.describe(),
-          admit: () => Promise.reject(new Error('it is no member yet')),
-        },
-      },
-    );
+    const server = await openWaitingPeerPort(this.parts, () => joining.describe());
     return joining.run(signal).finally(() => server.close());
   };
 

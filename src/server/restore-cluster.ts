@@ -1,27 +1,19 @@
 import { randomBytes } from 'node:crypto';
+import type { ClusterMember } from '../backup/restore/new-member.js';
 import { type Candidate, chooseBeginning, type Restorer } from '../backup/restore/offers.js';
 import { ConfigError } from '../config/errors.js';
 import { type IdentifiedMember, initialMemberRecords } from '../config/initial-cluster.js';
-import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
+import { type Bootstrap, requireBootstrap } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { WaitReport } from '../member/membership/joining-member.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import type { Replica } from '../rpc/generated/raftkv.join.js';
-import type { PortTls } from '../tls/port-tls.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica } from '../transport/join.js';
-import { startJoiningMemberServer } from '../transport/server.js';
-import {
-  askMembers,
-  type ClusterAnswer,
-  isBootstrapped,
-  type Joined,
-  otherPeerUrls,
-} from './join-cluster.js';
-import { openWaitingListeners } from './listeners.js';
+import { askMembers, type ClusterAnswer, isBootstrapped, otherPeerUrls } from './join-cluster.js';
+import { openWaitingListeners, openWaitingPeerPort, type Ports } from './listeners.js';
 
 /*
  * `--restore-from` for a cluster with `--initial-cluster`. When all members have answered that they
@@ -34,12 +26,8 @@ import { openWaitingListeners } from './listeners.js';
 
 const PAUSE_MS = 200;
 
-export interface BootstrapParts {
-  readonly config: ServerConfig;
-  readonly logger: Logger;
+export interface BootstrapParts extends Ports {
   readonly security: PeerSecurity;
-  readonly clientTls: PortTls | null;
-  readonly peerTls: PortTls | null;
   /** Null without `--restore-from`. */
   readonly restorer: Restorer | null;
   /** Cancels the start. */
@@ -51,7 +39,7 @@ export interface BootstrapParts {
  * as without the option, and `answers` are those of the members that have a cluster.
  */
 export type BootstrapOutcome =
-  | { readonly kind: 'restored'; readonly joined: Joined }
+  | { readonly kind: 'restored'; readonly joined: ClusterMember }
   | { readonly kind: 'ordinary'; readonly answers: readonly ClusterAnswer[] };
 
 /** What the other members in `--initial-cluster` have answered. */
@@ -182,12 +170,12 @@ async function askOthers(
 
 /** Answers the other members and probes. Resolves to the function that ends this. */
 async function answerWhileWaiting(
-  { config, logger, security, clientTls, peerTls, restorer }: BootstrapParts,
+  parts: BootstrapParts,
   { memberId }: Bootstrap,
   reason: () => string,
 ): Promise<() => Promise<void>> {
-  const limits = connectionLimitsOfProcess();
-  const describe = (): Replica => ({
+  const { config, restorer } = parts;
+  const describe = () => ({
     id: memberId,
     peerURLs: urlsOf(config.initialAdvertisePeerUrls),
     cluster: undefined,
@@ -197,18 +185,9 @@ async function answerWhileWaiting(
     bootstrapperId: 0n,
     restore: restorer?.offer,
   });
-  const ports = { tls: clientTls?.server ?? null, logger, limits };
-  const probes = await openWaitingListeners(config, ports, reason);
+  const probes = await openWaitingListeners(parts, connectionLimitsOfProcess(), reason);
   try {
-    const peers = await startJoiningMemberServer(
-      { logger, secret: security.secret ?? null },
-      {
-        listenUrls: urlsOf(config.listenPeerUrls),
-        tls: peerTls?.server ?? null,
-        maxConnections: limits.peers,
-        join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },
-      },
-    );
+    const peers = await openWaitingPeerPort(parts, describe);
     return () => peers.close().finally(() => probes.close(0));
   } catch (thrown) {
     await probes.close(0);

@@ -12,7 +12,7 @@ import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { Member } from '../member/member.js';
-import { connectionLimits, openClientListeners } from './listeners.js';
+import { openClientListeners } from './listeners.js';
 import type { Running } from './start-member.js';
 import { API, type Data, type Keys, type Startup } from './startup.js';
 import { certificatesInUse } from './tls.js';
@@ -35,21 +35,20 @@ export async function serveClients(
   const { config, logger, resources } = startup;
   const { member, peers, budget, failed } = running;
   const services = await openServices(startup, member, data.audit, jwtKeys);
-  startup.resources.add(() => services.audit?.close());
+  resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
-  const caughtUp = untilCaughtUp(member);
-  const ready = caughtUp.then(() => untilVoteIsSettled(member));
+  const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
+  const ready = caughtUp.then(() => until(member, () => !member.isAwaitingVote));
   const parts = {
     ...services,
     serving: untilServing(member, caughtUp, logger),
     member,
-    backups: backups?.counts ?? null,
+    backups,
     disk: data.directory.meters,
     peers: peers.meters,
     tls: clientTls?.server ?? null,
     certificates: () => certificatesInUse([clientTls, peerTls]),
     logger: logger.child(API),
-    limits: connectionLimits(),
     budget,
   };
   await startup.replica?.closeProbes();
@@ -85,8 +84,8 @@ async function openServices(
     slowRequestMs: config.warningUnaryRequestDurationMs,
     usesCertificates: config.clientCertAuth,
     tracing,
-    ...(audit === null ? {} : { audit: { sink: audit.record, level: config.auditLogLevel } }),
-    ...(jwtKeys === null ? {} : { tokens: await jwtTokens(member, jwtKeys, logger) }),
+    ...(audit && { audit: { sink: audit.record, level: config.auditLogLevel } }),
+    ...(jwtKeys && { tokens: await jwtTokens(member, jwtKeys, logger) }),
   });
 }
 
@@ -121,7 +120,7 @@ async function openTracing(
     import('../api/interceptors/trace-exporter.js'),
   ]);
   const { distributedTracingServiceName: name, distributedTracingInstanceId: id } = config;
-  const resource = { 'service.name': name, ...(id === '' ? {} : { 'service.instance.id': id }) };
+  const resource = { 'service.name': name, ...(id && { 'service.instance.id': id }) };
   const exporter = new TraceExporter(config.distributedTracingAddress, resource, logger);
   resources.add(() => exporter.close());
   return new Tracing(exporter.add, config.distributedTracingSamplingRate);
@@ -146,17 +145,10 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
   }
 }
 
-async function untilCaughtUp(member: Member): Promise<void> {
+/** Never resolves if the member stops first. */
+async function until(member: Member, isReached: () => boolean | Promise<boolean>): Promise<void> {
   while (!member.isStopped) {
-    if (member.isPublished && (await canRead(member))) return;
-    await sleep(READY_POLL_MS);
-  }
-  return new Promise(() => undefined);
-}
-
-async function untilVoteIsSettled(member: Member): Promise<void> {
-  while (!member.isStopped) {
-    if (!member.isAwaitingVote) return;
+    if (await isReached()) return;
     await sleep(READY_POLL_MS);
   }
   return new Promise(() => undefined);

@@ -6,12 +6,13 @@ import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
+import type { NewIdentity } from '../member/membership/joining-member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
-import { logIgnoredOptions, otherClusterError, type OwnIdentity } from './identity.js';
+import { logIgnoredOptions, otherClusterError } from './identity.js';
 import { awaitInitialMembers, requireNoSecondCluster } from './join-cluster.js';
 import { PeerNetwork } from './peers.js';
 import { API, type Data, type Keys, type Startup, TRANSPORT } from './startup.js';
@@ -78,7 +79,7 @@ export async function startMember(
   resources.add(() => member.stop());
   signal?.throwIfAborted();
   if (identity.hasData && !replica) {
-    logIgnoredOptions(config, identity, member.members(), logger);
+    logIgnoredOptions(config, member, logger);
     void otherClusterError(config, member, peers.security).then(
       (error) => error && member.leave(error),
     );
@@ -106,19 +107,12 @@ function clientBudget(config: ServerConfig, member: Member, logger: Logger): Mem
   });
 }
 
-function memberOptions(
-  config: ServerConfig,
-  { memberId, clusterId, initialMembers, joinedMembers, firstRevision }: OwnIdentity,
-): MemberOptions {
+function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptions {
   return {
-    memberId,
-    clusterId,
+    ...identity,
     name: config.name,
     clientURLs: urlsOf(config.advertiseClientUrls),
-    initialMembers,
-    joinedMembers,
-    ...(firstRevision === undefined ? {} : { firstRevision }),
-    ...(config.selfManagement === null ? {} : { selfManagement: config.selfManagement }),
+    ...(config.selfManagement && { selfManagement: config.selfManagement }),
     strictReconfigCheck: config.strictReconfigCheck,
     maxLearners: config.maxLearners,
     maxRequestBytes: config.maxRequestBytes,
@@ -126,7 +120,7 @@ function memberOptions(
     tokenTtlMs: config.authTokenTtlSeconds * 1000,
     slowApplyMs: config.warningApplyDurationMs,
     ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),
-    ...(config.autoCompaction === null ? {} : { autoCompaction: config.autoCompaction }),
+    ...(config.autoCompaction && { autoCompaction: config.autoCompaction }),
     comparison: config.comparison,
     reserveBytes: MIN_FREE_BYTES,
     maxMemoryBytes: heapLimits().keyBytes,

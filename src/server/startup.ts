@@ -92,18 +92,17 @@ export async function withReplica(startup: Startup, keys: Keys): Promise<Startup
 }
 
 /** Opens the data directory and the audit log, and finds out which member this is. */
-export async function openData(startup: Startup, { clientTls, peerTls, secret }: Keys) {
+export async function openData(startup: Startup, keys: Keys) {
   const { config, logger, resources, signal, replica } = startup;
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
   await applyForceNewCluster(config, directory.disk, logger);
   const identity = await ownIdentity({
+    ...keys,
     config,
     disk: directory.disk,
-    security: { tls: peerTls?.client ?? null, secret },
-    clientTls,
-    peerTls,
+    security: { tls: keys.peerTls?.client ?? null, secret: keys.secret },
     logger,
     signal: signal ?? new AbortController().signal,
     join: replica?.join,

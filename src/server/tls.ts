@@ -1,10 +1,9 @@
-import type { ServerConfig } from '../config/server-config.js';
+import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import type { HostPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import type { CertificateInUse } from '../tls/certificate-files.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import { openTls, type PortTls } from '../tls/port-tls.js';
-import { clientSideUrls } from './listeners.js';
 
 /**
  * TLS for the client, metrics and HTTP URLs. Null when none of them is secure.

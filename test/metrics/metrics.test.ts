@@ -93,7 +93,7 @@ function pageOf(calls: CallMeters) {
     disk: new DiskMeters(),
     backups: {
       counts: { completed: 1, failed: 0, latestTime: null, latestBytes: 0 },
-      intervalMs: 1000,
+      plan: { directory: 'backups', intervalMs: 1000, retention: 7 },
     },
     certificates: () => Promise.resolve([]),
     peers: new PeerMeters(),

@@ -366,7 +366,7 @@ export async function* bboltChunks(
 }
 
 /** The size of a file of bboltChunks, which its first chunk states. */
-export function bboltBytes(firstChunk: Buffer): number {
+export function databaseBytesOf(firstChunk: Buffer): number {
   const meta = metaOf(firstChunk.subarray(PAGE_HEAD_BYTES));
   if (meta === null) throw damaged('it does not begin with a meta page');
   return meta.pageCount * meta.pageBytes;

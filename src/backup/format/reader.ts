@@ -14,7 +14,7 @@ import { checkpointOf, encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../..
 import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
-import { chunkWrites, decodeChunk, type StoredChange } from '../../kv/revision-chunks.js';
+import { chunkWrites, decodeChunk } from '../../kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
 import { SeededSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
@@ -297,7 +297,7 @@ export class EtcdBackup {
         'authentication is enabled, but there is no user root with the role root',
       );
     }
-    return this.#auth(SETTINGS_KEY, AuthSettings.encode(settings));
+    return { table: 'auth', key: SETTINGS_KEY, value: AuthSettings.encode(settings) };
   }
 
   /** The password keeps the hash of etcd, see api/auth/passwords.ts. */
@@ -310,7 +310,7 @@ export class EtcdBackup {
       roles: roles.toSorted(bytewise),
     };
     if (user.name === ROOT) this.#hasRoot = roles.includes(ROOT);
-    return this.#auth(userKey(user.name), encodeUser(user));
+    return { table: 'auth', key: userKey(user.name), value: encodeUser(user) };
   }
 
   #role(key: Buffer, value: Buffer): KvWrite {
@@ -321,11 +321,7 @@ export class EtcdBackup {
         ...range,
       }),
     );
-    return this.#auth(roleKey(name), Role.encode({ name, permissions }));
-  }
-
-  #auth(key: Buffer, content: Buffer): KvWrite {
-    return { table: 'auth', key, value: content };
+    return { table: 'auth', key: roleKey(name), value: Role.encode({ name, permissions }) };
   }
 }
 
@@ -403,14 +399,12 @@ function isCount(number: number, max: number): boolean {
 }
 
 function chunksOf(changes: readonly Change[]): KvWrite[] {
-  const encode = ({ main, sub, kv }: Change): StoredChange => {
-    return {
-      main,
-      sub,
-      kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease),
-    };
-  };
-  return [...chunkWrites(changes.map(encode))];
+  const stored = changes.map(({ main, sub, kv }) => ({
+    main,
+    sub,
+    kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease),
+  }));
+  return [...chunkWrites(stored)];
 }
 
 /** A key of the bucket `key`. */

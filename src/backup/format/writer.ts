@@ -6,9 +6,11 @@ import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
 import { deletedKeyOf } from '../../kv/wire/key-value.js';
 import { BackupLease } from '../../rpc/generated/raftkv.store.js';
-import { bboltBytes, bboltChunks, type Bucket, type Pair } from './bbolt.js';
+import { bboltChunks, type Bucket, type Pair } from './bbolt.js';
 import { withHash } from './hash.js';
 import { MAX_REVISION_BYTES, revisionKey } from './reader.js';
+
+export { databaseBytesOf } from './bbolt.js';
 
 /**
  * The data that a member had applied when the backup was opened, as the content of a backup file
@@ -71,11 +73,6 @@ export async function* backupChunks(
     buckets[name] = bucketOf([]);
   }
   yield* withHash(bboltChunks(buckets));
-}
-
-/** The size of a backup without the SHA-256 at its end. */
-export function databaseBytesOf(firstChunk: Buffer): number {
-  return bboltBytes(firstChunk);
 }
 
 async function* changePairs(view: View, state: StateRecord): AsyncIterable<Iterable<Pair>> {

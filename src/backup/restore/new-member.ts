@@ -9,15 +9,15 @@ import { type EtcdBackup, FIRST_ENTRY } from '../format/reader.js';
 /** Each write is synced, so it should not be small. */
 const BATCH_BYTES = 4 * 1024 * 1024;
 
-/** The member to create from a backup. */
-export interface RestoredCluster {
+/** A member, and the cluster that it is restored in or has joined. */
+export interface ClusterMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** All members of the new cluster. */
+  /** All members of the cluster, including this one. */
   readonly members: readonly MemberRecord[];
 }
 
-export interface RestoreOptions extends RestoredCluster {
+export interface RestoreOptions extends ClusterMember {
   /**
    * Added to the revision of the backup. If it is above 0, all history counts as compacted. So a
    * client that has seen revisions after the backup gets an error, and not other changes under the

@@ -2,7 +2,7 @@ import type {
   RestoreOffer,
   RestoreOffer_Backup as OfferedBackup,
 } from '../../rpc/generated/raftkv.join.js';
-import type { RestoredCluster } from './new-member.js';
+import type { ClusterMember } from './new-member.js';
 
 /*
  * Members without data may see different backups, or none. So each member reports the newest
@@ -19,7 +19,7 @@ export interface Restorer {
    * Creates the data of the member from the offered backup. Resolves to false if that cannot be
    * read; `offer` has then changed. Until it resolves to true, the member counts as without data.
    */
-  restore(cluster: RestoredCluster): Promise<boolean>;
+  restore(cluster: ClusterMember): Promise<boolean>;
 }
 
 export interface Candidate {

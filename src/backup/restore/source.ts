@@ -12,7 +12,7 @@ import { nullIfMissing } from '../../storage/files.js';
 import { withBackup } from '../format/reader.js';
 import { openBackupStore } from '../stores/location.js';
 import { type BackupStore, parseBackupName, type StoredFile } from '../stores/store.js';
-import { type RestoredCluster, restoreMember } from './new-member.js';
+import { type ClusterMember, restoreMember } from './new-member.js';
 import { newestOf, type Restorer } from './offers.js';
 
 /** In the data directory: the copy of a backup from a bucket. */
@@ -73,7 +73,7 @@ export class RestoreSource implements Restorer {
     this.#refreshAt = performance.now() + REFRESH_MS;
   }
 
-  async restore(cluster: RestoredCluster): Promise<boolean> {
+  async restore(cluster: ClusterMember): Promise<boolean> {
     const { config, logger } = this.parts;
     const backup = this.#offered;
     if (backup === undefined) return false;
@@ -108,7 +108,7 @@ export class RestoreSource implements Restorer {
     }
   }
 
-  async #restoreFile(path: string, found: Found, cluster: RestoredCluster): Promise<void> {
+  async #restoreFile(path: string, found: Found, cluster: ClusterMember): Promise<void> {
     const { config, disk, logger, signal } = this.parts;
     for (const directory of directoriesOf(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {

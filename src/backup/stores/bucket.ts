@@ -55,9 +55,9 @@ interface Request {
 }
 
 /** Reads a successful response. @param onData restarts the time limit */
-type Reader<T> = (response: Response, onData: () => void) => Promise<T>;
+type Reader = (response: Response, onData: () => void) => Promise<string>;
 
-const readText: Reader<string> = (response) => response.text();
+const readText: Reader = (response) => response.text();
 
 /**
  * Backups in a bucket of an S3-compatible store. The store verifies the SHA-256 of each request.
@@ -85,7 +85,7 @@ export class BackupBucket implements BackupStore {
     const tokens = new Set<string>();
     let query: Record<string, string> = { 'list-type': '2', delimiter: '/', prefix };
     for (;;) {
-      const page = await this.#send({ method: 'GET', query }, readText);
+      const page = await this.#send({ method: 'GET', query });
       // The answer of some other web server must not count as an empty bucket.
       this.#require(page, 'ListBucketResult', '');
       for (const object of elementsOf(page, 'Contents')) {
@@ -113,7 +113,7 @@ export class BackupBucket implements BackupStore {
         sizeBytes += body.length;
         // Only the last part is short, so this is the whole backup.
         if (sizeBytes < PART_BYTES) {
-          await this.#send({ method: 'PUT', name, body }, readText);
+          await this.#send({ method: 'PUT', name, body });
           continue;
         }
         uploadId ??= await this.#beginUpload(name);
@@ -129,7 +129,7 @@ export class BackupBucket implements BackupStore {
   }
 
   async remove(name: string): Promise<void> {
-    await this.#send({ method: 'DELETE', name }, readText).catch((thrown: unknown) => {
+    await this.#send({ method: 'DELETE', name }).catch((thrown: unknown) => {
       // Amazon reports success for a missing object, some other stores do not.
       if (!(thrown instanceof BucketError && thrown.status === 404)) throw thrown;
     });
@@ -151,7 +151,7 @@ export class BackupBucket implements BackupStore {
   }
 
   async #beginUpload(name: string): Promise<string> {
-    const begun = await this.#send({ method: 'POST', name, query: { uploads: '' } }, readText);
+    const begun = await this.#send({ method: 'POST', name, query: { uploads: '' } });
     return this.#require(begun, 'UploadId', name);
   }
 
@@ -162,7 +162,7 @@ export class BackupBucket implements BackupStore {
     const body = Buffer.from(
       `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`,
     );
-    const result = await this.#send({ method: 'POST', name, query: { uploadId }, body }, readText);
+    const result = await this.#send({ method: 'POST', name, query: { uploadId }, body });
     // This request can fail with the status 200.
     this.#require(result, 'CompleteMultipartUploadResult', name);
   }
@@ -171,7 +171,7 @@ export class BackupBucket implements BackupStore {
   async #discardUpload(name: string, uploadId: string): Promise<void> {
     const signal = AbortSignal.timeout(DISCARD_UPLOAD_MS);
     const request = { method: 'DELETE', name, query: { uploadId }, signal } as const;
-    await this.#send(request, readText).catch(() => undefined);
+    await this.#send(request).catch(() => undefined);
   }
 
   /** The text of an element that the response for the file `name` must have. */
@@ -182,7 +182,7 @@ export class BackupBucket implements BackupStore {
     throw this.#error(name, `the response has no ${element} (${found})`);
   }
 
-  async #send<T>(request: Request, read: Reader<T>): Promise<T> {
+  async #send(request: Request, read = readText): Promise<string> {
     const { signal = this.signal } = request;
     for (const pauseMs of RETRY_PAUSES_MS) {
       try {
@@ -195,7 +195,7 @@ export class BackupBucket implements BackupStore {
     return this.#sendOnce(request, read);
   }
 
-  async #sendOnce<T>(request: Request, read: Reader<T>): Promise<T> {
+  async #sendOnce(request: Request, read: Reader): Promise<string> {
     const { method, name = '', body = null, signal = this.signal } = request;
     const limitMs = body === null ? SILENCE_MS : UPLOAD_MS;
     const ending = new AbortController();

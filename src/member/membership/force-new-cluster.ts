@@ -113,10 +113,8 @@ async function removeOtherMembers(
       published: store.raftStore.incarnations.published + SKIPPED_INCARNATIONS,
       isRefused: false,
     });
-    const changes: MemberChange[] = learners.includes(memberId)
-      ? [{ kind: 'promote', id: memberId }]
-      : [];
-    changes.push(...others.map((id): MemberChange => ({ kind: 'remove', id })));
+    const changes = others.map((id): MemberChange => ({ kind: 'remove', id }));
+    if (learners.includes(memberId)) changes.unshift({ kind: 'promote', id: memberId });
     if (changes.length === 0) return others;
     // A new term: this member has not voted for another candidate in it.
     const term = hardState.currentTerm + 1;

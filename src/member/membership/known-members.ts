@@ -24,13 +24,12 @@ export class KnownMembers {
 
   /** Called when the members may have changed. */
   save(): void {
-    const { fail } = this;
     const members = this.list();
     const known = this.store.knownMembers;
     const hasSameIncarnations = members.every(
       ({ incarnation }, place) => incarnation?.id === known[place]?.incarnation?.id,
     );
     if (hasSameIncarnations && membersText(members) === membersText(known)) return;
-    this.store.saveKnownMembers(members).catch(fail);
+    this.store.saveKnownMembers(members).catch(this.fail);
   }
 }

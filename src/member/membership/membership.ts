@@ -4,11 +4,11 @@ import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { MAX_WAITING_REQUESTS } from '../../lib/limits.js';
 import type { RaftNode } from '../../raft/node.js';
+import type { AdmitArgs } from '../../rpc/generated/raftkv.join.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { type MemberChange, type MembershipApi, promised, type RequestContext } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { tooManyRequests } from '../errors.js';
-import { MemberError } from '../errors.js';
+import { MemberError, tooManyRequests } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import { readChangeRequest } from './received-changes.js';
@@ -85,10 +85,7 @@ export class Membership implements MembershipApi {
     return this.context.kv().members();
   }
 
-  async admit({
-    id,
-    peerURLs,
-  }: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]> {
+  async admit({ id, peerURLs }: AdmitArgs): Promise<readonly MemberRecord[]> {
     const { kv } = this.context;
     if (kv().members().length === 0) {
       throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');

@@ -1,4 +1,4 @@
-import { CommandKind, encodeCommand } from '../../kv/commands.js';
+import { type Command, CommandKind, encodeCommand } from '../../kv/commands.js';
 import {
   changedMembers,
   type ChangeProblem,
@@ -99,7 +99,7 @@ export class ReconfigurationQueue {
   }
 
   /** Called after each change that was applied here, whichever member asked for it. */
-  onApplied(command: { readonly bootId: number; readonly sequence: number }): void {
+  onApplied(command: Command): void {
     this.#applied.add(nameOf(command));
     forgetOldest(this.#applied);
   }
@@ -324,13 +324,7 @@ function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList
   return known.peerURLs.join() === change.peerURLs.join();
 }
 
-function nameOf({
-  bootId,
-  sequence,
-}: {
-  readonly bootId: number;
-  readonly sequence: number;
-}): string {
+function nameOf({ bootId, sequence }: ChangeRequest | Command): string {
   return `${bootId}/${sequence}`;
 }
 

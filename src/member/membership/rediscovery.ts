@@ -30,9 +30,9 @@ export interface ReplicaMember {
   readonly revision: number;
   readonly commandVersion: number;
   readonly removedIds: ReadonlySet<bigint>;
-  readonly incarnations: Pick<IncarnationCheck, 'timeline'>;
-  readonly consensus: Pick<RaftStatus, 'isStopped' | 'leaderId' | 'log'>;
-  readonly membership: Pick<MembershipApi, 'admit' | 'change'>;
+  readonly incarnations: IncarnationCheck;
+  readonly consensus: RaftStatus;
+  readonly membership: MembershipApi;
   status(): { readonly lastApplied: number };
   members(): readonly MemberRecord[];
   peersAndSelf(): readonly MemberRecord[];

@@ -35,8 +35,8 @@ export class SelfManagement {
   constructor(
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'transferLeadership'>,
-    private readonly transport: Pick<Transport, 'isDown'>,
-    private readonly membership: Pick<MembershipApi, 'change'>,
+    private readonly transport: Transport,
+    private readonly membership: MembershipApi,
     private readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>,
   ) {
     this.#isAwaitingVote = context.selfManagement !== undefined;
