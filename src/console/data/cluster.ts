@@ -1,29 +1,6 @@
 import { computed, signal } from '@preact/signals';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
-interface MemberStatus {
-  readonly version: string;
-  readonly role: 'leader' | 'follower' | 'candidate' | 'preCandidate';
-  readonly term: number;
-  readonly commitIndex: number;
-  readonly appliedIndex: number;
-  readonly inUseBytes: number;
-  /** 0: no quota. */
-  readonly quotaBytes: number;
-  /** -1: unknown. */
-  readonly freeDiskBytes: number;
-  readonly uptimeSeconds: number;
-  readonly keys: number;
-  readonly compactRevision: number;
-  readonly leaderChanges: readonly LeaderChange[];
-}
-
-interface LeaderChange {
-  readonly leaderId: string;
-  readonly term: number;
-  readonly secondsAgo: number;
-}
-
 export interface Member {
   /** Decimal, as the JSON API has it. */
   readonly id: string;
@@ -33,7 +10,7 @@ export interface Member {
   /** Empty unless the cluster is self-managed. See `DescribedMember` in proto/status.proto. */
   readonly phase: string;
   /** Null: the member does not respond. */
-  readonly status: MemberStatus | null;
+  readonly status: ReturnType<typeof statusOf> | null;
 }
 
 export interface Alarm {
@@ -175,19 +152,22 @@ interface RawMember {
 
 type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
 
-function statusOf(raw: RawStatus): MemberStatus {
+function statusOf(raw: RawStatus) {
+  const numberIn = (field: string) => Number(raw[field] ?? 0);
   return {
     version: raw['version'] ?? '',
-    role: raw['role'] as MemberStatus['role'],
-    term: Number(raw['term'] ?? 0),
-    commitIndex: Number(raw['commit_index'] ?? 0),
-    appliedIndex: Number(raw['applied_index'] ?? 0),
-    inUseBytes: Number(raw['db_size_in_use_bytes'] ?? 0),
-    quotaBytes: Number(raw['quota_bytes'] ?? 0),
-    freeDiskBytes: Number(raw['free_disk_bytes'] ?? 0),
-    uptimeSeconds: Number(raw['uptime_seconds'] ?? 0),
-    keys: Number(raw['keys'] ?? 0),
-    compactRevision: Number(raw['compact_revision'] ?? 0),
+    role: raw['role'] as 'leader' | 'follower' | 'candidate' | 'preCandidate',
+    term: numberIn('term'),
+    commitIndex: numberIn('commit_index'),
+    appliedIndex: numberIn('applied_index'),
+    inUseBytes: numberIn('db_size_in_use_bytes'),
+    /** 0: no quota. */
+    quotaBytes: numberIn('quota_bytes'),
+    /** -1: unknown. */
+    freeDiskBytes: numberIn('free_disk_bytes'),
+    uptimeSeconds: numberIn('uptime_seconds'),
+    keys: numberIn('keys'),
+    compactRevision: numberIn('compact_revision'),
     leaderChanges: (raw.leader_changes ?? []).map(
       ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
         leaderId: leader_id,

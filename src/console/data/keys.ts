@@ -81,10 +81,9 @@ export async function readRange(from: Bytes, end: Bytes, options: PageOptions = 
   };
 }
 
-/** Null if the key does not exist. */
-export async function readKey(key: Bytes, signal?: AbortSignal): Promise<KeyEntry | null> {
-  const { kvs = [] } = await call<RawRange>('kv/range', { key: btoa(key) }, signal);
-  return kvs[0] ? entryOf(kvs[0]) : null;
+export async function readKey(key: Bytes, signal: AbortSignal): Promise<KeyState> {
+  const { header, kvs = [] } = await call<RawRange>('kv/range', { key: btoa(key) }, signal);
+  return { entry: kvs[0] ? entryOf(kvs[0]) : null, revision: Number(header.revision) };
 }
 
 interface RawTxn {
@@ -205,7 +204,11 @@ export async function* watchKeys(
   };
   for await (const response of stream<RawWatch>('watch', [{ create_request: create }], signal)) {
     throwIfCancelled(response);
-    if (response.events) yield response.events.map(eventOf);
+    const events = response.events?.map(({ type, kv }) => ({
+      isDelete: type === 'DELETE',
+      entry: entryOf(kv),
+    }));
+    if (events) yield events;
   }
 }
 
@@ -220,10 +223,6 @@ function throwIfCancelled({ canceled, cancel_reason, compact_revision = '0' }: R
   throw new Error(cancel_reason || 'the member has cancelled the watch');
 }
 
-function eventOf({ type, kv }: { readonly type?: string; readonly kv: RawEntry }): KeyEvent {
-  return { isDelete: type === 'DELETE', entry: entryOf(kv) };
-}
-
 /** What a key holds at a revision of the cluster. */
 export interface KeyState {
   /** Null: the key does not exist. */
@@ -233,11 +232,10 @@ export interface KeyState {
 
 /** Yields the state of a key, and again after each change. Ends or throws when the watch does. */
 export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState, void> {
-  const { header, kvs = [] } = await call<RawRange>('kv/range', { key: btoa(key) }, signal);
-  const revision = Number(header.revision);
-  yield { entry: kvs[0] ? entryOf(kvs[0]) : null, revision };
+  const state = await readKey(key, signal);
+  yield state;
   // The revision of the key itself may have been compacted.
-  for await (const events of watchKeys({ key, fromRevision: revision + 1 }, signal)) {
+  for await (const events of watchKeys({ key, fromRevision: state.revision + 1 }, signal)) {
     const last = events.at(-1);
     if (last) yield { entry: last.isDelete ? null : last.entry, revision: last.entry.modRevision };
   }

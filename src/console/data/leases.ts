@@ -122,7 +122,7 @@ export class CoordinationReader {
       lease.keys.map((key) => ({ key, lease })),
     );
     const queued = await inParallel(attached.filter(isQueued), async ({ key, lease }) => ({
-      entry: await readKey(key, signal),
+      ...(await readKey(key, signal)),
       lease,
     }));
     return {

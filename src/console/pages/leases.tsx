@@ -7,6 +7,7 @@ import { type LeaseDetails, readLease, readLeaseIds } from '../data/leases.js';
 import { isReadOnly } from '../data/settings.js';
 import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
+import { Failure, LoadingPage } from '../parts/status.js';
 import { VirtualList } from '../parts/virtual-list.js';
 import { Link, linkTo, parameter } from '../router.js';
 
@@ -23,9 +24,7 @@ export function LeasesPage() {
     const index = ids?.findIndex((id) => hexId(id) === selected) ?? -1;
     if (list.current && index > 0) list.current.scrollTop = index * ROW_HEIGHT;
   }, [isLoaded, selected]);
-  if (ids === null) {
-    return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
-  }
+  if (ids === null) return <LoadingPage failure={failure} />;
   return (
     <div class="page full">
       <h1>Leases</h1>
@@ -35,7 +34,7 @@ export function LeasesPage() {
           ? 'There are none.'
           : `There ${ids.length === 1 ? 'is' : 'are'} ${count(ids.length, 'lease')}.`}
       </p>
-      {failure !== null && <p class="failure">{failure}</p>}
+      <Failure text={failure} />
       <VirtualList
         length={ids.length}
         rowHeight={ROW_HEIGHT}

@@ -8,6 +8,7 @@ import { isReadOnly } from '../data/settings.js';
 import { summary } from '../data/values.js';
 import { FormDialog } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
+import { Failure, LoadingPage } from '../parts/status.js';
 import { Link, linkTo } from '../router.js';
 
 const REFRESH_MS = 2_000;
@@ -19,14 +20,12 @@ export function LocksPage() {
   const [reader] = useState(() => new CoordinationReader());
   const { value, failure, reload } = useLoaded((signal) => reader.read(signal), [], REFRESH_MS);
   const [released, setReleased] = useState<Participant | null>(null);
-  if (value === null) {
-    return <p class={`page ${failure === null ? 'muted' : 'failure'}`}>{failure ?? 'Loading …'}</p>;
-  }
+  if (value === null) return <LoadingPage failure={failure} />;
   const { queues, registrations, unread } = value;
   return (
     <div class="page">
       <h1>Locks and elections</h1>
-      {failure !== null && <p class="failure">{failure}</p>}
+      <Failure text={failure} />
       {unread > 0 && (
         <p class="notice">{count(unread, 'more lease')} will be searched for locks …</p>
       )}

@@ -13,6 +13,7 @@ import {
 } from '../data/users.js';
 import { FormDialog, textIn } from '../parts/dialog.js';
 import { useLoaded } from '../parts/hooks.js';
+import { LoadingPage } from '../parts/status.js';
 
 /** The dialog for one change of users or roles. */
 type Change = Omit<Parameters<typeof FormDialog>[0], 'onClose'>;
@@ -20,8 +21,7 @@ type Change = Omit<Parameters<typeof FormDialog>[0], 'onClose'>;
 export function UsersPage() {
   const { value, failure, reload } = useLoaded(readUsers, []);
   const [change, setChange] = useState<Change | null>(null);
-  if (failure !== null) return <p class="page failure">{failure}</p>;
-  if (value === null) return <p class="page muted">Loading …</p>;
+  if (failure !== null || value === null) return <LoadingPage failure={failure} />;
   const { isEnabled, users, roles } = value;
   const close = (): void => {
     setChange(null);

@@ -4,6 +4,7 @@ import { parseKey, showKey, showKeyStart } from '../data/bytes.js';
 import { CompactedError, type KeyEvent, prefixRange, readRange, watchKeys } from '../data/keys.js';
 import { summary } from '../data/values.js';
 import { useFollowed } from '../parts/hooks.js';
+import { Failure } from '../parts/status.js';
 import { Link, linkTo, parameter, setParameters } from '../router.js';
 
 const MAX_EVENTS = 500;
@@ -96,7 +97,7 @@ export function WatchPage() {
           {isPaused ? 'Continue' : 'Pause'}
         </button>
       </div>
-      {failure !== null && <p class="failure">{failure}</p>}
+      <Failure text={failure} />
       {shown.length === 0 && failure === null && <p class="muted">Waiting for changes …</p>}
       <ol class="events" aria-label="Changes">
         {shown.map(({ number, time, isDelete, entry }) => (

@@ -19,6 +19,7 @@ import { Differences } from './differences.js';
 import { Fact } from './fact.js';
 import { History } from './history.js';
 import { useFollowed, useLoaded } from './hooks.js';
+import { Failure } from './status.js';
 
 interface FollowedKey {
   /** Undefined: not read yet. Null: the key does not exist. */
@@ -72,7 +73,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
           ✕
         </button>
       </header>
-      {failure !== null && <p class="failure">{failure}</p>}
+      <Failure text={failure} />
       {current === undefined && failure === null && <p class="muted">Loading …</p>}
       {current && <Facts entry={current} />}
       {current !== undefined && (

@@ -5,6 +5,7 @@ import { ownStatus } from '../data/cluster.js';
 import { number } from '../data/format.js';
 import { readRange } from '../data/keys.js';
 import { setParameters } from '../router.js';
+import { Failure } from './status.js';
 
 /** Keys per request: small enough that the page stays responsive while they are decoded. */
 const KEYS_PER_REQUEST = 1_000;
@@ -86,7 +87,7 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
           </ul>
         </>
       )}
-      {failure !== null && <p class="failure">{failure}</p>}
+      <Failure text={failure} />
     </div>
   );
 }
