@@ -13,7 +13,7 @@ import {
   type NoFlags,
 } from './command.js';
 import type { Flags } from './flags.js';
-import { fieldLines, type Output, plainMessage, toJson } from './print.js';
+import { fieldLines, jsonLine, type Output, plainMessage } from './print.js';
 import { note, writeOut } from './stdio.js';
 
 /** Runs `work` with a client for the endpoints, and closes the client. */
@@ -96,7 +96,8 @@ interface RequestCommand<
   Declared extends Flags,
 > extends Declaration<Declared> {
   readonly method: Method<Request, Response>;
-  request(
+  /** The fields of the request. Default: none. */
+  request?(
     call: Invocation<Declared>,
     client: RemoteClient,
   ): Input<Request> | Promise<Input<Request>>;
@@ -108,8 +109,6 @@ interface RequestCommand<
   ): string | Output | Promise<Output>;
   /** What -w json prints, unless it is the message. */
   json?(response: Answer<Response>): unknown;
-  /** Returns the exit code. */
-  end?(response: Answer<Response>, call: Invocation<Declared>): number;
 }
 
 export function request<Request, Response extends object, Declared extends Flags = NoFlags>(
@@ -120,7 +119,8 @@ export function request<Request, Response extends object, Declared extends Flags
     ...definition,
     run: (call) =>
       withClient(call.globals, async (client) => {
-        const response = await client.call(method, await definition.request(call, client));
+        const fields = await definition.request?.(call, client);
+        const response = await client.call(method, fields ?? ({} as Input<Request>));
         const { format } = call.globals;
         if (format === 'json' || format === 'fields') {
           await writeOut(
@@ -130,7 +130,6 @@ export function request<Request, Response extends object, Declared extends Flags
           const shown = await definition.simple(response, call, client);
           await writeOut(typeof shown === 'string' ? [`${shown}\n`] : shown);
         }
-        return definition.end?.(response, call);
       }),
   });
 }
@@ -155,5 +154,5 @@ export function printMessage(
   if (globals.format === 'fields') return fieldLines(type, message, globals.hex);
   // As in etcdctl, --hex concerns only the JSON of the member commands.
   const hex = globals.hex && type.name.startsWith('etcdserverpb.Member');
-  return [`${toJson(json ?? plainMessage(type, message, hex))}\n`];
+  return jsonLine(json ?? plainMessage(type, message, hex));
 }

@@ -1,6 +1,6 @@
 import { type Resolver, srvName, systemResolver, targetAddress } from '../config/srv.js';
 import { asError } from '../lib/errors.js';
-import { ExitCode, Failure } from './failure.js';
+import { commandError } from './failure.js';
 import { note } from './stdio.js';
 
 /** SRV services, and the scheme of their endpoints. */
@@ -33,7 +33,7 @@ export async function discoverEndpoints(
     }
   }
   if (failures.length === SERVICES.length) {
-    throw new Failure(ExitCode.error, `dns lookup errors: ${failures.join(' and ')}`);
+    throw commandError(`dns lookup errors: ${failures.join(' and ')}`);
   }
   if (isInsecure) return endpoints;
   const isTaken = (endpoint: string) => endpoint.startsWith('https:');

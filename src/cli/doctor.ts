@@ -6,7 +6,7 @@ import { ClientError, hasReason } from '../client/errors.js';
 import { parseS3Url } from '../config/backups.js';
 import { ConfigError } from '../config/errors.js';
 import { parseAddress } from '../config/self-management.js';
-import type { ServerConfig } from '../config/server-config.js';
+import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
@@ -269,13 +269,7 @@ export function judgeDisk(timesMs: readonly number[], directory: string): Findin
 }
 
 async function checkPorts(config: ServerConfig): Promise<readonly Finding[]> {
-  const { listenPeerUrls, listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const urls = [
-    ...listenPeerUrls,
-    ...listenClientUrls,
-    ...listenMetricsUrls,
-    ...listenClientHttpUrls,
-  ];
+  const urls = [...config.listenPeerUrls, ...clientSideUrls(config)];
   const findings = urls.map(({ url, host, port, socketPath }) =>
     attempt(
       'port',
@@ -385,9 +379,7 @@ const USUAL_LAG = 5_000;
 export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
   const whole = verdict(views);
   const voters = views.filter(({ member }) => !member.isLearner).length;
-  const versions = new Set(
-    views.flatMap(({ status }) => (status === null ? [] : [versionOf(status)])),
-  );
+  const versions = new Set(views.flatMap(({ status }) => (status ? versionOf(status) : [])));
   const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
   const findings = [
     whole.state === 'healthy'

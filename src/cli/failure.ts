@@ -35,6 +35,10 @@ export class Failure extends Error {
   }
 }
 
+export function commandError(message: string): Failure {
+  return new Failure(ExitCode.error, message);
+}
+
 export function badArguments(message: string): Failure {
   return new Failure(ExitCode.badArguments, message);
 }
@@ -54,29 +58,21 @@ interface ClientGlobals {
   readonly auth?: object | undefined;
 }
 
-/** The message and exit code for an error. Null: the error is a bug, and needs its stack trace. */
-export function explain(
-  thrown: unknown,
-  globals?: ClientGlobals,
-): { readonly line: string; readonly exitCode: number } | null {
-  if (thrown instanceof Failure) return { line: thrown.message, exitCode: thrown.exitCode };
-  if (thrown instanceof TlsFileError) {
-    return { line: thrown.message, exitCode: ExitCode.badArguments };
-  }
+/** What to tell the user of an error. Null: the error is a bug, and needs its stack trace. */
+export function explain(thrown: unknown, globals?: ClientGlobals): Failure | null {
+  if (thrown instanceof Failure) return thrown;
+  if (thrown instanceof TlsFileError) return badArguments(thrown.message);
   if (thrown instanceof ClientError) {
     const cannotConnect =
       thrown.code === 'CLIENT_BAD_ENDPOINT' || LOGIN_FAILURE.test(thrown.message);
     const exitCode = cannotConnect ? ExitCode.badConnection : ExitCode.error;
-    return { line: explainCall(thrown, globals), exitCode };
+    return new Failure(exitCode, explainCall(thrown, globals));
   }
   if (isSystemError(thrown)) {
     const { path, message } = thrown;
-    return {
-      line: path === undefined ? message : `${path} ${describeFileError(thrown)}`,
-      exitCode: ExitCode.error,
-    };
+    return commandError(path === undefined ? message : `${path} ${describeFileError(thrown)}`);
   }
-  if (thrown instanceof RaftkvError) return { line: thrown.message, exitCode: ExitCode.error };
+  if (thrown instanceof RaftkvError) return commandError(thrown.message);
   return null;
 }
 

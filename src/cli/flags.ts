@@ -1,5 +1,5 @@
 import { parseGoInteger } from '../config/go-flags.js';
-import { ExitCode, Failure } from './failure.js';
+import { commandError, Failure } from './failure.js';
 import { durationOf } from './values.js';
 
 /** The declaration of a flag. Except for `read`, these are the options of yargs. */
@@ -86,5 +86,5 @@ function integerOf(text: string, name: string): number {
 
 function invalid(text: string, name: string, expected: string): Failure {
   const message = `invalid argument "${text}" for "${name}": expected ${expected}`;
-  return new Failure(ExitCode.error, message);
+  return commandError(message);
 }

@@ -1,7 +1,7 @@
 import { didYouMean } from '../config/names.js';
 import { type Command, type Globals, nameOf } from './command.js';
 import { commands } from './commands/index.js';
-import { badArguments, ExitCode, explain, Failure } from './failure.js';
+import { badArguments, commandError, ExitCode, explain, Failure } from './failure.js';
 import { acceptedFlags, readGlobals } from './globals.js';
 import { parseCommandLine } from './parse.js';
 import { ignorePipeErrors, note } from './stdio.js';
@@ -16,7 +16,7 @@ export async function main(argv: readonly string[]): Promise<void> {
 function report(thrown: unknown, globals?: Globals): number {
   const failure = explain(thrown, globals);
   if (failure === null) throw thrown;
-  note(`Error: ${failure.line}`);
+  note(`Error: ${failure.message}`);
   return failure.exitCode;
 }
 
@@ -90,7 +90,7 @@ function findCommand(words: readonly string[]): Command {
   const advice =
     didYouMean(typed, commands.map(nameOf)) ||
     (group.length === 0 ? '; see raftkv --help' : `; use ${group.map(nameOf).join(', ')}`);
-  throw new Failure(ExitCode.error, `unknown command "${typed}" for "raftkv"${advice}`);
+  throw commandError(`unknown command "${typed}" for "raftkv"${advice}`);
 }
 
 /** @throws Failure unless the number of arguments is the one in `usage` */

@@ -1,6 +1,6 @@
 import yargs, { type Options, type ParserConfigurationOptions } from 'yargs';
 import { didYouMean } from '../config/names.js';
-import { ExitCode, Failure } from './failure.js';
+import { commandError } from './failure.js';
 import { booleanOf, type Flags } from './flags.js';
 
 /** What a command accepts. */
@@ -54,7 +54,7 @@ export function parseCommandLine(words: readonly string[], syntax: Syntax): Comm
     }
   }
   const line = parseWords(words, syntax);
-  if (line === null) throw new Failure(ExitCode.error, `flag needs an argument: ${words.at(-1)}`);
+  if (line === null) throw commandError(`flag needs an argument: ${words.at(-1)}`);
   return line;
 }
 
@@ -146,7 +146,7 @@ function identify(word: string, { flags, isServerBoolean }: Syntax): FlagWord {
     const advice = isShort
       ? '; put a key or value that begins with "-" after "--"'
       : didYouMean(typed, Object.keys(flags), '--');
-    throw new Failure(ExitCode.error, `unknown flag: ${dashes}${typed}${advice}`);
+    throw commandError(`unknown flag: ${dashes}${typed}${advice}`);
   }
   return {
     name: `--${name}`,

@@ -46,8 +46,13 @@ function valueOf({ property, oneof }: Field, message: object): unknown {
 
 const capitalized = (name: string): string => name.slice(0, 1).toUpperCase() + name.slice(1);
 
+/** A value as one line of JSON. */
+export function jsonLine(value: unknown): Output {
+  return [`${toJson(value)}\n`];
+}
+
 /** JSON with exact 64-bit integers, and bytes as base64. */
-export function toJson(value: unknown): string {
+function toJson(value: unknown): string {
   if (typeof value === 'bigint') return String(value);
   if (Buffer.isBuffer(value)) return `"${value.toString('base64')}"`;
   if (Array.isArray(value)) return `[${value.map(toJson).join()}]`;

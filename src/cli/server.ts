@@ -126,17 +126,15 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     'starting member',
   );
   const { startServer } = await import('../server/server.js');
-  const left = new AbortController();
-  const removed = new Promise<'removed'>((resolve) => {
-    left.signal.addEventListener('abort', () => resolve('removed'), { once: true });
-  });
+  let onRemoved: (signal: 'removed') => void;
+  const removed = new Promise<'removed'>((resolve) => (onRemoved = resolve));
   const aborted = new AbortController();
   void stopSignal.then(() => aborted.abort());
   let server: Server;
   try {
     server = await startServer(config, logger, {
       onFailure: (error) => {
-        if (wasRemoved(error)) left.abort();
+        if (wasRemoved(error)) onRemoved('removed');
         else exitWith(error, 'member failed, exiting');
       },
       signal: aborted.signal,
@@ -152,7 +150,7 @@ async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger
     logger.info(
       {
         clientUrls: server.clientUrls,
-        ...(server.httpUrls.length > 0 ? { httpUrls: server.httpUrls } : {}),
+        httpUrls: server.httpUrls.length > 0 ? server.httpUrls : undefined,
         term,
         leaderId: leaderId === null ? undefined : formatId(leaderId),
       },

@@ -1,8 +1,7 @@
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 import type { Login } from '../client/types.js';
-import { badArguments, ExitCode, Failure } from './failure.js';
+import { badArguments, commandError } from './failure.js';
 import type { Output } from './print.js';
 
 /**
@@ -26,7 +25,7 @@ export function writeOut(output: Output): Promise<boolean> {
     process.stdout.write(bytes, (failure) => {
       if (!failure) resolve(true);
       else if ((failure as NodeJS.ErrnoException).code === 'EPIPE') resolve(false);
-      else reject(new Failure(ExitCode.error, `cannot write to stdout: ${failure.message}`));
+      else reject(commandError(`cannot write to stdout: ${failure.message}`));
     });
   });
 }
@@ -34,10 +33,6 @@ export function writeOut(output: Output): Promise<boolean> {
 /** Writes a line to stderr. */
 export function note(line: string): void {
   process.stderr.write(`${line}\n`);
-}
-
-export function readStdin(): Promise<Buffer> {
-  return buffer(process.stdin);
 }
 
 /** The lines of stdin. A command that stops reading does not wait for the end of the input. */

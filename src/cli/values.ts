@@ -1,7 +1,7 @@
 import { keyOf } from '../client/messages.js';
 import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { parseGoDuration, parseGoInteger } from '../config/go-flags.js';
-import { badArguments, ExitCode, Failure } from './failure.js';
+import { badArguments, commandError, ExitCode, Failure } from './failure.js';
 
 /* Converts arguments and flags to the values of requests. All functions throw Failure. */
 
@@ -9,7 +9,7 @@ import { badArguments, ExitCode, Failure } from './failure.js';
 export function parseWholeNumber(text = ''): number {
   const value = parseGoInteger(text);
   if (value !== null) return value;
-  throw new Failure(ExitCode.error, `expected a whole number, found "${text}"`);
+  throw commandError(`expected a whole number, found "${text}"`);
 }
 
 /** In milliseconds. The text is a duration as in Go, such as `1m30s`, or a number of seconds. */

@@ -39,7 +39,6 @@ const authCommands = [
     description: 'Disables authentication. Users and roles are kept.',
     examples: ['raftkv --user root auth disable'],
     method: AuthService.AuthDisable,
-    request: () => ({}),
     simple: () => 'Authentication Disabled',
   }),
   request({
@@ -47,7 +46,6 @@ const authCommands = [
     description: 'Shows whether authentication is enabled, and the revision of users and roles',
     examples: ['raftkv auth status -w json'],
     method: AuthService.AuthStatus,
-    request: () => ({}),
     simple: ({ enabled, authRevision }) =>
       `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}`,
   }),
@@ -118,7 +116,6 @@ const userCommands = [
     description: 'Lists all users',
     examples: ['raftkv --user root user list'],
     method: AuthService.UserList,
-    request: () => ({}),
     simple: ({ users }) => users.map((name) => `${name}\n`),
   }),
   request({
@@ -183,7 +180,6 @@ const roleCommands = [
     description: 'Lists all roles',
     examples: ['raftkv role list'],
     method: AuthService.RoleList,
-    request: () => ({}),
     simple: ({ roles }) => roles.map((name) => `${name}\n`),
   }),
   request({

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
+import { targetAddress } from '../../config/srv.js';
 import { isLoopback } from '../../config/urls.js';
 import {
   Authority,
@@ -13,9 +14,9 @@ import {
   readCertificate,
 } from '../../tls/authority.js';
 import { type Command, defineCommand, type Globals } from '../command.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments } from '../failure.js';
 import { parsed, value } from '../flags.js';
-import { alignedText, toJson } from '../print.js';
+import { alignedText, jsonLine } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { parseWholeNumber } from '../values.js';
 
@@ -33,18 +34,16 @@ const days = parsed(
   `${DEFAULT_DAYS}`,
 );
 
-const invalid = (message: string): Failure => new Failure(ExitCode.badArguments, message);
-
 function daysOf(text: string): number {
   const count = parseWholeNumber(text);
   if (count >= 1 && count <= AUTHORITY_DAYS) return count;
-  throw invalid(`--days: expected a number from 1 to ${AUTHORITY_DAYS}, found ${text}`);
+  throw badArguments(`--days: expected a number from 1 to ${AUTHORITY_DAYS}, found ${text}`);
 }
 
 /** A name is a folder, and a common name, which has at most 64 characters (RFC 5280). */
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;
-  throw invalid(`expected a name of at most 64 letters, digits and . _ - @, found "${name}"`);
+  throw badArguments(`expected a name of at most 64 letters, digits and . _ - @, found "${name}"`);
 }
 
 /** Parses `NAME=HOST,HOST`, or `HOST,HOST` whose first host is also the name. @throws Failure */
@@ -53,13 +52,14 @@ function memberOf(text: string): Holder {
   const hosts = text.slice(separator + 1).split(',');
   const wrong = hosts.find((host) => !isHost(host));
   if (wrong !== undefined) {
-    throw invalid(
+    throw badArguments(
       `${text}: expected a host name or an IP address, without scheme and port, found "${wrong}"`,
     );
   }
   const name = checkName(separator < 0 ? (hosts[0] ?? '') : text.slice(0, separator));
   // Its certificate would authenticate it as the user who may do everything.
-  if (name === 'root') throw invalid('a member cannot be named root; did you mean --clients root?');
+  if (name === 'root')
+    throw badArguments('a member cannot be named root; did you mean --clients root?');
   return { name, hosts };
 }
 
@@ -78,7 +78,7 @@ const isForPods = ({ hosts }: Holder): boolean => hosts.some((host) => host.star
 const isForMachine = (holder: Holder): boolean => isMember(holder) && !isForPods(holder);
 
 function addressOf({ hosts: [host = ''] }: Holder, port: number): string {
-  return `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
+  return targetAddress({ host, port });
 }
 
 function shellWord(text: string): string {
@@ -105,7 +105,7 @@ function settingsOf(own: Issued, all: readonly Issued[]): string[] {
   }
   const [host = ''] = hosts;
   const listenHost = isLoopback(host) ? host : isIP(host) === 6 ? '::' : '0.0.0.0';
-  const listenUrl = (port: number) => `https://${addressOf({ name, hosts: [listenHost] }, port)}`;
+  const listenUrl = (port: number) => `https://${targetAddress({ host: listenHost, port })}`;
   return [
     `# For the member ${name}. Copy ${folder} to ${INSTALLED_FOLDER} on ${host}.`,
     `name: ${name}`,
@@ -137,7 +137,7 @@ function rowOf(issued: Issued): Row {
 async function printList({ format }: Globals, rows: readonly Row[], more = ''): Promise<void> {
   if (format === 'json') {
     const list = rows.map((row) => ({ ...row, expiresAt: new Date(row.expiresAt).toISOString() }));
-    await writeOut([`${toJson(list)}\n`]);
+    await writeOut(jsonLine(list));
     return;
   }
   const cells = rows.map(({ name, kind, expiresAt, path, hosts }) => {
@@ -159,7 +159,7 @@ function find(all: readonly Issued[], name: string, directory: string): Issued {
   const found = all.find((issued) => issued.name === name);
   if (found !== undefined) return found;
   const names = all.map((issued) => issued.name).join(', ') || 'none';
-  throw invalid(`${directory} has no certificate for ${name}; it has ${names}`);
+  throw badArguments(`${directory} has no certificate for ${name}; it has ${names}`);
 }
 
 const create = defineCommand({
@@ -182,13 +182,13 @@ const create = defineCommand({
     const holders = [...args.map(memberOf), ...flags.clients];
     const names = holders.map(({ name }) => name);
     if (names.length === 0) {
-      throw invalid('name members or clients: raftkv certs create n1=h1 n2=h2 --clients root');
+      throw badArguments('name members or clients: raftkv certs create n1=h1 n2=h2 --clients root');
     }
     for (const [position, name] of names.entries()) {
-      if (names.indexOf(name) < position) throw invalid(`${name} is given twice`);
+      if (names.indexOf(name) < position) throw badArguments(`${name} is given twice`);
       const folder = join(flags.dir, name);
       if (existsSync(folder)) {
-        throw invalid(
+        throw badArguments(
           `${folder} exists; use \`raftkv certs renew\`, or delete it to get a new key`,
         );
       }
@@ -224,7 +224,7 @@ const renew = defineCommand({
       if (!text.includes('=')) return find(before, text, flags.dir);
       const member = memberOf(text);
       if (isMember(find(before, member.name, flags.dir))) return member;
-      throw invalid(`${member.name} is a client, which has no hosts`);
+      throw badArguments(`${member.name} is a client, which has no hosts`);
     };
     const holders = args.length === 0 ? before : args.map(holderOf);
     for (const holder of holders) await authority.renew(holder, flags.days);

@@ -2,6 +2,7 @@ import { ClientError } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { formatGoDuration } from '../../config/go-flags.js';
+import { initialClusterText } from '../../config/initial-cluster.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import {
@@ -19,10 +20,10 @@ import { Status } from '../../rpc/status.js';
 import { shownName } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { request, withClient, withEndpoint, writeResponse } from '../connect.js';
-import { badArguments, ExitCode, explainEndpoint, Failure } from '../failure.js';
+import { badArguments, commandError, ExitCode, explainEndpoint } from '../failure.js';
 import { integer, parsed, toggle } from '../flags.js';
 import { withMemberName } from '../member-names.js';
-import { fieldLines, humanBytes, plainMessage, printRows, quote, toJson } from '../print.js';
+import { fieldLines, humanBytes, jsonLine, plainMessage, printRows, quote } from '../print.js';
 import { withProgress } from '../progress.js';
 import { note, writeOut } from '../stdio.js';
 import { consistencyOf, idOf } from '../values.js';
@@ -50,12 +51,13 @@ export function joiningSettings(
   { ID, peerURLs }: Member,
   members: readonly Member[],
 ): Record<string, string> {
-  const nameOf = (other: Member): string => (other.ID === ID ? name : shownName(other));
+  const named = members.map((other) => ({
+    ...other,
+    name: other.ID === ID ? name : shownName(other),
+  }));
   return {
     RAFTKV_NAME: name,
-    RAFTKV_INITIAL_CLUSTER: members
-      .flatMap((other) => other.peerURLs.map((url) => `${nameOf(other)}=${url}`))
-      .join(),
+    RAFTKV_INITIAL_CLUSTER: initialClusterText(named),
     RAFTKV_INITIAL_ADVERTISE_PEER_URLS: peerURLs.join(),
     RAFTKV_INITIAL_CLUSTER_STATE: 'existing',
   };
@@ -111,7 +113,7 @@ const memberCommands = [
       const how = member.isLearner ? 'added as learner to' : 'added to';
       return (
         `Member ${padded(member.ID)} ${how} cluster ${padded(header.clusterId)}\n\n` +
-        `${settingLines(joiningSettings(name, member, members))}`
+        settingLines(joiningSettings(name, member, members))
       );
     },
   }),
@@ -173,10 +175,10 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
 }
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
-async function askEach<Response>(
+async function askEach<Response extends object>(
   call: ClusterCall,
   [what, name]: readonly [what: string, name: string],
-  type: MessageType<Response>,
+  type: MessageType<unknown>,
   ask: (client: RemoteClient) => Promise<Response>,
   columns: readonly string[],
   row: (response: Response) => readonly string[],
@@ -192,17 +194,16 @@ async function askEach<Response>(
     note(`Failed to get the ${what} of endpoint ${endpoint} (${explainEndpoint(answer.reason)})`);
     return [];
   });
-  const any = type as MessageType<unknown>;
   if (globals.format === 'json') {
     const list = found.map(({ endpoint, response }) => ({
       Endpoint: endpoint,
-      [name]: plainMessage(any, response as object),
+      [name]: plainMessage(type, response),
     }));
-    await writeOut([`${toJson(list.length === 0 ? null : list)}\n`]);
+    await writeOut(jsonLine(list.length === 0 ? null : list));
   } else if (globals.format === 'fields') {
     for (const { endpoint, response } of found) {
       await writeOut([
-        ...fieldLines(any, response as object, globals.hex),
+        ...fieldLines(type, response, globals.hex),
         `"Endpoint" : ${quote(endpoint)}\n\n`,
       ]);
     }
@@ -219,30 +220,25 @@ async function askEach<Response>(
 }
 
 /** The columns of the status of an endpoint, as etcdctl has them. */
-const STATUS: readonly (readonly [
-  head: string,
-  value: (status: StatusResponse) => string | number | boolean,
-])[] = [
-  ['ID', ({ header }) => formatId(header?.memberId ?? 0n)],
-  ['VERSION', ({ version }) => version],
-  ['STORAGE VERSION', ({ storageVersion }) => storageVersion],
-  ['DB SIZE', ({ dbSize }) => humanBytes(dbSize)],
-  ['IN USE', ({ dbSizeInUse }) => humanBytes(dbSizeInUse)],
-  [
-    'PERCENTAGE NOT IN USE',
-    ({ dbSize, dbSizeInUse }) => `${100 - Math.floor((dbSizeInUse * 100) / (dbSize || 1))}%`,
-  ],
-  ['QUOTA', ({ dbSizeQuota }) => humanBytes(dbSizeQuota)],
-  ['IS LEADER', ({ header, leader }) => leader === header?.memberId],
-  ['IS LEARNER', ({ isLearner }) => isLearner],
-  ['RAFT TERM', ({ raftTerm }) => raftTerm],
-  ['RAFT INDEX', ({ raftIndex }) => raftIndex],
-  ['RAFT APPLIED INDEX', ({ raftAppliedIndex }) => raftAppliedIndex],
-  ['ERRORS', ({ errors }) => errors.join(', ')],
-  ['DOWNGRADE TARGET VERSION', ({ downgradeInfo }) => downgradeInfo?.targetVersion ?? ''],
-  ['DOWNGRADE ENABLED', ({ downgradeInfo }) => downgradeInfo?.enabled ?? false],
-];
-const STATUS_COLUMNS = STATUS.map(([head]) => head);
+const STATUS: Record<string, (status: StatusResponse) => string | number | boolean> = {
+  ID: ({ header }) => formatId(header?.memberId ?? 0n),
+  VERSION: ({ version }) => version,
+  'STORAGE VERSION': ({ storageVersion }) => storageVersion,
+  'DB SIZE': ({ dbSize }) => humanBytes(dbSize),
+  'IN USE': ({ dbSizeInUse }) => humanBytes(dbSizeInUse),
+  'PERCENTAGE NOT IN USE': ({ dbSize, dbSizeInUse }) =>
+    `${100 - Math.floor((dbSizeInUse * 100) / (dbSize || 1))}%`,
+  QUOTA: ({ dbSizeQuota }) => humanBytes(dbSizeQuota),
+  'IS LEADER': ({ header, leader }) => leader === header?.memberId,
+  'IS LEARNER': ({ isLearner }) => isLearner,
+  'RAFT TERM': ({ raftTerm }) => raftTerm,
+  'RAFT INDEX': ({ raftIndex }) => raftIndex,
+  'RAFT APPLIED INDEX': ({ raftAppliedIndex }) => raftAppliedIndex,
+  ERRORS: ({ errors }) => errors.join(', '),
+  'DOWNGRADE TARGET VERSION': ({ downgradeInfo }) => downgradeInfo?.targetVersion ?? '',
+  'DOWNGRADE ENABLED': ({ downgradeInfo }) => downgradeInfo?.enabled ?? false,
+};
+const STATUS_COLUMNS = Object.keys(STATUS);
 
 /** Returns a function that returns the time since this call, as Go prints it. */
 function stopwatch(): () => string {
@@ -301,7 +297,7 @@ const endpointCommands: readonly Command[] = [
       ]);
       const columns = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
       if (globals.format === 'json') {
-        await writeOut([`${toJson(list)}\n`]);
+        await writeOut(jsonLine(list));
       } else if (globals.format !== 'simple') {
         await writeOut(printRows({ ...globals, format: 'table' }, columns, rows));
       } else {
@@ -316,7 +312,7 @@ const endpointCommands: readonly Command[] = [
         }
       }
       if (list.some(({ health }) => !health)) {
-        throw new Failure(ExitCode.error, 'unhealthy cluster');
+        throw commandError('unhealthy cluster');
       }
     },
   }),
@@ -334,7 +330,7 @@ const endpointCommands: readonly Command[] = [
       const { Status } = MaintenanceService;
       const ask = (client: RemoteClient) => client.call(Status, {});
       return askEach(call, ['status', 'Status'], Status.response, ask, STATUS_COLUMNS, (status) =>
-        STATUS.map(([, value]) => String(value(status))),
+        Object.values(STATUS).map((value) => String(value(status))),
       );
     },
   }),
@@ -377,7 +373,6 @@ const maintenanceCommands: readonly Command[] = [
       'the data of a member differs from the other members.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     method: MaintenanceService.Alarm,
-    request: () => ({}),
     simple: ({ alarms }) => alarmLines(alarms),
   }),
   defineCommand({

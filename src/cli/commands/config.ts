@@ -2,9 +2,9 @@ import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
 import { formatId } from '../../lib/ids.js';
 import { TlsFileError } from '../../tls/certificate-files.js';
 import { type Command, defineCommand } from '../command.js';
-import { ExitCode, Failure } from '../failure.js';
+import { commandError, ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
-import { toJson } from '../print.js';
+import { jsonLine } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 // These modules need much code of the server.
@@ -27,12 +27,12 @@ const check = defineCommand({
     const { config, warnings } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
       // For other commands, such a file is a wrong argument. Here it is a finding.
-      throw thrown instanceof TlsFileError ? new Failure(ExitCode.error, thrown.message) : thrown;
+      throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);
     const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
     if (call.globals.format === 'json') {
-      await writeOut([`${toJson({ ok: true, name: config.name, member, cluster, warnings })}\n`]);
+      await writeOut(jsonLine({ ok: true, name: config.name, member, cluster, warnings }));
     } else {
       const lines = warnings.map((warning) => `warning: ${warning}\n`);
       const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
@@ -58,7 +58,7 @@ const print = defineCommand({
     const read = await (await installation()).readConfig(call);
     const all = effectiveOptions(read, read.config);
     const shown = call.flags.changed ? all.filter(({ source }) => source !== 'default') : all;
-    await writeOut(call.globals.format === 'json' ? [`${toJson(shown)}\n`] : shown.map(yamlLine));
+    await writeOut(call.globals.format === 'json' ? jsonLine(shown) : shown.map(yamlLine));
   },
 });
 
@@ -90,9 +90,7 @@ const doctor = defineCommand({
       ({ check, level, found, advice }) =>
         `${level.padEnd(7)}  ${check.padEnd(14)}  ${found}${advice && `; ${advice}`}\n`,
     );
-    await writeOut(
-      call.globals.format === 'json' ? [`${toJson({ ok: isWell, findings })}\n`] : lines,
-    );
+    await writeOut(call.globals.format === 'json' ? jsonLine({ ok: isWell, findings }) : lines);
     return isWell ? ExitCode.ok : ExitCode.error;
   },
 });

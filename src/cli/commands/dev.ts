@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
 import { defineCommand } from '../command.js';
-import { badArguments, ExitCode, Failure } from '../failure.js';
+import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { interruption, requireFreePort } from '../processes.js';
 import { note, writeOut } from '../stdio.js';
@@ -64,8 +64,7 @@ async function prepare(
     for (const port of [clientPort, peerPort]) {
       await requireFreePort('127.0.0.1', port).catch(() => {
         const other = 'raftkv dev --base-port 23790 --data-dir .raftkv-dev2';
-        throw new Failure(
-          ExitCode.error,
+        throw commandError(
           `port ${port} is in use, perhaps by another raftkv dev; for a second cluster: ${other}`,
         );
       });
@@ -87,10 +86,7 @@ async function prepare(
   if (backup === '') return;
   const existing = layouts.find(({ dataDir }) => fs.existsSync(dataDir));
   if (existing) {
-    throw new Failure(
-      ExitCode.error,
-      `${existing.dataDir} already contains data; to replace it, add --fresh`,
-    );
+    throw commandError(`${existing.dataDir} already contains data; to replace it, add --fresh`);
   }
   const restore = { backup, members: initialMembers(layouts), clusterToken: CLUSTER_TOKEN };
   for (const { name, dataDir } of layouts) await restoreBackup({ ...restore, dataDir, name });
@@ -167,16 +163,14 @@ async function untilReady(children: readonly Child[], interrupted: AbortSignal):
   while (!interrupted.aborted) {
     const exited = children.find(({ hasEnded }) => hasEnded);
     if (exited) {
-      throw new Failure(
-        ExitCode.error,
+      throw commandError(
         `${exited.layout.name} did not start: ${exited.reason()}; --fresh deletes the old data`,
       );
     }
     const states = await Promise.all(children.map((child) => child.state()));
     if (states.every((state) => state?.hasLeader === true)) return;
     if (performance.now() > deadline) {
-      throw new Failure(
-        ExitCode.error,
+      throw commandError(
         'no leader after a minute. Data of a cluster with other ports or members needs --fresh; ' +
           'see also the logs',
       );

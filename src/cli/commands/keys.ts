@@ -1,3 +1,4 @@
+import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
@@ -19,7 +20,7 @@ import { request, withClient, writeResponse } from '../connect.js';
 import { badArguments, ExitCode, Failure } from '../failure.js';
 import { type Flag, type Flags, integer, parsed, toggle } from '../flags.js';
 import { hexEscaped, type Output } from '../print.js';
-import { note, readStdin, writeOut } from '../stdio.js';
+import { note, writeOut } from '../stdio.js';
 import { consistencyOf, leaseOf, parseWholeNumber, rangeFields, ttlSecondsOf } from '../values.js';
 
 /** The arguments and flags of a command, or of a request in `txn`. */
@@ -210,7 +211,7 @@ const put = request({
   ],
   method: KVService.Put,
   async request(call, client) {
-    const message = await putFields(call, readStdin);
+    const message = await putFields(call, () => buffer(process.stdin));
     if (call.flags.ttl === null) return message;
     if (message.lease !== 0n || message.ignoreLease === true) {
       throw badArguments('--ttl, --lease and --ignore-lease exclude each other');

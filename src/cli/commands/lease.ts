@@ -1,4 +1,4 @@
-import { ClientError } from '../../client/errors.js';
+import { ClientError, hasReason } from '../../client/errors.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
 import { formatPaddedId } from '../../lib/ids.js';
@@ -7,7 +7,7 @@ import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, defineCommand } from '../command.js';
 import { printMessage, request, withClient } from '../connect.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments, ExitCode, Failure } from '../failure.js';
 import { toggle } from '../flags.js';
 import { alignedText, type Output } from '../print.js';
 import { note, writeOut } from '../stdio.js';
@@ -81,7 +81,6 @@ const list = request({
   description: 'Lists all leases',
   examples: ['raftkv lease list'],
   method: LeaseService.LeaseLeases,
-  request: () => ({}),
   simple: ({ leases }) => [
     `found ${leases.length} leases\n`,
     ...leases.map(({ ID }) => `${formatPaddedId(ID)}\n`),
@@ -94,7 +93,6 @@ const owners = request({
   description: 'Shows how many leases each user has granted. With -w json, lists each lease.',
   examples: ['raftkv lease owners'],
   method: ClusterStatusService.LeaseOwners,
-  request: () => ({}),
   simple: ({ leases }) => {
     const counts = new Map<string, number>();
     for (const { owner } of leases) counts.set(owner, (counts.get(owner) ?? 0) + 1);
@@ -113,7 +111,7 @@ const revokeAll = defineCommand({
   examples: ['raftkv lease revoke-all alice'],
   run: ({ args: [user], globals }) =>
     withClient(globals, async (client) => {
-      if (user === '') throw new Failure(ExitCode.badArguments, 'the name of the user is empty');
+      if (user === '') throw badArguments('the name of the user is empty');
       const { leases } = await client.call(ClusterStatusService.LeaseOwners, {});
       const owned = leases.filter(({ owner }) => owner === user);
       const remaining = owned.values();
@@ -126,7 +124,7 @@ const revokeAll = defineCommand({
 });
 
 function ignoreExpired(thrown: unknown): void {
-  if (!(thrown instanceof ClientError && thrown.reason === 'LEASE_NOT_FOUND')) throw thrown;
+  if (!hasReason(thrown, 'LEASE_NOT_FOUND')) throw thrown;
 }
 
 const RETRY_MS = 500;

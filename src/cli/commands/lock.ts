@@ -6,7 +6,7 @@ import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withCoordinator, writeResponse } from '../connect.js';
-import { badArguments, ExitCode, Failure } from '../failure.js';
+import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { parsed, toggle } from '../flags.js';
 import { interruption, type Program, startProgram } from '../processes.js';
 import { note } from '../stdio.js';
@@ -103,7 +103,7 @@ export const lock = defineCommand({
       });
     } catch (thrown) {
       if (!interrupted.aborted || thrown !== interrupted.reason) throw thrown;
-      throw new Failure(ExitCode.error, `interrupted while waiting for lock ${name}`);
+      throw commandError(`interrupted while waiting for lock ${name}`);
     }
   },
 });
@@ -149,7 +149,7 @@ export const elect = defineCommand({
         const lead = async ({ signal: lost }: { readonly signal: AbortSignal }): Promise<void> => {
           await printOwner(client, name, call.globals);
           await anyAbort(interrupted, lost);
-          over.abort(new Failure(ExitCode.error, 'elect: session expired'));
+          over.abort(commandError('elect: session expired'));
         };
         await coordinator.lead(name, lead, {
           value: proposal,

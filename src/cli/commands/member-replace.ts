@@ -1,14 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasReason } from '../../client/errors.js';
+import { hasSameUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import { ClusterService, type Member } from '../../rpc/generated/etcdserverpb.js';
 import { askEndpoints, type MemberView, shownName, verdict, viewCluster } from '../cluster-view.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient } from '../connect.js';
-import { ExitCode, explain, Failure } from '../failure.js';
+import { commandError, ExitCode, explain, Failure } from '../failure.js';
 import { duration, parsed, toggle } from '../flags.js';
 import { findMemberId, unknownMember } from '../member-names.js';
-import { toJson } from '../print.js';
+import { jsonLine } from '../print.js';
 import { interruption } from '../processes.js';
 import { writeOut } from '../stdio.js';
 import { isId } from '../values.js';
@@ -22,9 +23,11 @@ export interface Replacement {
   readonly peerURLs: readonly string[];
 }
 
+type Step = 'remove' | 'add' | 'start' | 'promote';
+
 export interface Plan {
   /** The remaining steps. */
-  readonly steps: readonly ('remove' | 'add' | 'start' | 'promote')[];
+  readonly steps: readonly Step[];
   /** The new member. Undefined before it has been added. */
   readonly joined: Member | undefined;
 }
@@ -40,12 +43,12 @@ export function planReplacement(
   { failedId, name, peerURLs }: Replacement,
 ): Plan {
   const reject = (why: string): never => {
-    throw new Failure(ExitCode.error, `${why}. Nothing was changed`);
+    throw commandError(`${why}. Nothing was changed`);
   };
-  const urls = [...peerURLs].sort().join();
+  const urls = peerURLs.toSorted().join();
   const failed = views.find(({ member }) => member.ID === failedId);
   const joined = views.find(
-    (view) => view !== failed && [...view.member.peerURLs].sort().join() === urls,
+    (view) => view !== failed && hasSameUrls(view.member.peerURLs, peerURLs),
   );
   const others = views.filter((view) => view !== failed && view !== joined);
   const stopped = others.filter(({ member, status }) => status === null && member.name !== '');
@@ -78,16 +81,12 @@ export function planReplacement(
   if (joined?.member.name && joined.member.name !== name) {
     reject(`the member at ${urls} has the name ${joined.member.name}`);
   }
-  const isStarted = joined !== undefined && joined.member.name !== '';
-  return {
-    steps: [
-      ...(failed === undefined ? [] : (['remove'] as const)),
-      ...(joined === undefined ? (['add'] as const) : []),
-      ...(isStarted ? [] : (['start'] as const)),
-      ...(joined === undefined || joined.member.isLearner ? (['promote'] as const) : []),
-    ],
-    joined: joined?.member,
-  };
+  const steps: Step[] = [];
+  if (failed) steps.push('remove');
+  if (!joined) steps.push('add');
+  if (!joined?.member.name) steps.push('start');
+  if (!joined || joined.member.isLearner) steps.push('promote');
+  return { steps, joined: joined?.member };
 }
 
 /**
@@ -154,10 +153,9 @@ export const replaceMember = defineCommand({
       text: string,
       more: object = {},
     ): Promise<void> => {
-      const json = `${toJson({ step, id: formatId(member), ...more })}\n`;
-      await writeOut([
-        call.globals.format === 'json' ? json : `Member ${formatId(member)} ${text}\n`,
-      ]);
+      const id = formatId(member);
+      const isJson = globals.format === 'json';
+      await writeOut(isJson ? jsonLine({ step, id, ...more }) : [`Member ${id} ${text}\n`]);
     };
     if (call.flags['dry-run']) {
       await writeOut([`steps: ${plan.steps.join(', ') || 'none'}\n`]);
@@ -177,7 +175,7 @@ export const replaceMember = defineCommand({
           if (!isTooEarly) throw thrown;
         }
         if (performance.now() > deadline) {
-          throw new Failure(ExitCode.error, `${what} within --wait`);
+          throw commandError(`${what} within --wait`);
         }
         await sleep(POLL_MS, undefined, { signal });
       }
@@ -224,15 +222,15 @@ export const replaceMember = defineCommand({
       });
     } catch (thrown) {
       const failure = signal.aborted
-        ? { line: 'interrupted', exitCode: ExitCode.interrupted }
+        ? new Failure(ExitCode.interrupted, 'interrupted')
         : explain(thrown, globals);
       if (failure === null) throw thrown;
       // The name of a member is unknown after its removal.
       const how =
         isId(failed) || failedId === 0n ? '' : `, with ${formatId(failedId)} as the failed member`;
       throw new Failure(
-        failure.exitCode as ExitCode,
-        `${failure.line}. To continue, run the same command again${how}`,
+        failure.exitCode,
+        `${failure.message}. To continue, run the same command again${how}`,
       );
     }
   },

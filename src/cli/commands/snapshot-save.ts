@@ -6,7 +6,7 @@ import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
-import { badArguments, ExitCode, explain, Failure } from '../failure.js';
+import { badArguments, commandError, ExitCode, explain, Failure } from '../failure.js';
 import { value } from '../flags.js';
 import { interruption } from '../processes.js';
 import { withProgress } from '../progress.js';
@@ -62,7 +62,7 @@ async function explained(globals: Globals, work: () => Promise<void>): Promise<v
     await work();
   } catch (thrown) {
     const failure = explain(thrown, globals);
-    throw failure === null ? thrown : new Failure(ExitCode.interrupted, failure.line);
+    throw failure === null ? thrown : new Failure(ExitCode.interrupted, failure.message);
   }
 }
 
@@ -95,7 +95,7 @@ async function saveToStdout(globals: Globals): Promise<void> {
     tail = unhashed.subarray(-HASH_BYTES);
   });
   if (hash.digest().equals(tail)) return;
-  throw new Failure(ExitCode.error, 'the snapshot is damaged: its SHA-256 is wrong; save it again');
+  throw commandError('the snapshot is damaged: its SHA-256 is wrong; save it again');
 }
 
 /** Synchronous, so that received data do not pile up in memory. */
@@ -158,13 +158,13 @@ async function latestEndpoints(
   const stranger = answers.find(({ clusterId }) => clusterId !== latest.clusterId);
   if (stranger === undefined) return [latest.endpoint];
   const both = `${latest.endpoint} and ${stranger.endpoint}`;
-  throw new Failure(ExitCode.error, `${both} belong to different clusters; use only one of them`);
+  throw commandError(`${both} belong to different clusters; use only one of them`);
 }
 
 function requireDirectoryOf(path: string): void {
   const directory = dirname(path);
   if (existsSync(directory)) return;
-  throw new Failure(ExitCode.error, `directory ${directory} does not exist; create it first`);
+  throw commandError(`directory ${directory} does not exist; create it first`);
 }
 
 async function saveStopped(

@@ -1,11 +1,11 @@
 import { stat } from 'node:fs/promises';
 import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
-import { parseUrls } from '../../config/urls.js';
+import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
 import { type Command, defineCommand } from '../command.js';
 import { badArguments } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
-import { humanBytes, printRows } from '../print.js';
+import { humanBytes, jsonLine, printRows } from '../print.js';
 import { withProgress } from '../progress.js';
 import { note, writeOut } from '../stdio.js';
 import { save } from './snapshot-save.js';
@@ -31,7 +31,7 @@ const status = defineCommand({
     });
     const { size } = await stat(path);
     if (globals.format === 'json') {
-      await writeOut([`${JSON.stringify({ hash, revision, totalKey, totalSize: size })}\n`]);
+      await writeOut(jsonLine({ hash, revision, totalKey, totalSize: size }));
     } else {
       const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
       await writeOut(printRows(globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]));
@@ -78,12 +78,11 @@ const restore = defineCommand({
       throw badArguments('--bump-revision needs a positive number and --mark-compacted');
     }
     const members = parseInitialCluster(flags['initial-cluster']);
-    const urls = parseUrls(
-      '--initial-advertise-peer-urls',
-      flags['initial-advertise-peer-urls'],
-    ).map(({ url }) => url);
+    const urls = urlsOf(
+      parseUrls('--initial-advertise-peer-urls', flags['initial-advertise-peer-urls']),
+    );
     const own = members.find((member) => member.name === name);
-    if (own?.peerURLs.toSorted().join() !== urls.toSorted().join()) {
+    if (!own || !hasSameUrls(own.peerURLs, urls)) {
       throw new ConfigError(
         `--initial-cluster has no ${name}=${urls.join()}, ` +
           'as --name and --initial-advertise-peer-urls say',

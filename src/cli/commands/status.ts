@@ -11,7 +11,7 @@ import {
 } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
-import { alignedText, humanBytes, toJson } from '../print.js';
+import { alignedText, humanBytes, jsonLine } from '../print.js';
 import { writeOut } from '../stdio.js';
 
 const EXIT_CODES: Readonly<Record<Verdict['state'], ExitCode>> = {
@@ -108,7 +108,7 @@ export const status = defineCommand({
     ];
     await writeOut(
       globals.format === 'json'
-        ? [`${toJson({ serves: state !== 'leaderless', members: rows, state })}\n`]
+        ? jsonLine({ serves: state !== 'leaderless', members: rows, state })
         : [alignedText([head, ...cells]), ...notes.map((text) => `${text}\n`)],
     );
     return EXIT_CODES[state];

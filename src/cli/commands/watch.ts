@@ -4,9 +4,9 @@ import { ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { Event } from '../../rpc/generated/mvccpb.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withLongRunningClient } from '../connect.js';
-import { ExitCode, Failure } from '../failure.js';
+import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { integer, toggle } from '../flags.js';
-import { fieldLines, type Output, plainMessage, quote, toJson } from '../print.js';
+import { fieldLines, jsonLine, type Output, plainMessage, quote } from '../print.js';
 import { startProgram } from '../processes.js';
 import { writeOut } from '../stdio.js';
 import { rangeFields } from '../values.js';
@@ -22,16 +22,14 @@ function print({ header, events }: WatchResponse, globals: Globals): Output {
   if (format === 'json') {
     const Header = plainMessage(ResponseHeader, header);
     const Events = messages.map((event) => plainMessage(Event, event));
-    return [
-      toJson({
-        Header,
-        Events,
-        CompactRevision: 0,
-        Canceled: false,
-        Created: false,
-        CancelReason: '',
-      }) + '\n',
-    ];
+    return jsonLine({
+      Header,
+      Events,
+      CompactRevision: 0,
+      Canceled: false,
+      Created: false,
+      CancelReason: '',
+    });
   }
   if (format === 'fields') {
     return [
@@ -60,10 +58,7 @@ async function runForEach(
     };
     const code = await startProgram(command, environment, 'ignore').ended;
     if (code !== 0) {
-      throw new Failure(
-        ExitCode.error,
-        `command ${command.join(' ')} ended with exit code ${code}`,
-      );
+      throw commandError(`command ${command.join(' ')} ended with exit code ${code}`);
     }
   }
 }
@@ -99,8 +94,7 @@ export const watch = defineCommand({
       args.length - command.length,
     );
     if (key === undefined || more.length > 0 || dashed?.length === 0) {
-      throw new Failure(
-        ExitCode.badArguments,
+      throw badArguments(
         'watch takes a key, an optional range_end, and an optional command after --',
       );
     }
