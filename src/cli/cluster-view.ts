@@ -162,6 +162,11 @@ export function versionOf({ version, raftkvVersion }: StatusResponse): string {
   return raftkvVersion || `etcd ${version}`;
 }
 
+/** The highest applied index of all members. */
+export function furthestIndex(views: readonly MemberView[]): number {
+  return Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
+}
+
 /** Something that needs an operator. */
 export interface Problem {
   readonly found: string;

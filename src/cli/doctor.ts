@@ -3,11 +3,10 @@ import { open } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { ClientError, hasReason } from '../client/errors.js';
-import { parseS3Url } from '../config/backups.js';
 import { ConfigError } from '../config/errors.js';
 import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
-import { type HostPort, parseUrl } from '../config/urls.js';
+import { type HostPort, parseS3Url, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
@@ -17,6 +16,7 @@ import {
   alarmsOf,
   askEndpoints,
   type ClusterReport,
+  furthestIndex,
   type MemberView,
   notAnswering,
   shownName,
@@ -74,7 +74,7 @@ async function attempt(
  */
 export async function examine(call: Invocation): Promise<readonly Finding[]> {
   const { globals } = call;
-  const findings = [...checkDescriptors()];
+  const findings = checkDescriptors();
   const hasMember = call.args.length > 0 || call.serverFlags.length > 0;
   if (!hasMember) return [...findings, ...(await checkCluster(globals, error))];
   let found: Found | null = null;
@@ -380,7 +380,6 @@ export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
   const whole = verdict(views);
   const voters = views.filter(({ member }) => !member.isLearner).length;
   const versions = new Set(views.flatMap(({ status }) => (status ? versionOf(status) : [])));
-  const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
   const findings = [
     whole.state === 'healthy'
       ? ok('cluster', whole.line)
@@ -398,7 +397,7 @@ export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
       ),
     );
   }
-  findings.push(...views.map((view) => judgeMember(view, furthest, whole)));
+  findings.push(...views.map((view) => judgeMember(view, furthestIndex(views), whole)));
   if (versions.size > 1) {
     findings.push(
       warning(

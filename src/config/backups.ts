@@ -1,6 +1,7 @@
 import { isAbsolute, relative, resolve } from 'node:path';
 import { ConfigError } from './errors.js';
-import type { Kind } from './option.js';
+import type { NameOf, OptionKey, OptionValues } from './options.js';
+import { parseS3Url } from './urls.js';
 
 /** The backups that a cluster writes on a schedule. */
 export interface BackupPlan {
@@ -11,42 +12,13 @@ export interface BackupPlan {
   readonly retention: number;
 }
 
-const S3_URL = /^s3:\/\/([\w.-]+)(?:\/([^?#]*))?$/;
-
-/** Null for a path. */
-export function parseS3Url(text: string): { bucket: string; key: string } | null {
-  const [, bucket, key = ''] = S3_URL.exec(text) ?? [];
-  return bucket === undefined ? null : { bucket, key };
-}
-
-/** A path or an `s3://` URL. An empty text means none. */
-export const backupLocation: Kind<string | null> = {
-  label: 'path|URL',
-  parse(given, name) {
-    if (!given.includes('://') || S3_URL.test(given)) return given || null;
-    // The text is not repeated, because such a URL often contains a secret.
-    throw new ConfigError(
-      `${name}: expected a path or s3://BUCKET/PREFIX/, found another URL; ` +
-        'give the address of the store in AWS_ENDPOINT_URL, ' +
-        'and the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
-    );
-  },
-};
-
 /** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */
 const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
 export type ScheduleKey = (typeof SCHEDULE_KEYS)[number];
 
-interface BackupOptions extends Readonly<Record<ScheduleKey, number>> {
-  readonly backupDir: string | null;
-  readonly restoreFrom: string | null;
-}
-
-type NameOf = (key: keyof BackupOptions | 'dataDir') => string;
-
 /** @throws ConfigError */
 export function resolveBackups(
-  values: BackupOptions,
+  values: OptionValues,
   dataDir: string,
   nameOf: NameOf,
 ): { readonly backups: BackupPlan | null; readonly restoreFrom: string | null } {
@@ -71,8 +43,8 @@ function isInside(path: string, directory: string): boolean {
 
 /** Rejects a backup schedule without a destination. @throws ConfigError */
 export function requireBackupDir(
-  { backupDir }: BackupOptions,
-  isGiven: (key: keyof BackupOptions) => boolean,
+  { backupDir }: OptionValues,
+  isGiven: (key: OptionKey) => boolean,
   nameOf: NameOf,
 ): void {
   const given = SCHEDULE_KEYS.find(isGiven);

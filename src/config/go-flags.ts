@@ -23,21 +23,18 @@ export function parseGoDuration(text: string): number | null {
   return whole[1] === '-' ? -totalMs : totalMs;
 }
 
-/** Formats milliseconds in Go's notation, exact to the nanosecond: `1.474133ms`, `2m3.5s`. */
+/** Formats 0 or more milliseconds in Go's notation, exact to the nanosecond: `1.474133ms`. */
 export function formatGoDuration(ms: number): string {
-  const nanoseconds = Math.round(Math.abs(ms) * 1e6);
-  const sign = ms < 0 ? '-' : '';
+  const nanoseconds = Math.round(ms * 1e6);
   if (nanoseconds === 0) return '0s';
-  if (nanoseconds < 1e3) return `${sign}${nanoseconds}ns`;
-  if (nanoseconds < 1e6) return `${sign}${decimal(nanoseconds, 3)}µs`;
-  if (nanoseconds < 1e9) return `${sign}${decimal(nanoseconds, 6)}ms`;
+  if (nanoseconds < 1e3) return `${nanoseconds}ns`;
+  if (nanoseconds < 1e6) return `${decimal(nanoseconds, 3)}µs`;
+  if (nanoseconds < 1e9) return `${decimal(nanoseconds, 6)}ms`;
   const minutes = Math.floor(nanoseconds / 6e10);
   const seconds = `${decimal(nanoseconds % 6e10, 9)}s`;
-  if (minutes === 0) return sign + seconds;
+  if (minutes === 0) return seconds;
   const hours = Math.floor(minutes / 60);
-  return hours === 0
-    ? `${sign}${minutes}m${seconds}`
-    : `${sign}${hours}h${minutes % 60}m${seconds}`;
+  return hours === 0 ? `${minutes}m${seconds}` : `${hours}h${minutes % 60}m${seconds}`;
 }
 
 /** `count` divided by 10^places, exactly, without trailing zeros. */

@@ -3,7 +3,7 @@ import { ConfigError, valueOrConfigError } from './errors.js';
 import { formatGoDuration, parseGoDuration, parseGoInteger } from './go-flags.js';
 import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
 import { didYouMean } from './names.js';
-import { type HostPort, parseUrls } from './urls.js';
+import { type HostPort, parseS3Url, parseUrls } from './urls.js';
 
 /** Bounds for the definitions of options. */
 export const UINT32 = 2 ** 32 - 1;
@@ -67,6 +67,20 @@ export const text: Kind<string> = { label: 'text', parse: (given) => given };
 
 /** An empty text means no file. */
 export const file: Kind<string | null> = { label: 'path', parse: (given) => given || null };
+
+/** A path or an `s3://` URL. An empty text means none. */
+export const backupLocation: Kind<string | null> = {
+  label: 'path|URL',
+  parse(given, name) {
+    if (!given.includes('://') || parseS3Url(given)) return given || null;
+    // The text is not repeated, because such a URL often contains a secret.
+    throw new ConfigError(
+      `${name}: expected a path or s3://BUCKET/PREFIX/, found another URL; ` +
+        'give the address of the store in AWS_ENDPOINT_URL, ' +
+        'and the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
+    );
+  },
+};
 
 export const hostAndPort: Kind<string> = {
   label: 'host:port',

@@ -89,3 +89,11 @@ export function hasSameUrls(one: readonly string[], other: readonly string[]): b
 export function withHost(at: HostPort, host: string): HostPort {
   return withPort({ ...at, host }, at.port);
 }
+
+const S3_URL = /^s3:\/\/([\w.-]+)(?:\/([^?#]*))?$/;
+
+/** Null for a path. */
+export function parseS3Url(text: string): { bucket: string; key: string } | null {
+  const [, bucket, key = ''] = S3_URL.exec(text) ?? [];
+  return bucket === undefined ? null : { bucket, key };
+}

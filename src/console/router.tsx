@@ -19,9 +19,7 @@ export type Parameters = Readonly<Record<string, string | null>>;
 /** Parameters that are null or empty are omitted. */
 export function linkTo(name: string, parameters: Parameters = {}): string {
   const query = new URLSearchParams();
-  for (const [key, value] of Object.entries(parameters)) {
-    if (value !== null && value !== '') query.set(key, value);
-  }
+  for (const [key, value] of Object.entries(parameters)) if (value) query.set(key, value);
   return `${BASE}${name}${query.size > 0 ? `?${query.toString()}` : ''}`;
 }
 

@@ -14,7 +14,7 @@ import { onAbort } from '../lib/on-abort.js';
 import type { Member } from '../member/member.js';
 import { openClientListeners } from './listeners.js';
 import type { Running } from './start-member.js';
-import { API, type Data, type Keys, type Startup } from './startup.js';
+import { API, type Data, type Startup } from './startup.js';
 import { certificatesInUse } from './tls.js';
 
 /** Interval at which a starting member checks whether it is ready. */
@@ -26,15 +26,10 @@ const MAX_READY_WAIT_MS = 5_000;
  * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
  * member fails.
  */
-export async function serveClients(
-  startup: Startup,
-  { clientTls, peerTls, jwtKeys }: Keys,
-  data: Data,
-  running: Running,
-) {
-  const { config, logger, resources } = startup;
+export async function serveClients(startup: Startup, data: Data, running: Running) {
+  const { config, logger, resources, clientTls, peerTls } = startup;
   const { member, peers, budget, failed } = running;
-  const services = await openServices(startup, member, data.audit, jwtKeys);
+  const services = await openServices(startup, member, data.audit);
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
@@ -71,9 +66,8 @@ async function openServices(
   startup: Startup,
   member: Member,
   audit: AuditLog | null,
-  jwtKeys: JwtKeys | null,
 ): Promise<ClientServices> {
-  const { config } = startup;
+  const { config, jwtKeys } = startup;
   const logger = startup.logger.child(API);
   const tracing = await openTracing(startup, logger);
   return clientServices(member, logger, {

@@ -103,7 +103,13 @@ async function startOnce(
   const resources = new Resources();
   try {
     hooks.signal?.throwIfAborted();
-    return await start({ ...hooks, config, logger, resources });
+    return await start({
+      ...hooks,
+      ...(await readKeys(config, logger)),
+      config,
+      logger,
+      resources,
+    });
   } catch (thrown) {
     await resources.close().catch((error: unknown) => {
       logger.error({ err: asError(error) }, 'failed to clean up after a failed start');
@@ -119,14 +125,13 @@ async function startOnce(
 async function start(given: Startup): Promise<Server> {
   const { resources, signal } = given;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
-  const keys = await readKeys(given);
   if (given.config.backups) checkBackupLocation(given.config.backups.directory);
   await requireFreePorts(given.config);
-  const startup = await withReplica(given, keys);
-  const data = await openData(startup, keys);
-  const running = await startMember(startup, keys, data);
+  const startup = await withReplica(given);
+  const data = await openData(startup);
+  const running = await startMember(startup, data);
   const { member, peers, peerUrls } = running;
-  const { services, ready, urls } = await serveClients(startup, keys, data, running);
+  const { services, ready, urls } = await serveClients(startup, data, running);
   resources.add(() => member.handOver());
   resources.add(() => services.health.setServing(false));
   signal?.throwIfAborted();

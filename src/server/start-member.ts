@@ -15,7 +15,7 @@ import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { logIgnoredOptions, otherClusterError } from './identity.js';
 import { awaitInitialMembers, requireNoSecondCluster } from './join-cluster.js';
 import { PeerNetwork } from './peers.js';
-import { API, type Data, type Keys, type Startup, TRANSPORT } from './startup.js';
+import { API, type Data, type Startup, TRANSPORT } from './startup.js';
 
 const MIN_LARGEST_REQUESTS = 16;
 
@@ -31,10 +31,9 @@ export interface Running {
 /** Starts the member and connects it to its peers. */
 export async function startMember(
   startup: Startup,
-  { peerTls, secret }: Keys,
   { directory, identity }: Data,
 ): Promise<Running> {
-  const { config, logger, resources, signal, replica } = startup;
+  const { config, logger, resources, signal, replica, peerTls, secret } = startup;
   const failed = new AbortController();
   // A peer can report the removal while the member is still starting.
   const onRemoved = (): void =>

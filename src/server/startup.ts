@@ -62,7 +62,7 @@ export class Resources {
 }
 
 /** What the steps of a start share. */
-export interface Startup extends ServerHooks {
+export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readKeys>> {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly resources: Resources;
@@ -70,10 +70,9 @@ export interface Startup extends ServerHooks {
   readonly replica?: Replica;
 }
 
-export type Keys = Awaited<ReturnType<typeof readKeys>>;
 export type Data = Awaited<ReturnType<typeof openData>>;
 
-export async function readKeys({ config, logger }: Startup) {
+export async function readKeys(config: ServerConfig, logger: Logger) {
   return {
     clientTls: await openClientTls(config, logger.child(API)),
     peerTls: await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT)),
@@ -83,27 +82,25 @@ export async function readKeys({ config, logger }: Startup) {
 }
 
 /** In a self-managed cluster: answers probes from now on, and derives the advertised URLs. */
-export async function withReplica(startup: Startup, keys: Keys): Promise<Startup> {
+export async function withReplica(startup: Startup): Promise<Startup> {
   const { config, resources } = startup;
   if (config.selfManagement === null) return startup;
-  const replica = new Replica({ ...startup, ...keys, ...config.selfManagement });
+  const replica = new Replica({ ...startup, ...config.selfManagement });
   resources.add(() => replica.close());
   return { ...startup, replica, config: await replica.open(connectionLimits()) };
 }
 
 /** Opens the data directory and the audit log, and finds out which member this is. */
-export async function openData(startup: Startup, keys: Keys) {
+export async function openData(startup: Startup) {
   const { config, logger, resources, signal, replica } = startup;
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
   await applyForceNewCluster(config, directory.disk, logger);
   const identity = await ownIdentity({
-    ...keys,
-    config,
+    ...startup,
     disk: directory.disk,
-    security: { tls: keys.peerTls?.client ?? null, secret: keys.secret },
-    logger,
+    security: { tls: startup.peerTls?.client ?? null, secret: startup.secret },
     signal: signal ?? new AbortController().signal,
     join: replica?.join,
   });

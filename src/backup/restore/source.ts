@@ -1,7 +1,7 @@
 import { access, constants, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { parseS3Url } from '../../config/backups.js';
 import { type Directories, directoriesOf, restrictToOwner } from '../../config/directories.js';
+import { parseS3Url } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
 import { PARTIAL } from '../../lib/files.js';
 import type { Logger } from '../../lib/logger.js';

@@ -1,5 +1,5 @@
-import { parseS3Url } from '../../config/backups.js';
 import { ConfigError } from '../../config/errors.js';
+import { parseS3Url } from '../../config/urls.js';
 import { BackupFolder } from './folder.js';
 import type { BackupStore } from './store.js';
 

@@ -1,6 +1,6 @@
 import { ClientError } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
-import type { RemoteClient } from '../../client/remote-client.js';
+import type { Answer } from '../../client/types.js';
 import { formatGoDuration } from '../../config/go-flags.js';
 import { initialClusterText } from '../../config/initial-cluster.js';
 import { asError } from '../../lib/errors.js';
@@ -15,7 +15,8 @@ import {
   type Member,
   type StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
-import type { MessageType } from '../../rpc/message.js';
+import type { Input } from '../../rpc/message.js';
+import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { shownName } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
@@ -175,18 +176,20 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
 }
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
-async function askEach<Response extends object>(
+async function askEach<Request, Response extends object>(
   call: ClusterCall,
   [what, name]: readonly [what: string, name: string],
-  type: MessageType<unknown>,
-  ask: (client: RemoteClient) => Promise<Response>,
+  method: Method<Request, Response>,
+  fields: Input<Request>,
   columns: readonly string[],
-  row: (response: Response) => readonly string[],
+  row: (response: Answer<Response>) => readonly string[],
 ): Promise<number> {
   const { globals } = call;
   const endpoints = await endpointsOf(call);
   const answers = await Promise.allSettled(
-    endpoints.map((endpoint) => withEndpoint(globals, endpoint, ask)),
+    endpoints.map((endpoint) =>
+      withEndpoint(globals, endpoint, (client) => client.call(method, fields)),
+    ),
   );
   const found = answers.flatMap((answer, position) => {
     const endpoint = endpoints[position] ?? '';
@@ -197,13 +200,13 @@ async function askEach<Response extends object>(
   if (globals.format === 'json') {
     const list = found.map(({ endpoint, response }) => ({
       Endpoint: endpoint,
-      [name]: plainMessage(type, response),
+      [name]: plainMessage(method.response, response),
     }));
     await writeOut(jsonLine(list.length === 0 ? null : list));
   } else if (globals.format === 'fields') {
     for (const { endpoint, response } of found) {
       await writeOut([
-        ...fieldLines(type, response, globals.hex),
+        ...fieldLines(method.response, response, globals.hex),
         `"Endpoint" : ${quote(endpoint)}\n\n`,
       ]);
     }
@@ -328,8 +331,7 @@ const endpointCommands: readonly Command[] = [
     hasTable: true,
     run(call) {
       const { Status } = MaintenanceService;
-      const ask = (client: RemoteClient) => client.call(Status, {});
-      return askEach(call, ['status', 'Status'], Status.response, ask, STATUS_COLUMNS, (status) =>
+      return askEach(call, ['status', 'Status'], Status, {}, STATUS_COLUMNS, (status) =>
         Object.values(STATUS).map((value) => String(value(status))),
       );
     },
@@ -348,9 +350,8 @@ const endpointCommands: readonly Command[] = [
     run(call) {
       const { HashKV } = MaintenanceService;
       const revision = call.flags.rev;
-      const ask = (client: RemoteClient) => client.call(HashKV, { revision });
       const columns = ['HASH', 'HASH REVISION'];
-      return askEach(call, ['hash', 'HashKV'], HashKV.response, ask, columns, (one) => [
+      return askEach(call, ['hash', 'HashKV'], HashKV, { revision }, columns, (one) => [
         `${one.hash}`,
         `${one.hashRevision}`,
       ]);

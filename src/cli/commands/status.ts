@@ -1,6 +1,7 @@
 import { formatId } from '../../lib/ids.js';
 import {
   alarmsOf,
+  furthestIndex,
   type MemberView,
   shownName,
   troublesOf,
@@ -21,51 +22,27 @@ const EXIT_CODES: Readonly<Record<Verdict['state'], ExitCode>> = {
   leaderless: ExitCode.unhealthy,
 };
 
-interface Row {
-  readonly member: string;
-  readonly id: string;
-  readonly endpoint: string;
-  readonly role: 'leader' | 'follower' | 'learner' | 'unreachable';
-  readonly isLearner: boolean;
-  /** See `DescribedMember.phase` in proto/status.proto. */
-  readonly phase: string;
-  readonly term: number;
-  readonly index: number;
-  /** Entries behind the member with the highest applied index. */
-  readonly lag: number;
-  readonly dbSizeBytes: number;
-  readonly version: string;
-  readonly error: string;
-  /** Problems that the member reports: alarms, a full disk, no leader. */
-  readonly errors: readonly string[];
-}
+type Row = ReturnType<typeof rowOf>;
 
-function rowsOf(views: readonly MemberView[]): Row[] {
-  const furthest = Math.max(...views.map(({ status }) => status?.raftAppliedIndex ?? 0));
-  return views.map(({ member, endpoint, status, error, phase }) => {
-    const shown = {
-      member: shownName(member),
-      id: formatId(member.ID),
-      endpoint,
-      error,
-      isLearner: member.isLearner,
-      phase,
-    };
-    const none = { term: 0, index: 0, lag: 0, dbSizeBytes: 0, version: '', errors: [] };
-    if (status === null) return { ...shown, role: 'unreachable', ...none };
-    const { leader, raftTerm: term, raftAppliedIndex: index, dbSize: dbSizeBytes, errors } = status;
-    const role = leader === member.ID ? 'leader' : member.isLearner ? 'learner' : 'follower';
-    return {
-      ...shown,
-      role,
-      term,
-      index,
-      lag: furthest - index,
-      dbSizeBytes,
-      version: versionOf(status),
-      errors,
-    };
-  });
+/** @param furthest the highest applied index of all members */
+function rowOf({ member, endpoint, status, error, phase }: MemberView, furthest: number) {
+  const { ID, isLearner } = member;
+  const role = status?.leader === ID ? 'leader' : isLearner ? 'learner' : 'follower';
+  return {
+    member: shownName(member),
+    id: formatId(ID),
+    endpoint,
+    error,
+    isLearner,
+    phase,
+    role: status ? role : 'unreachable',
+    term: status?.raftTerm ?? 0,
+    index: status?.raftAppliedIndex ?? 0,
+    lag: status ? furthest - status.raftAppliedIndex : 0,
+    dbSizeBytes: status?.dbSize ?? 0,
+    version: status ? versionOf(status) : '',
+    errors: status?.errors ?? [],
+  };
 }
 
 /** For example `learner (joining)` or `unreachable (learner, stopped)`. */
@@ -87,7 +64,7 @@ export const status = defineCommand({
   async run({ globals }) {
     const { views, remedy } = await viewCluster(globals);
     const { state, hasMajority, line } = verdict(views);
-    const rows = rowsOf(views);
+    const rows = views.map((view) => rowOf(view, furthestIndex(views)));
     const cells = rows.map((row) => {
       const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
       const values =

@@ -1,5 +1,13 @@
-import { backupLocation } from '../backups.js';
-import { boolean, DAY, duration, oneOf, option, text, wholeNumber } from '../option.js';
+import {
+  backupLocation,
+  boolean,
+  DAY,
+  duration,
+  oneOf,
+  option,
+  text,
+  wholeNumber,
+} from '../option.js';
 
 const YEAR = 366 * DAY;
 export const GIB = 1024 ** 3;

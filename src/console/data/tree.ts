@@ -180,14 +180,8 @@ export class KeyTree {
     let folder = this.root;
     for (;;) {
       setOpen(folder, true);
-      const path = this.#pathIn(folder, key);
-      if (path === key) break;
-      const at = placeOf(folder.children, path);
-      let child: Child | undefined = folder.children[at];
-      if (child?.path !== path) {
-        child = this.#childOf(folder, path);
-        folder.children.splice(at, 0, child);
-      }
+      if (this.#pathIn(folder, key) === key) break;
+      const child = this.#add(folder, key);
       if (!child.folder) break;
       folder = child.folder;
     }
@@ -250,13 +244,14 @@ export class KeyTree {
     }
   }
 
-  /** Adds the child that contains `key`. */
-  #add(folder: Folder, key: Bytes): void {
+  /** Returns the child that contains `key`, which it adds if it is missing. */
+  #add(folder: Folder, key: Bytes): Child {
     const path = this.#pathIn(folder, key);
     const at = placeOf(folder.children, path);
     if (folder.children[at]?.path !== path) {
       folder.children.splice(at, 0, this.#childOf(folder, path));
     }
+    return folder.children[at] as Child;
   }
 
   /** Adds `key` if it lies in a part of the tree that is loaded. */

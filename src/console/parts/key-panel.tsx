@@ -21,15 +21,8 @@ import { History } from './history.js';
 import { useFollowed, useLoaded } from './hooks.js';
 import { Failure } from './status.js';
 
-interface FollowedKey {
-  /** Undefined: not read yet. Null: the key does not exist. */
-  readonly current: KeyEntry | null | undefined;
-  readonly failure: string | null;
-  /** Takes over what a response of a write says about the key, unless something newer is known. */
-  readonly onSeen: (state: KeyState) => void;
-}
-
-function useKey(path: Bytes): FollowedKey {
+/** `current` is undefined until the key is read, and null if it does not exist. */
+function useKey(path: Bytes) {
   const [state, setState] = useState<KeyState | null>(null);
   const [failure, setFailure] = useState<string | null>(null);
   const follow = async (signal: AbortSignal): Promise<void> => {
@@ -43,9 +36,10 @@ function useKey(path: Bytes): FollowedKey {
     }
   };
   useFollowed(follow, [path]);
+  /** Takes over what a response of a write says about the key, unless something newer is known. */
   const onSeen = (next: KeyState): void =>
     setState((last) => (last && last.revision >= next.revision ? last : next));
-  return { current: state === null ? undefined : state.entry, failure, onSeen };
+  return { current: state?.entry, failure, onSeen };
 }
 
 /** Shows one key. The page is keyed by the path, so that another key gets new state. */

@@ -96,23 +96,17 @@ function scrollTo(list: HTMLElement, index: number): void {
   else if (list.scrollTop < lowest) list.scrollTop = lowest;
 }
 
-interface Position {
-  /** Must be called after the user has scrolled or moved the focus. */
-  readonly keep: () => void;
-  /** Moves the focus to a row, which is scrolled into view as soon as it is loaded. */
-  readonly show: (place: Place) => void;
-}
-
 /** Keeps the rows where they are on the screen when others add or remove keys above them. */
 function usePosition(
   tree: KeyTree,
   list: RefObject<HTMLDivElement | null>,
   focus: Signal<Place | null>,
   changes: number,
-): Position {
+) {
   /** The focused row if it is visible, otherwise the first visible one. */
   const anchor = useRef<{ readonly place: Place; readonly index: number } | null>(null);
   const awaited = useRef<Place | null>(null);
+  /** Must be called after the user has scrolled or moved the focus. */
   const keep = (): void => {
     if (!list.current || tree.rowCount === 0) return;
     const { scrollTop, clientHeight } = list.current;
@@ -139,6 +133,7 @@ function usePosition(
     keep();
   };
   useLayoutEffect(follow, [changes]);
+  /** Moves the focus to a row, which is scrolled into view as soon as it is loaded. */
   const show = (place: Place): void => {
     focus.value = awaited.current = place;
     follow();

@@ -7,7 +7,7 @@ interface VirtualListProps {
   /** Must return one element with a `key`. */
   readonly row: (index: number) => ComponentChildren;
   readonly list: RefObject<HTMLDivElement | null>;
-  readonly attributes?: HTMLAttributes<HTMLDivElement>;
+  readonly attributes: HTMLAttributes<HTMLDivElement>;
 }
 
 /** Rows are added and removed in groups of this size, so that most scroll events change nothing. */
@@ -17,7 +17,7 @@ const GROUP = 8;
  * A list of any length, of which only the rows near the visible ones are drawn. All rows have the
  * same height.
  */
-export function VirtualList({ length, rowHeight, row, list, attributes = {} }: VirtualListProps) {
+export function VirtualList({ length, rowHeight, row, list, attributes }: VirtualListProps) {
   /** Groups. */
   const [first, setFirst] = useState(0);
   const [visible, setVisible] = useState(0);

@@ -1,9 +1,9 @@
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
-import { encodeMemberChange, type MemberChange } from '../../kv/members.js';
+import { changedMembers, encodeMemberChange, type MemberChange } from '../../kv/members.js';
 import { type Logger, silentLogger } from '../../lib/logger.js';
 import { makeEntry } from '../../raft/entry-codec.js';
 import { RaftLog } from '../../raft/log.js';
-import type { Configuration, LogEntry, MemberId } from '../../raft/messages.js';
+import type { LogEntry, MemberId } from '../../raft/messages.js';
 import type { Disk } from '../../storage/disk.js';
 import { DamageError } from '../../storage/errors.js';
 import {
@@ -13,6 +13,7 @@ import {
 } from '../../storage/member-store.js';
 import { MemberError } from '../errors.js';
 import { openMemberDisk } from '../member-disk.js';
+import { configurationOf, membersOf } from './reconfiguration.js';
 
 /**
  * Added to the number of the last incarnation. The log may hold later incarnations, if this
@@ -121,7 +122,7 @@ async function removeOtherMembers(
     const newEntries: LogEntry[] = [];
     let configuration = log.configuration;
     for (const [sequence, change] of changes.entries()) {
-      configuration = withChange(configuration, change);
+      configuration = configurationOf(changedMembers(membersOf(configuration), change));
       const payload = encodeCommand(
         CommandKind.changeMember,
         bootId,
@@ -138,16 +139,4 @@ async function removeOtherMembers(
   } finally {
     await store.close();
   }
-}
-
-function withChange(
-  { voters, learners }: Configuration,
-  { kind, id }: MemberChange,
-): Configuration {
-  const without = (ids: readonly MemberId[]) => ids.filter((memberId) => memberId !== id);
-  const promoted = kind === 'promote' ? [id] : [];
-  return {
-    voters: [...without(voters), ...promoted].sort((a, b) => (a < b ? -1 : 1)),
-    learners: without(learners),
-  };
 }

@@ -5,14 +5,13 @@ import {
   decodeMemberChange,
   type MemberChange,
   memberChangeOf,
-  type MemberRecord,
   problemOf,
 } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
 import type { Configuration, LogEntry } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { type ChangeRequest, configurationOf } from './reconfiguration.js';
+import { type ChangeRequest, configurationOf, membersOf } from './reconfiguration.js';
 
 /*
  * Checks the membership changes that peers send. Other commands are ignored if they cannot be
@@ -91,16 +90,6 @@ function readChange(source: string, decode: () => MemberChange): MemberChange {
     throw new MalformedMessageError(`${source}: no member has id 0`);
   }
   return change;
-}
-
-function membersOf({ voters, learners }: Configuration): MemberRecord[] {
-  return [...voters, ...learners].map((id) => ({
-    id,
-    name: '',
-    peerURLs: [],
-    clientURLs: [],
-    isLearner: learners.includes(id),
-  }));
 }
 
 function textOf({ voters, learners }: Configuration): string {

@@ -313,6 +313,17 @@ export function configurationOf(members: readonly MemberRecord[]): Configuration
   return { voters: idsOf(false), learners: idsOf(true) };
 }
 
+/** The inverse of `configurationOf`, without names and URLs. */
+export function membersOf({ voters, learners }: Configuration): MemberRecord[] {
+  return [...voters, ...learners].map((id) => ({
+    id,
+    name: '',
+    peerURLs: [],
+    clientURLs: [],
+    isLearner: learners.includes(id),
+  }));
+}
+
 /** Whether an earlier attempt has already made this change. No id is used twice. */
 function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList): boolean {
   const known = members.find(({ id }) => id === change.id);
