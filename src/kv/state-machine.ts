@@ -40,8 +40,11 @@ export interface KvStateMachineOptions {
 
 const CACHE_BYTES = 64 * 1024 * 1024;
 
-/** Above this many bytes of applied changes, the caller waits for flush(). */
-export const MAX_UNFLUSHED_BYTES = 64 * 1024 * 1024;
+/**
+ * Above this many bytes of applied changes, the caller waits for flush(). Whenever a batch of
+ * LevelDB doubles, it is copied in one turn of the event loop, which can take 1 ms for each MiB.
+ */
+export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;
 
 /**
  * The replicated state machine: keys with their history, leases, users and roles, alarms and
