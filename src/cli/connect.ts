@@ -140,12 +140,15 @@ export function writeResponse<Response extends object>(
   { response: type }: Pick<Method<unknown, Response>, 'response'>,
   response: Response,
   simple: Output,
+  json?: unknown,
 ): Promise<boolean> {
-  return writeOut(globals.format === 'simple' ? simple : printMessage(globals, type, response));
+  return writeOut(
+    globals.format === 'simple' ? simple : printMessage(globals, type, response, json),
+  );
 }
 
 /** With -w json or -w fields. @param json replaces the message in JSON */
-export function printMessage(
+function printMessage(
   globals: Globals,
   type: MessageType<unknown>,
   message: object,

@@ -64,16 +64,19 @@ export async function runServer(args: readonly string[]): Promise<number> {
   process.on('SIGHUP', () => undefined);
   limitArenas();
   try {
-    const loaded = await load(args);
-    const { dataDir, walDir } = loaded.config;
+    const gathered = await gatherOptions(args, process.env);
+    const discovered = await withDiscovered(gathered, hasData);
+    const { config, warnings } = resolveOptions(discovered, process.stderr.isTTY);
+    await identityAtStart(config); // report errors before anything is created
+    const { dataDir, walDir } = config;
     prepareDataDir(dataDir);
     if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
-    const exposed = directoriesOf(loaded.config)
+    const exposed = directoriesOf(config)
       .filter(isExposed)
       .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
     const { openLogger } = await import('./logging.js');
-    const warnings = [...loaded.warnings, ...exposed];
-    return await serve({ ...loaded, warnings }, openLogger(loaded.config));
+    const loaded = { config, warnings: [...warnings, ...exposed] };
+    return await serve(loaded, etcdVariables(gathered), openLogger(config));
   } catch (thrown) {
     // Expected errors are printed as one line, without a stack trace.
     if (!(thrown instanceof RaftkvError)) throw thrown;
@@ -89,18 +92,11 @@ export async function runServer(args: readonly string[]): Promise<number> {
   }
 }
 
-interface Loaded extends LoadedConfig {
-  readonly etcdVariables: readonly string[];
-}
-
-async function load(args: readonly string[]): Promise<Loaded> {
-  const gathered = await gatherOptions(args, process.env);
-  const loaded = resolveOptions(await withDiscovered(gathered, hasData), process.stderr.isTTY);
-  await identityAtStart(loaded.config); // report errors before anything is created
-  return { ...loaded, etcdVariables: etcdVariables(gathered) };
-}
-
-async function serve({ config, warnings, etcdVariables }: Loaded, logger: Logger): Promise<number> {
+async function serve(
+  { config, warnings }: LoadedConfig,
+  etcdVariables: readonly string[],
+  logger: Logger,
+): Promise<number> {
   const notifySystemd = systemdNotifier(logger);
   const exitWith = (error: Error, message: string): never => {
     logger.fatal({ err: error }, message);

@@ -110,7 +110,7 @@ const memberCommands = [
     method: ClusterService.MemberAdd,
     request: ({ flags }) => ({ peerURLs: flags['peer-urls'], isLearner: flags.learner }),
     simple: ({ header, member, members }, { args: [name = ''] }) => {
-      if (header === undefined || member === undefined) return [];
+      if (member === undefined) return [];
       const how = member.isLearner ? 'added as learner to' : 'added to';
       return (
         `Member ${padded(member.ID)} ${how} cluster ${padded(header.clusterId)}\n\n` +
@@ -126,7 +126,7 @@ const memberCommands = [
       examples: ['raftkv member remove n3', 'raftkv member remove 8a3789516544c8da'],
       method: ClusterService.MemberRemove,
       request: ({ args }) => ({ ID: idOf(args[0]) }),
-      simple: ({ header }, { args }) => changed(args[0], 'removed from', header),
+      simple: changed('removed from'),
     }),
   ),
   withMemberName(
@@ -139,7 +139,7 @@ const memberCommands = [
       ],
       method: ClusterService.MemberUpdate,
       request: (call) => ({ ID: idOf(call.args[0]), peerURLs: call.flags['peer-urls'] }),
-      simple: ({ header }, { args }) => changed(args[0], 'updated in', header),
+      simple: changed('updated in'),
     }),
   ),
   withMemberName(
@@ -149,17 +149,15 @@ const memberCommands = [
       examples: ['raftkv member promote n3'],
       method: ClusterService.MemberPromote,
       request: ({ args }) => ({ ID: idOf(args[0]) }),
-      simple: ({ header }, { args }) => changed(args[0], 'promoted in', header),
+      simple: changed('promoted in'),
     }),
   ),
 ];
 
-function changed(
-  id: string | undefined,
-  how: string,
-  header: { readonly clusterId: bigint } | undefined,
-): string {
-  return `Member ${padded(idOf(id))} ${how} cluster ${padded(header?.clusterId ?? 0n)}`;
+/** Confirms a change of the member in the first argument. */
+function changed(how: string) {
+  return ({ header }: { header: { clusterId: bigint } }, { args }: { args: readonly string[] }) =>
+    `Member ${padded(idOf(args[0]))} ${how} cluster ${padded(header.clusterId)}`;
 }
 
 const cluster = toggle('use all endpoints from the cluster member list');

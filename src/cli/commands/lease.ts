@@ -6,7 +6,7 @@ import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/e
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, defineCommand } from '../command.js';
-import { printMessage, request, withClient } from '../connect.js';
+import { request, withClient, writeResponse } from '../connect.js';
 import { badArguments, ExitCode, Failure } from '../failure.js';
 import { toggle } from '../flags.js';
 import { alignedText, type Output } from '../print.js';
@@ -168,12 +168,12 @@ const keepAlive = defineCommand({
       const tell = (response: LeaseKeepAliveResponse): Promise<boolean> => {
         const { header, ID, TTL } = response;
         const line = `lease ${formatPaddedId(ID)} keepalived with TTL(${TTL})\n`;
-        const isSimple = call.globals.format === 'simple';
-        const json = flat({ header, ID, TTL });
-        return writeOut(
-          isSimple
-            ? [line]
-            : printMessage(call.globals, LeaseService.LeaseKeepAlive.response, response, json),
+        return writeResponse(
+          call.globals,
+          LeaseService.LeaseKeepAlive,
+          response,
+          [line],
+          flat({ header, ID, TTL }),
         );
       };
       if (!call.flags.once) return renew(client, id, tell);

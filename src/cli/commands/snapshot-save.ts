@@ -71,7 +71,7 @@ async function saveToFile(globals: Globals, path: string, signal: AbortSignal): 
   const { verifyBackup } = await import('../../backup/restore/manual.js');
   let version = '';
   await replaceFile(path, async ({ fd }, partialPath) => {
-    version = await receive(globals, (blob) => writeAll(fd, blob), signal);
+    version = await receive(globals, (blob) => writeAll(fd, blob), { signal });
     await verifyBackup(partialPath);
     signal.throwIfAborted();
   });
@@ -115,9 +115,8 @@ function writeAll(fd: number, blob: Uint8Array): void {
 function receive(
   globals: Globals,
   onBlob: (blob: Uint8Array) => void,
-  signal?: AbortSignal,
+  options: { readonly signal?: AbortSignal } = {},
 ): Promise<string> {
-  const options = signal ? { signal } : {};
   return withProgress('Saving', async (report) => {
     const endpoints = await latestEndpoints(globals, options);
     let version = '';

@@ -1,14 +1,7 @@
 import { signal } from '@preact/signals';
 
-/** A failed call, with the gRPC status code and etcd's text. */
-export class ApiError extends Error {
-  constructor(
-    readonly code: number,
-    message: string,
-  ) {
-    super(message);
-  }
-}
+/** A failed call, with etcd's text. */
+export class ApiError extends Error {}
 
 /** The member did not respond at all. */
 export class UnreachableError extends Error {
@@ -122,7 +115,7 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
 
 /** @param token of the failed request. The user may have logged in since it was sent */
 function errorOf(
-  { code = 2, message = 'unknown error' }: Failure,
+  { code, message = 'unknown error' }: Failure,
   token: string | undefined,
 ): ApiError {
   if (
@@ -132,7 +125,7 @@ function errorOf(
     session.value = null;
     needsLogin.value = true;
   }
-  return new ApiError(code, message);
+  return new ApiError(message);
 }
 
 export function messageOf(error: unknown): string {

@@ -18,7 +18,7 @@ function fromUint8Array(array: Uint8Array): Bytes {
   return bytes;
 }
 
-function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
+export function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
   for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
   return array;
@@ -48,9 +48,7 @@ export function showKey(key: Bytes): string {
   if (/^[ -[\]-~]*$/.test(key)) return key; // almost all keys
   const text = decodeText(key);
   const escaped = (character: string): string =>
-    character === '\\'
-      ? '\\\\'
-      : [...encodeText(character)].map((byte) => hexEscape(byte)).join('');
+    character === '\\' ? '\\\\' : [...encodeText(character)].map(hexEscape).join('');
   if (text !== null) return text.replace(UNPRINTABLE, escaped);
   return [...key]
     .map((byte) => (/[ -[\]-~]/.test(byte) ? byte : byte === '\\' ? '\\\\' : hexEscape(byte)))

@@ -51,19 +51,16 @@ export interface PageOptions {
   readonly limit?: number;
   readonly keysOnly?: boolean;
   readonly countOnly?: boolean;
-  /** 0: the current one. */
-  readonly revision?: number;
   readonly signal?: AbortSignal;
 }
 
 export async function readRange(from: Bytes, end: Bytes, options: PageOptions = {}): Promise<Page> {
-  const { limit = 0, keysOnly = false, countOnly = false, revision = 0, signal } = options;
+  const { limit = 0, keysOnly = false, countOnly = false, signal } = options;
   const request = {
     // An empty key stands for the first one.
     key: btoa(from === '' ? '\0' : from),
     range_end: btoa(end),
     limit: String(limit),
-    revision: String(revision),
     keys_only: keysOnly,
     count_only: countOnly,
   };

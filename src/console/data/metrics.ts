@@ -4,11 +4,14 @@ import { needsLogin } from './api.js';
 /** Rates between two readings of the metrics of the member that serves this page. */
 export interface Sample {
   readonly unixSeconds: number;
-  readonly readsPerSecond: number;
-  readonly writesPerSecond: number;
-  /** Mean duration of the requests in ms; null without requests. */
-  readonly readMs: number | null;
-  readonly writeMs: number | null;
+  readonly reads: Rate;
+  readonly writes: Rate;
+}
+
+interface Rate {
+  readonly perSecond: number;
+  /** Mean duration of the requests; null without requests. */
+  readonly meanMs: number | null;
 }
 
 /** The newest last. */
@@ -51,20 +54,13 @@ function parse(text: string): Reading {
 
 function sampleOf(before: Reading, after: Reading): Sample {
   const seconds = (after.at - before.at) / 1000;
-  const rate = (kind: 'reads' | 'writes') =>
-    Math.max(0, after[kind].count - before[kind].count) / seconds;
-  const mean = (kind: 'reads' | 'writes') => {
-    const requests = after[kind].count - before[kind].count;
+  const rate = (kind: 'reads' | 'writes'): Rate => {
+    const requests = Math.max(0, after[kind].count - before[kind].count);
     const spent = after[kind].seconds - before[kind].seconds;
-    return requests > 0 && spent > 0 ? (spent / requests) * 1000 : null;
+    const meanMs = requests > 0 && spent > 0 ? (spent / requests) * 1000 : null;
+    return { perSecond: requests / seconds, meanMs };
   };
-  return {
-    unixSeconds: Date.now() / 1000,
-    readsPerSecond: rate('reads'),
-    writesPerSecond: rate('writes'),
-    readMs: mean('reads'),
-    writeMs: mean('writes'),
-  };
+  return { unixSeconds: Date.now() / 1000, reads: rate('reads'), writes: rate('writes') };
 }
 
 async function readMetrics(signal: AbortSignal): Promise<string | null> {

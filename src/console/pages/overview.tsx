@@ -1,6 +1,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import { absenceOf } from '../data/absence.js';
 import { call, stream } from '../data/api.js';
+import { toUint8Array } from '../data/bytes.js';
 import {
   type Alarm,
   cluster,
@@ -185,34 +186,14 @@ function MemberCard({ member, onAction }: MemberCardProps) {
 function Charts() {
   const all = samples.value;
   const times = all.map(({ unixSeconds }) => unixSeconds);
+  const series = (field: 'perSecond' | 'meanMs') => [
+    { label: 'reads', color: '--accent', values: all.map(({ reads }) => reads[field]) },
+    { label: 'writes', color: '--second', values: all.map(({ writes }) => writes[field]) },
+  ];
   return (
     <section aria-label="Requests" class="charts">
-      <Chart
-        title="Requests of this member"
-        unit="/s"
-        times={times}
-        series={[
-          {
-            label: 'reads',
-            color: '--accent',
-            values: all.map(({ readsPerSecond }) => readsPerSecond),
-          },
-          {
-            label: 'writes',
-            color: '--second',
-            values: all.map(({ writesPerSecond }) => writesPerSecond),
-          },
-        ]}
-      />
-      <Chart
-        title="Mean latency"
-        unit="ms"
-        times={times}
-        series={[
-          { label: 'reads', color: '--accent', values: all.map(({ readMs }) => readMs) },
-          { label: 'writes', color: '--second', values: all.map(({ writeMs }) => writeMs) },
-        ]}
-      />
+      <Chart title="Requests of this member" unit="/s" times={times} series={series('perSecond')} />
+      <Chart title="Mean latency" unit="ms" times={times} series={series('meanMs')} />
     </section>
   );
 }
@@ -313,7 +294,7 @@ function Backup({ onClose }: { readonly onClose: () => void }) {
       [{}],
       closed.signal,
     )) {
-      const part = Uint8Array.from(atob(blob), (byte) => byte.charCodeAt(0));
+      const part = toUint8Array(atob(blob));
       parts.push(new Blob([part]));
       setBytes((total += part.length));
     }

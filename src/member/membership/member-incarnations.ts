@@ -5,18 +5,12 @@ import { formatId } from '../../lib/ids.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { Incarnation, IncarnationCheck, PeerClient } from '../../raft/ports.js';
 import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
-import type { IncarnationRecord } from '../../storage/raft-store.js';
+import type { IncarnationRecord, RaftStoreOnDisk } from '../../storage/raft-store.js';
 import type { MemberContext } from '../context.js';
 import type { Environment } from '../environment.js';
 import { MemberError } from '../errors.js';
 import type { KnownMembers } from './known-members.js';
 import type { MemberTimeline } from './member-timeline.js';
-
-/** Keeps the record beside term and vote: what is lost of one is lost of the other. */
-interface IncarnationStore {
-  readonly incarnations: IncarnationRecord;
-  saveIncarnations(incarnations: IncarnationRecord): Promise<void>;
-}
 
 /**
  * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
@@ -38,7 +32,8 @@ export class MemberIncarnations implements IncarnationCheck {
 
   constructor(
     private readonly context: MemberContext,
-    private readonly store: IncarnationStore,
+    /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
+    private readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'saveIncarnations'>,
     private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>,
     private readonly knownMembers: KnownMembers,
     private readonly memberTimeline: MemberTimeline,
