@@ -6,6 +6,8 @@ import { FairQueue, type Owner } from './fair-queue.js';
 export const TURN_MS = 10;
 /** How long the tasks of one owner run while those of others wait. */
 export const SLICE_MS = 2;
+/** Timing each read of one key would cost 3 % of their throughput. */
+export const GETS_PER_READING = 17;
 
 /** The classes of work, in the order in which they run. `gets` are reads of one key. */
 export type WorkClass = 'consensus' | 'apply' | 'watches' | 'gets' | 'reads' | 'input';
@@ -27,11 +29,24 @@ export const ENDLESS: Slice = { isOver: false };
 
 class Lane extends FairQueue<{ readonly owner: Owner; readonly task: Task }> {
   isRunning = false;
+  #untimed = 0;
+
+  /** @param tasksPerReading one of so many tasks that run at once is timed, and counts for all */
+  constructor(readonly tasksPerReading = 1) {
+    super();
+  }
+
+  /** Whether the next task may run at once, without a reading of the clock. */
+  skipsReading(): boolean {
+    if (this.size > 0 || this.isRunning) return false;
+    this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
+    return this.#untimed > 0;
+  }
 }
 
 /**
  * Divides the time of the event loop, so that no work for clients delays heartbeats, and no user
- * delays the others much. A turn begins with its first task, and has one deadline.
+ * delays the others much. A turn has one deadline for all its tasks.
  *
  * A task runs at once while the turn has time left and no task of its class waits. Waiting tasks
  * run in the next turn. Their classes divide it equally, and each runs at least one task. Within a
@@ -45,7 +60,7 @@ export class TurnScheduler implements Slice {
     consensus: new Lane(),
     apply: new Lane(),
     watches: new Lane(),
-    gets: new Lane(),
+    gets: new Lane(GETS_PER_READING),
     reads: new Lane(),
     input: new Lane(),
   };
@@ -53,6 +68,11 @@ export class TurnScheduler implements Slice {
   /** Clock readings (ms). Null: no turn is open, or no task runs. */
   #turnEnd: number | null = null;
   #sliceEnd: number | null = null;
+  /**
+   * The time of tasks while no turn was open. One opens when this reaches a slice: finding the end
+   * of each turn would add a tenth to the CPU time of a single request.
+   */
+  #spentMs = 0;
 
   constructor(private readonly clock: Pick<Clock, 'now' | 'defer'>) {}
 
@@ -63,15 +83,23 @@ export class TurnScheduler implements Slice {
   /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */
   run(workClass: WorkClass, owner: Owner, task: Task): void {
     const lane = this.#lanes[workClass];
+    if (lane.skipsReading()) {
+      if (this.#runSlice(lane, task, this.#sliceEnd)) this.defer(workClass, owner, task);
+      return;
+    }
     const now = this.clock.now();
-    const end = this.#sliceEnd ?? this.#openTurn(now);
+    const end = this.#sliceEnd ?? this.#turnEnd ?? now + TURN_MS - this.#spentMs;
     const mustWait = now >= end || lane.isRunning || lane.size > 0;
-    if (mustWait || this.#runSlice(lane, task, end)) lane.push(owner, { owner, task });
+    const hasWorkLeft = mustWait || this.#runSlice(lane, task, end);
+    if (hasWorkLeft) lane.push(owner, { owner, task });
+    if (this.#turnEnd !== null) return;
+    if (this.#sliceEnd === null) this.#spentMs += lane.tasksPerReading * (this.clock.now() - now);
+    if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
   }
 
   /** Like `run`, but never calls `task` before it returns. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
-    this.#openTurn(this.clock.now());
+    this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
     this.#lanes[workClass].push(owner, { owner, task });
   }
 
@@ -92,17 +120,18 @@ export class TurnScheduler implements Slice {
   }
 
   /** @returns the deadline of the turn */
-  #openTurn(now: number): number {
+  #openTurn(end: number): number {
     if (this.#turnEnd === null) this.clock.defer(this.#nextTurn);
-    return (this.#turnEnd ??= now + TURN_MS);
+    return (this.#turnEnd ??= end);
   }
 
   readonly #nextTurn = (): void => {
     this.#turnEnd = null;
+    this.#spentMs = 0;
     const waiting = this.#inOrder.filter(({ size }) => size > 0);
     for (const [place, lane] of waiting.entries()) {
       const now = this.clock.now();
-      const leftMs = this.#openTurn(now) - now;
+      const leftMs = this.#openTurn(now + TURN_MS) - now;
       this.#runLane(lane, now, now + leftMs / (waiting.length - place));
     }
   };
@@ -122,7 +151,7 @@ export class TurnScheduler implements Slice {
     }
   }
 
-  #runSlice(lane: Lane, task: Task, end: number): boolean {
+  #runSlice(lane: Lane, task: Task, end: number | null): boolean {
     const outerEnd = this.#sliceEnd;
     this.#sliceEnd = end;
     lane.isRunning = true;

@@ -22,7 +22,7 @@ export class Usage {
   /** @param amount negative to release it */
   add(amount: number): void {
     this.amount += amount;
-    this.whole?.add(amount);
+    for (let whole = this.whole; whole; whole = whole.whole) whole.amount += amount;
   }
 
   /** Call it when the amount is 0. Also removes a host and a user without other connections. */

@@ -341,8 +341,9 @@ export class ConnectionMemory {
    * @param user empty while authentication is disabled
    */
   authenticate(user: string): void {
-    const { heldBytes, owner } = this;
-    if (owner[0] || owner[0] === user || this.isClosed) return;
+    const { owner } = this;
+    if (owner[0] === user || owner[0] || this.isClosed) return;
+    const { heldBytes } = this;
     this.#change(-heldBytes, 0);
     this.usage.remove();
     this.owner = [user, owner[1], owner[2]];

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MEMBER, type Owner } from '../../src/lib/fair-queue.js';
-import { TURN_MS, TurnScheduler, type WorkClass } from '../../src/lib/turn-scheduler.js';
+import {
+  GETS_PER_READING,
+  TURN_MS,
+  TurnScheduler,
+  type WorkClass,
+} from '../../src/lib/turn-scheduler.js';
 
 /** A scheduler whose turns and clock the test runs. */
 function start() {
@@ -41,10 +46,10 @@ function start() {
 
 const count = (names: string[], name: string) => names.filter((one) => one === name).length;
 
-test('an idle scheduler runs a task at once, and then comes to rest', () => {
-  const { add, done, turn, deferred } = start();
+test('an idle scheduler runs a task at once, and schedules nothing', () => {
+  const { add, done, deferred } = start();
   add('input', 'request');
-  assert.deepEqual([...done, ...turn(), deferred.length], ['request', 0]);
+  assert.deepEqual([...done, deferred.length], ['request', 0]);
 });
 
 test('all classes share one deadline, and run in their order', () => {
@@ -52,7 +57,8 @@ test('all classes share one deadline, and run in their order', () => {
   for (const name of ['input', 'reads', 'gets', 'watches', 'apply', 'consensus'] as const) {
     for (let tasks = 0; tasks < 100; tasks++) add(name, name);
   }
-  assert.equal(done.length, TURN_MS);
+  assert.deepEqual([count(done, 'input'), count(done, 'gets')], [TURN_MS, GETS_PER_READING - 1]);
+  assert.equal(done.length, TURN_MS + GETS_PER_READING - 1);
   const next = turn();
   assert.ok(next.length <= TURN_MS + 1, next.join());
   assert.deepEqual([...new Set(next)], ['consensus', 'apply', 'watches', 'gets', 'reads', 'input']);
