@@ -104,6 +104,8 @@ export class WatchSender {
 
   /** As `sendEvents`, before there are events. */
   canSend(watch: SentWatch): boolean {
+    // The watches of a closed stream are cancelled in later turns.
+    if (this.isClosed) return false;
     const transfer = this.#transfer;
     const canSend =
       transfer === null

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
+import { MEMBER } from '../../../src/lib/fair-queue.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { assertNoSlower, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
@@ -397,6 +398,24 @@ test('a client without room for a small whole response does not delay those of o
   member.remove('k', 'l');
   member.catchUp();
   await until('the other client is served', () => streams[1]?.sent.length === 1);
+});
+
+test('a stream that has ended does not delay others while its watches wait for their end', async () => {
+  const { member, open } = await withKeys(MANY_KEYS, 'v'.repeat(100));
+  const [gone, other] = [open(), open()];
+  for (const { create } of [gone, other]) create({ ...ALL_KEYS, prev_kv: true });
+  member.remove('k', 'l');
+  member.scheduler.defer('watches', MEMBER, () => {
+    member.catchUp();
+    return false;
+  });
+  gone.stream.roomBytes = 0;
+  gone.listener.onCancel();
+  await until('the other client is served', () => {
+    if (member.hub.size === 1) member.catchUp();
+    return other.stream.sent.length === 1;
+  });
+  assert.deepEqual(gone.stream.sent, []);
 });
 
 test('events wait until the budget has room for them', async () => {
