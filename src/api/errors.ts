@@ -112,6 +112,7 @@ const STATUSES: Readonly<
 export const NO_LEADER = STATUSES.MEMBER_NO_LEADER;
 export const SERVER_STOPPED = STATUSES.MEMBER_STOPPED;
 export const BAD_MEMBER_URLS = etcd(Status.INVALID_ARGUMENT, 'given member URLs are invalid');
+export const CONTEXT_CANCELED = { code: Status.CANCELLED, message: 'context canceled' };
 export const NOT_FOR_LEARNERS = {
   code: Status.FAILED_PRECONDITION,
   message: EtcdError.notForLearners,

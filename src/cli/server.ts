@@ -103,7 +103,10 @@ async function serve(
     process.exit(exitCodeOf(error));
   };
   process.on('uncaughtException', (error) => exitWith(error, 'unexpected error, exiting'));
-  const stopSignal = waitForSignal(logger);
+  // A key may come from a pipe that never ends, and only a signal without a handler ends that read.
+  let onKeysRead!: () => void;
+  const keysRead = new Promise<void>((resolve) => (onKeysRead = resolve));
+  const stopSignal = keysRead.then(() => waitForSignal(logger));
   limitYoungGeneration();
 
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
@@ -133,6 +136,7 @@ async function serve(
         if (wasRemoved(error)) onRemoved('removed');
         else exitWith(error, 'member failed, exiting');
       },
+      onKeysRead,
       signal: aborted.signal,
     });
   } catch (thrown) {

@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { asError } from '../lib/errors.js';
+import { describeFileError } from '../lib/files.js';
 import { ConfigError } from './errors.js';
 
 /**
@@ -19,7 +20,7 @@ export function readablePath(path: string): string {
   return existsSync(copy) ? copy : path;
 }
 
-/** Reads a key or a secret. @param shown its name in errors. @throws ConfigError */
+/** Reads a file that may be secret. @param shown its name in errors. @throws ConfigError */
 export function readCredential(path: string, shown: string): Buffer {
   try {
     return readFileSync(readablePath(path));
@@ -29,12 +30,7 @@ export function readCredential(path: string, shown: string): Buffer {
 }
 
 export function unreadable(shown: string, thrown: unknown): ConfigError {
-  const { code, message } = asError(thrown) as NodeJS.ErrnoException;
-  if (code === 'ENOENT') return new ConfigError(`${shown} does not exist`);
-  if (code === 'EACCES') {
-    return new ConfigError(`${shown} cannot be read by this user; change its owner or mode`);
-  }
-  return new ConfigError(`${shown} cannot be read: ${message}`);
+  return new ConfigError(`${shown} ${describeFileError(asError(thrown))}`);
 }
 
 /** Whether `path` is a copy that `readablePath` has returned. */

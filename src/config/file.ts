@@ -1,8 +1,5 @@
-import { readFileSync } from 'node:fs';
 import { isMap, isScalar, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
-import { asError } from '../lib/errors.js';
-import { describeFileError } from '../lib/files.js';
-import { readablePath } from './credentials.js';
+import { readCredential } from './credentials.js';
 import { ConfigError } from './errors.js';
 import { type GatheredOptions, isBooleanFlag } from './flags.js';
 import { didYouMean } from './names.js';
@@ -23,7 +20,7 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 export function readConfigFile(path: string): GatheredOptions {
   const lines = new LineCounter();
   // With this schema, all values are text: 0123 keeps its digits.
-  const document = parseDocument(readSource(path), {
+  const document = parseDocument(readCredential(path, `config file ${path}`).toString(), {
     lineCounter: lines,
     prettyErrors: false,
     schema: 'failsafe',
@@ -70,14 +67,6 @@ export function readConfigFile(path: string): GatheredOptions {
     }
   }
   return { given, warnings };
-}
-
-function readSource(path: string): string {
-  try {
-    return readFileSync(readablePath(path), 'utf8');
-  } catch (thrown) {
-    throw new ConfigError(`config file ${path} ${describeFileError(asError(thrown))}`);
-  }
 }
 
 /** Converts a value to the text of a flag. An empty text: it is not set. */

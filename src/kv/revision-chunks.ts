@@ -1,3 +1,4 @@
+import { groupBy } from '../lib/group-by.js';
 import { DamagedStoreError } from './errors.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 
@@ -190,11 +191,7 @@ export class RevisionChunks {
   *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
     this.#replaced.clear();
     if (this.#deletedChunks * STRIDE > this.#end / 2) this.#forgetDeleted();
-    const byChunk = new Map<number, Revision[]>();
-    for (const revision of removed) {
-      const position = this.#positionOf(revision.main, revision.sub);
-      byChunk.set(position, [...(byChunk.get(position) ?? []), revision]);
-    }
+    const byChunk = groupBy(removed, ({ main, sub }) => this.#positionOf(main, sub));
     // LevelDB is faster in the order of the keys.
     for (const position of Uint32Array.from(byChunk.keys()).sort()) {
       yield* this.#remove(position, byChunk.get(position)!);

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { groupBy } from '../lib/group-by.js';
 import { wrappedSocketOf } from '../lib/private-fields.js';
 
 /** The first bytes and the handshakes of an honest client may take this long. */
@@ -10,17 +11,10 @@ const GRACE_MS = 2_000;
  */
 export class ConnectionBudget {
   open = 0;
-  /** Number of rejected connections. */
   refused = 0;
-  /**
-   * The servers behind the ports. `closeIdle` closes one connection without a request, or returns
-   * false.
-   */
+  /** The servers of the ports. `closeIdle` closes one idle connection, or returns false. */
   readonly servers: { closeIdle(): boolean }[] = [];
-  /**
-   * Connections that no server has yet, with the time at which they were accepted. The oldest
-   * first.
-   */
+  /** When each connection that no server has yet was accepted, the oldest first. */
   readonly #new = new Map<Socket, number>();
 
   constructor(readonly limit: number) {}
@@ -50,23 +44,20 @@ export class ConnectionBudget {
   }
 
   /**
-   * Connections that have just arrived are the last choice. Otherwise clients that connect together
-   * would replace each other.
+   * Connections that have just arrived are the last choice, unless they take half of all places.
+   * Otherwise clients that connect together would replace each other.
    */
   #closeUnused(): boolean {
-    return (
-      this.#closeNew(GRACE_MS) ||
-      this.servers.some((server) => server.closeIdle()) ||
-      this.#closeNew(0)
-    );
+    const [[oldest, acceptedAt = Infinity] = []] = this.#new;
+    if (performance.now() - acceptedAt >= GRACE_MS) return this.#closeNew(oldest);
+    const isFlood = this.#new.size > Math.ceil(this.limit / 2);
+    if (!isFlood && this.servers.some((server) => server.closeIdle())) return true;
+    const byHost = groupBy(this.#new.keys(), ({ remoteAddress }) => remoteAddress);
+    const [ofBusiestHost] = [...byHost.values()].sort((a, b) => b.length - a.length);
+    return this.#closeNew(ofBusiestHost?.[0]);
   }
 
-  #closeNew(minAgeMs: number): boolean {
-    const [oldest] = this.#new;
-    if (oldest === undefined) return false;
-    const [socket, acceptedAt] = oldest;
-    if (performance.now() - acceptedAt < minAgeMs) return false;
-    socket.destroy();
-    return this.#new.delete(socket);
+  #closeNew(socket?: Socket): boolean {
+    return socket !== undefined && this.#new.delete(socket.destroy());
   }
 }

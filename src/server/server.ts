@@ -9,17 +9,21 @@ import type { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
+import { otherPeerUrls } from './join-cluster.js';
 import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
 import { serveClients } from './serve-clients.js';
 import { startMember } from './start-member.js';
 import {
+  API,
   openData,
-  readKeys,
+  readSecrets,
   Resources,
   type ServerHooks,
   type Startup,
+  TRANSPORT,
   withReplica,
 } from './startup.js';
+import { openClientTls, openPeerTls } from './tls.js';
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
 export interface Server {
@@ -59,13 +63,14 @@ export async function startServer(
 ): Promise<Server> {
   requireDescriptors();
   const config = await chooseFreePorts(given);
-  if (config.selfManagement === null) return startOnce(config, logger, hooks);
+  const parts = { ...hooks, ...(await readSecrets(config, logger)), config, logger };
+  if (config.selfManagement === null) return startOnce(parts);
   const { onFailure, onRejoined = () => undefined } = hooks;
   await finishSettingAside(config);
   const life = await ReplicaLife.start(
     {
       logger,
-      start: (onFailure, signal) => startOnce(config, logger, { ...hooks, onFailure, signal }),
+      start: (onFailure, signal) => startOnce({ ...parts, onFailure, signal }),
       setAside: async (isKept) => {
         await setAside(config, isKept);
         if (isKept) logger.info({ path: join(config.dataDir, SET_ASIDE) }, 'set the data aside');
@@ -96,20 +101,16 @@ export async function startServer(
 }
 
 async function startOnce(
-  config: ServerConfig,
-  logger: Logger,
-  hooks: ServerHooks,
+  parts: Omit<Startup, 'clientTls' | 'peerTls' | 'resources'>,
 ): Promise<Server> {
+  const { config, logger } = parts;
   const resources = new Resources();
   try {
-    hooks.signal?.throwIfAborted();
-    return await start({
-      ...hooks,
-      ...(await readKeys(config, logger)),
-      config,
-      logger,
-      resources,
-    });
+    parts.signal?.throwIfAborted();
+    const clientTls = await openClientTls(config, logger.child(API));
+    const peerTls = await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT));
+    parts.onKeysRead?.();
+    return await start({ ...parts, clientTls, peerTls, resources });
   } catch (thrown) {
     await resources.close().catch((error: unknown) => {
       logger.error({ err: asError(error) }, 'failed to clean up after a failed start');

@@ -10,12 +10,11 @@ import { hasData } from '../storage/data-directory.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
+import type { PortTls } from '../tls/port-tls.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { ownIdentity } from './identity.js';
-import { otherPeerUrls } from './join-cluster.js';
 import { connectionLimits } from './listeners.js';
 import { Replica } from './replica.js';
-import { openClientTls, openPeerTls } from './tls.js';
 
 export const API = { component: 'api' };
 export const TRANSPORT = { component: 'transport' };
@@ -28,6 +27,8 @@ export interface ServerHooks {
   readonly onFailure: (error: Error) => void;
   /** Called after each change that a self-managed cluster makes by itself. Must not throw. */
   readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
+  /** Called when a starting member has read its keys. */
+  readonly onKeysRead?: () => void;
   /** Cancels the start. Ignored once `startServer` has resolved. */
   readonly signal?: AbortSignal | undefined;
   /** In a self-managed cluster: returns the addresses of the replicas, instead of `--join`. */
@@ -62,7 +63,9 @@ export class Resources {
 }
 
 /** What the steps of a start share. */
-export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readKeys>> {
+export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readSecrets>> {
+  readonly clientTls: PortTls | null;
+  readonly peerTls: PortTls | null;
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly resources: Resources;
@@ -72,10 +75,9 @@ export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readKeys
 
 export type Data = Awaited<ReturnType<typeof openData>>;
 
-export async function readKeys(config: ServerConfig, logger: Logger) {
+/** Read once, also if a replica joins again, because they may come from pipes. */
+export async function readSecrets(config: ServerConfig, logger: Logger) {
   return {
-    clientTls: await openClientTls(config, logger.child(API)),
-    peerTls: await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT)),
     secret: await openPeerSecret(config, logger.child(TRANSPORT)),
     jwtKeys: config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null,
   };

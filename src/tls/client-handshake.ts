@@ -20,12 +20,10 @@ export interface HandshakeTls extends ClientTls {
  */
 export async function secureConnection(socket: Socket, tls: HandshakeTls): Promise<TLSSocket> {
   // The check of `socket.destroyed` below reports a closed connection.
-  const onError = (): unknown => socket.destroy();
-  socket.on('error', onError);
+  socket.on('error', () => socket.destroy());
   try {
     const { context } = await tls.source.current();
     if (socket.destroyed) throw new Error('the peer closed the connection');
-    socket.off('error', onError);
     const secure = await handshake(socket, context, tls);
     const refusal = await tls.revocations?.admit(secure);
     if (!refusal && !secure.destroyed) return secure;

@@ -2,6 +2,8 @@ import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
+import { FairQueue } from '../lib/fair-queue.js';
+import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { setServerContext } from '../lib/private-fields.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
@@ -47,7 +49,7 @@ export async function openListeners(
     destroy: async () => void (await Promise.all(listeners.map((listener) => listener.destroy()))),
   };
   try {
-    for (const same of byAddress(urls)) {
+    for (const same of groupBy(urls, addressOf).values()) {
       const isSecure = same.some(isSecureUrl);
       if (isSecure && !acceptor) {
         throw new ListenError(`cannot listen on ${same.join()}: there is no certificate for TLS`);
@@ -62,9 +64,7 @@ export async function openListeners(
       const listener = await listen(same[0] as string, onConnection, limit);
       listeners.push(listener);
       const port = /:(\d+)$/.exec(listener.url)?.[1] ?? '';
-      addresses.push(
-        ...same.map((url) => (isSocket(url) ? url : url.replace(/:\d+\/?$/, `:${port}`))),
-      );
+      addresses.push(...same.map((url) => url.replace(/^(http.*):\d+\/?$/i, `$1:${port}`)));
     }
     return open;
   } catch (thrown) {
@@ -79,18 +79,8 @@ export function isSecureUrl(url: string): boolean {
   return /^(https|unixs):/i.test(url);
 }
 
-function isSocket(url: string): boolean {
-  return /^unixs?:/i.test(url);
-}
-
-/** Groups URLs that differ only in their scheme. */
-function byAddress(urls: readonly string[]): Iterable<readonly string[]> {
-  const groups = new Map<string, string[]>();
-  for (const url of urls) {
-    const address = url.replace(/^(http|unix)s?:\/\//i, '').replace(/\/$/, '');
-    groups.set(address, [...(groups.get(address) ?? []), url]);
-  }
-  return groups.values();
+function addressOf(url: string): string {
+  return url.replace(/^(http|unix)s?:\/\//i, '').replace(/\/$/, '');
 }
 
 /** A client that has not finished its handshake after this time is disconnected. */
@@ -99,11 +89,12 @@ const HANDSHAKE_MS = 30_000;
 /**
  * Node answers a ClientHello as soon as it is complete, which takes milliseconds. So it gets one
  * complete ClientHello in each turn of the event loop, and heartbeats go on. Each port has its own
- * queue, so that members do not wait behind clients.
+ * queue, in which hosts take turns, so that members do not wait behind clients or strangers.
  */
 export class HandshakeQueue {
   /** The turn of the latest handshake. */
   #lastTurn = Promise.resolve();
+  readonly #waiting = new FairQueue<() => unknown>();
 
   add(socket: Socket, handshake: () => void): void {
     socket.on('error', () => socket.destroy());
@@ -111,8 +102,12 @@ export class HandshakeQueue {
       const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
       const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
       peek(socket, RECORD_HEADER_BYTES + bytes, () => {
-        this.#lastTurn = this.#lastTurn.then(() => nextTurn());
-        void this.#lastTurn.then(() => socket.destroyed || handshake());
+        this.#waiting.push([socket.remoteAddress], () => socket.destroyed || handshake());
+        this.#lastTurn = this.#lastTurn.then(async () => {
+          await nextTurn();
+          this.#waiting.shift()?.();
+          this.#waiting.charge(1);
+        });
       });
     });
   }
@@ -123,10 +118,7 @@ export interface TlsAcceptorOptions {
   readonly revocations: RevocationList | null;
   /** Whether clients must present a certificate of a trusted authority. */
   readonly requiresClientCertificate: boolean;
-  /**
-   * Selects the protocol of the connection (ALPN). Null: none of the offered protocols is
-   * supported.
-   */
+  /** Selects the protocol of the connection (ALPN). Null: it supports none of them. */
   readonly chooseProtocol: (offered: readonly string[]) => string | null;
   /** A further check of the client. Resolves to the reason for a rejection, or to null. */
   readonly checkClient?: (socket: TLSSocket) => Promise<string | null>;
@@ -176,12 +168,10 @@ export class TlsAcceptor {
       socket.destroy();
       return;
     }
-    const onError = (): unknown => socket.destroy();
-    socket.on('error', onError);
+    socket.on('error', () => socket.destroy());
     const refusal = await this.#refusalOf(socket).catch(
       (thrown: unknown) => asError(thrown).message,
     );
-    socket.off('error', onError);
     if (refusal !== null) this.#reject(socket, refusal);
     else if (!socket.destroyed) this.#options.onSecure(socket);
   }

@@ -25,9 +25,8 @@ export function peerCertificateOf(socket: TLSSocket): PeerCertificate | null {
 
 /** The common name in the client's certificate. Null without a verified certificate. */
 export function peerCommonNameOf(socket: TLSSocket): string | null {
-  if (!socket.authorized) return null;
-  const certificate = socket.getPeerCertificate();
-  return certificate.raw === undefined ? null : commonNameOf(certificate);
+  const certificate = socket.authorized ? peerCertificateOf(socket) : null;
+  return certificate && commonNameOf(certificate);
 }
 
 /** The certificate of the peer, followed by the known certificates of its issuers. */
@@ -45,7 +44,7 @@ export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertif
 /** The reason why the peer's certificate is not trusted. Null if it is. */
 export function untrustedReason(socket: TLSSocket): string | null {
   if (socket.authorized) return null;
-  if (socket.getPeerCertificate().raw === undefined) return 'no certificate was shown';
+  if (!peerCertificateOf(socket)) return 'no certificate was shown';
   // Its type says Error; it is a code.
   return describeVerifyError(String(socket.authorizationError));
 }

@@ -36,13 +36,6 @@ const OUTDATED = 'it proves the secret as release 0.2.0 does, but all members us
 export type Secrets = readonly [string] | readonly [string, string];
 type Keys = readonly [SecretKey, ...SecretKey[]];
 
-/** A connection that is ready for HTTP/2. */
-export interface Accepted {
-  readonly stream: Socket;
-  /** The caller may only ask for a description of the cluster. */
-  readonly isDescribeOnly?: boolean;
-}
-
 /** The shared secret of a member. Two members connect if they have a secret in common. */
 export class PeerSecret {
   readonly upgrade = new Upgrade();
@@ -99,8 +92,9 @@ export class PeerSecret {
     return withinTime(stream, async () => {
       const key = keys.find(({ id }) => answer?.equals(id));
       if (key) return this.watch(await key.connect(stream), key);
-      if (answer?.equals(OTHER_SECRET))
-        {throw new Error(`the peer uses another secret; ${SAME_FILE}`);}
+      if (answer?.equals(OTHER_SECRET)) {
+        throw new Error(`the peer uses another secret; ${SAME_FILE}`);
+      }
       if (!answer && (await proveToListener(stream, first.secret, ids))) {
         return this.watch(stream, first, true);
       }
@@ -124,17 +118,14 @@ export function acceptCaller(
   socket: Socket,
   secret: PeerSecret | null,
   own: OwnIds,
-): Promise<Accepted> {
+): Promise<{ readonly stream: Socket; readonly isDescribeOnly?: boolean }> {
   return withinTime(socket, async () => {
     const start = await read(socket, START_BYTES);
     if (start.equals(HELLO)) return { stream: await answerGreeting(socket, secret) };
     if (start.equals(LEGACY_HELLO)) {
       if (secret?.upgrade.isComplete) throw new Error(OUTDATED);
-      const { used, isDescribeOnly } = await verifyCaller(
-        socket,
-        (await secret?.keys()) ?? [],
-        own,
-      );
+      const keys = (await secret?.keys()) ?? [];
+      const { used, isDescribeOnly } = await verifyCaller(socket, keys, own);
       if (used) secret?.watch(socket, used, true);
       return { stream: socket, isDescribeOnly };
     }

@@ -110,10 +110,10 @@ async function openPeerPort(
   options: PeerPortOptions,
   streamsOf: (onRejected: OnRejected) => [path: string, handler: StreamHandler][],
 ): Promise<PeerServer> {
-  const { clusterId, memberId, logger, secret = null } = own;
+  const { logger, secret = null } = own;
   const { tls } = options;
   const limitedLog = new LimitedLog(logger, undefined, QUIET_MS);
-  const logRejection = (remoteAddress: string, reason: string): void =>
+  const logRejection: OnRejected = (remoteAddress, reason) =>
     limitedLog.warn(reason, { remoteAddress, reason }, 'rejected a caller on the peer port');
 
   const budget = options.budget ?? new MemoryBudget({ logger });
@@ -150,7 +150,7 @@ async function openPeerPort(
       socket.destroy(); // it has closed since the handshake
       return;
     }
-    acceptCaller(socket, secret, { clusterId, memberId }).then(
+    acceptCaller(socket, secret, own).then(
       ({ stream, isDescribeOnly }) => {
         connections.handOver(socket);
         if (!stream.destroyed) {

@@ -1,6 +1,8 @@
 // What a process without the secret can do between real members, and how the secret is replaced.
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -133,4 +135,19 @@ scenario('the secret is replaced in two steps, without a restart', [], async (re
   await late.logs(/the peer uses another secret/);
   writeFileSync(fileOf(late), next);
   await late.ready();
+});
+
+scenario('a removed replica keeps a secret that came from a pipe', [], async (replicas) => {
+  const [member] = (await replicas.add(3)) as Three;
+  const [piped] = (await replicas.create(1)) as [Replica];
+  const pipe = join(replicas.directory, 'pipe');
+  execFileSync('mkfifo', [pipe]);
+  replicas.start(piped, [`--peer-secret-file=${pipe}`]);
+  await writeFile(pipe, readFileSync(join(replicas.directory, 'secret')));
+  await piped.ready();
+  const { id } = await piped.status();
+  await callOnce(member.clientPort, methods.memberRemove, { ID: id });
+  await piped.logs(/set the data aside/);
+  await piped.ready();
+  assert.notEqual((await piped.status()).id, id);
 });

@@ -108,7 +108,7 @@ test('rejects keys that are missing, have the wrong type or do not match', () =>
   const small = pair('small', generateKeyPairSync('rsa', { modulusLength: 1024 }));
   const cases: readonly (readonly [string, RegExp])[] = [
     [`sign-method=RS256,priv-key=${missing}`, /^--auth-token: priv-key .*missing does not exist$/],
-    [`sign-method=RS256,pub-key=${authority.folder}`, /pub-key .* cannot be read/],
+    [`sign-method=RS256,pub-key=${authority.folder}`, /pub-key .* is a directory/],
     [`sign-method=RS256,priv-key=${empty}`, /does not contain a private key in PEM format/],
     [`sign-method=HS256,priv-key=${empty}`, /is empty, but must contain the secret/],
     [`sign-method=RS256,priv-key=${rsa.open}`, /does not contain a private key/],

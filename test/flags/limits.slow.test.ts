@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { join } from 'node:path';
@@ -220,6 +221,24 @@ test('a member keeps the descriptors that it has inherited', options, async (t) 
   await member.said(/ready to serve client requests/);
   member.signal('SIGTERM');
   assert.equal(await member.ended, 0);
+});
+
+test('a signal ends a member that waits for a key from a pipe', options, async (t) => {
+  const pipe = join(await temporaryDirectory(t), 'pipe');
+  assert.equal(spawnSync('mkfifo', [pipe]).status, 0);
+  const { args } = await place('waiting');
+  for (const flag of [
+    `--peer-secret-file=${pipe}`,
+    `--auth-token=jwt,sign-method=HS256,priv-key=${pipe}`,
+  ]) {
+    const member = new Running([...args, flag]);
+    t.after(() => member.kill());
+    // Returns when the member has opened the other end.
+    const writer = await open(pipe, 'w');
+    t.after(() => writer.close());
+    member.signal('SIGTERM');
+    assert.equal(await member.ended, 'SIGTERM');
+  }
 });
 
 test('a member works with /dev/fd and the permission model', options, async (t) => {

@@ -53,6 +53,13 @@ test('members ignore a committed command that they do not know, and log it', asy
   assert.deepEqual([...failures, ...again.failures], []);
 });
 
+test('a member stores a new command version at once, because it ends the old proofs', async (t) => {
+  const home = await memberHome(t, [1n]);
+  const { member } = await home.start(undefined, { tuning: { flushIntervalMs: Infinity } });
+  await until('it has the version', () => member.commandVersion === COMMAND_VERSION);
+  await until('it is stored', () => !Member.inspect(member).applier.kv.hasChanges);
+});
+
 test('a new kind of command is refused until all members understand it', async (t) => {
   INTRODUCED_IN.set(CommandKind.compact, NEXT);
   t.after(() => INTRODUCED_IN.delete(CommandKind.compact));

@@ -3,6 +3,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { Duplex } from 'node:stream';
 import { after, test, type TestContext } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer, TLSSocket } from 'node:tls';
 import { COMMAND_VERSION } from '../../src/kv/commands.js';
@@ -168,8 +169,9 @@ async function connected(t: TestContext, url: string, secret: PeerSecret) {
 /** With an empty SETTINGS frame. */
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0');
 
-function socketTo(t: TestContext, url: string): Socket {
-  const socket = connect(Number(new URL(url).port), '127.0.0.1').on('error', () => undefined);
+function socketTo(t: TestContext, url: string, localAddress = '127.0.0.1'): Socket {
+  const socket = connect({ port: Number(new URL(url).port), host: '127.0.0.1', localAddress });
+  socket.on('error', () => undefined);
   t.after(() => socket.destroy());
   return socket;
 }
@@ -200,6 +202,44 @@ test('rejects a caller that knows only the id of the key', async (t) => {
     'it names the secret, but does not have its key',
     'unsupported protocol',
   ]);
+});
+
+const OTHER_HOST = '127.0.0.2';
+const twoHosts = { skip: process.platform !== 'linux' && `needs the address ${OTHER_HOST}` };
+
+/** A connection on which the listener waits for the handshake. */
+async function greeted(t: TestContext, url: string, from?: string): Promise<Socket> {
+  const socket = socketTo(t, url, from);
+  socket.write(GREETING);
+  await read(socket, ID_OF_ONE.length);
+  return socket;
+}
+
+test('the connections of a stranger displace only each other', twoHosts, async (t) => {
+  t.mock.method(performance, 'now', () => 0);
+  const url = await new TestMember(t, PEER, { secret: one }).listen({ maxConnections: 8 });
+  const idle = await connected(t, url, one);
+  await once(idle, 'data');
+  const connecting = await greeted(t, url);
+  for (let count = 0; count < 20; count++) await greeted(t, url, OTHER_HOST);
+  const [key] = await one.keys();
+  await once((await key.connect(connecting)).end(PREFACE), 'data');
+  assert.equal(idle.readableEnded || idle.destroyed, false);
+});
+
+test('a handshake does not wait for all those of a stranger', twoHosts, async (t) => {
+  const { url } = await listen(t, one);
+  const clientHello = await new Promise<Buffer>((write) => {
+    connectTls({ socket: new Duplex({ read() {}, write }) });
+  });
+  const sockets: Socket[] = [];
+  while (sockets.length < 30) sockets.push(await greeted(t, url, OTHER_HOST));
+  const ofMember = await greeted(t, url);
+  let answers = 0;
+  for (const socket of sockets) socket.once('data', () => answers++).write(clientHello);
+  ofMember.write(clientHello);
+  await once(ofMember, 'data');
+  assert.ok(answers < 15, `${answers} handshakes of the stranger came first`);
 });
 
 test('rejects a listener that knows only the id of the key', async (t) => {

@@ -4,8 +4,7 @@ import { asError } from '../../lib/errors.js';
 import { FairQueue } from '../../lib/fair-queue.js';
 import { withoutPort } from '../../net/peer-address.js';
 import type { UnaryContext } from '../../rpc/handlers.js';
-import { Status } from '../../rpc/status.js';
-import { StatusError } from '../errors.js';
+import { CONTEXT_CANCELED, StatusError } from '../errors.js';
 
 /** What a queue needs of a call. It sets the listener of `onCancel` while the call is in it. */
 export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
@@ -14,7 +13,7 @@ export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 export type Work<T> = (endTurn: () => void) => Promise<T>;
 
 /** One error for all calls: thousands can be cancelled at once, and a stack trace takes time. */
-const CANCELLED = new StatusError({ code: Status.CANCELLED, message: 'context canceled' });
+const CANCELLED = new StatusError(CONTEXT_CANCELED);
 /** A turn also ends after this number of cheap jobs. */
 const JOBS_PER_TURN = 100;
 /** Connections that are remembered for wrong credentials. */

@@ -12,9 +12,8 @@ import type {
   UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { Status } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { NO_LEADER, NOT_FOR_LEARNERS, statusOf } from '../errors.js';
+import { CONTEXT_CANCELED, NO_LEADER, NOT_FOR_LEARNERS, statusOf } from '../errors.js';
 import type { Audit } from './audit.js';
 import { AuthorizedMessages, type Authorizer } from './authorize.js';
 import { LeaderMonitor } from './leader-monitor.js';
@@ -160,7 +159,7 @@ export class Interceptors {
         call,
       );
       const onCancel = (): void => {
-        onOver(CANCELLED);
+        onOver(CONTEXT_CANCELED);
         messages.stop();
         listener.onCancel();
       };
@@ -188,8 +187,6 @@ export class Interceptors {
     }
   }
 }
-
-const CANCELLED: CallStatus = { code: Status.CANCELLED, message: 'context canceled' };
 
 /** The listener for a rejected stream. */
 const IGNORES_ALL: StreamListener = { onMessage() {}, onEnd() {}, onCancel() {} };

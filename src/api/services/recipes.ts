@@ -23,11 +23,11 @@ import {
   type CallBudget,
   type CallContext,
   type CallStatus,
+  CANCELLED,
   MEMBER_BUDGET,
   TOO_MANY_REQUESTS,
   type UnaryHandler,
 } from '../../rpc/handlers.js';
-import { CANCELLED } from '../../rpc/handlers.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';

@@ -1,6 +1,7 @@
 import { ClientError, hasReason } from '../../client/errors.js';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { SystemClock } from '../../lib/clock.js';
+import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
@@ -94,11 +95,9 @@ const owners = request({
   examples: ['raftkv lease owners'],
   method: ClusterStatusService.LeaseOwners,
   simple: ({ leases }) => {
-    const counts = new Map<string, number>();
-    for (const { owner } of leases) counts.set(owner, (counts.get(owner) ?? 0) + 1);
-    const rows = [...counts]
-      .sort(([, a], [, b]) => b - a)
-      .map(([owner, count]) => [String(count), owner || '(no user)']);
+    const rows = [...groupBy(leases, ({ owner }) => owner)]
+      .sort(([, a], [, b]) => b.length - a.length)
+      .map(([owner, { length }]) => [String(length), owner || '(no user)']);
     return [alignedText([['LEASES', 'USER'], ...rows])];
   },
 });

@@ -130,8 +130,10 @@ export class Applier implements StateMachine {
 
   async apply(entries: readonly LogEntry[]): Promise<void> {
     for (let next = 0; next < entries.length;) {
+      const version = this.#commandVersion;
       next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
-      if (this.#mustFlush) await this.flush();
+      // After a crash, the old version would permit the proofs of 0.2.0 again.
+      if (this.#mustFlush || this.#commandVersion !== version) await this.flush();
     }
   }
 
