@@ -1,5 +1,6 @@
 import { parseGoInteger } from '../config/go-flags.js';
-import { commandError, Failure } from './failure.js';
+import type { Failure } from './failure.js';
+import { commandError } from './failure.js';
 import { durationOf } from './values.js';
 
 /** The declaration of a flag. Except for `read`, these are the options of yargs. */
