@@ -2,7 +2,6 @@ import { crc32 } from '../lib/crc32.js';
 import { compacted, futureRevision } from './errors.js';
 import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
-import type { LeaseTable } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { encodeRevision } from './revision-chunks.js';
 import { StepBudget } from './steps.js';
@@ -100,38 +99,4 @@ export class HashRead {
     this.#hashedChanges = 0;
     return true;
   }
-}
-
-/** A hash of the index, for tests that compare it with the records. */
-export function hashIndex(mvcc: Mvcc): number {
-  let hash = 0;
-  mvcc.index.visit('', null, (key, history) => {
-    for (
-      let position = history.firstKept(mvcc.compactRevision);
-      position <= history.newest;
-      position++
-    ) {
-      const numbers = [
-        history.main(position),
-        history.sub(position),
-        history.create(position),
-        history.version(position),
-      ];
-      hash = crc32(Buffer.from(`${key} ${numbers.join(' ')}`), hash);
-    }
-    return false;
-  });
-  return hash;
-}
-
-/** A hash of all leases and their keys, for tests. */
-export function hashLeases(leases: LeaseTable): number {
-  let hash = 0;
-  for (const lease of [...leases.all()].sort((a, b) => (a.id < b.id ? -1 : 1))) {
-    const { id, grantIndex, ttlSeconds, remainingSeconds, owner } = lease;
-    const keys = [...lease.keys].sort().join();
-    hash = crc32(Buffer.from([id, grantIndex, ttlSeconds, remainingSeconds, keys].join(' ')), hash);
-    hash = crc32(Buffer.from(owner), hash);
-  }
-  return hash;
 }

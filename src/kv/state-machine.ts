@@ -1,8 +1,7 @@
-import { crc32 } from '../lib/crc32.js';
 import { asError } from '../lib/errors.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
-import { AlarmTable, decodeAlarmRecord, encodeAlarmKey, encodeAlarmRecord } from './alarms.js';
+import { AlarmTable, decodeAlarmRecord } from './alarms.js';
 import {
   type AuthListener,
   AuthStore,
@@ -16,7 +15,7 @@ import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
 import { asKvError } from './errors.js';
 import { execute } from './execute.js';
-import { hashIndex, hashLeases, HashRead, type KeySpaceHash } from './hash.js';
+import { HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
 import { type MemberRecord, MemberTable, type TimelineRecord } from './members.js';
@@ -101,6 +100,11 @@ export class KvStateMachine {
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms }, onDamage);
   }
 
+  /** The only way to the tables from outside, for tests. No other code may call it. */
+  static inspect(machine: KvStateMachine) {
+    return { mvcc: machine.#mvcc, auth: machine.#auth };
+  }
+
   private constructor(
     store: KvStore,
     state: StateRecord,
@@ -147,11 +151,6 @@ export class KvStateMachine {
   get changes(): ChangeLog {
     this.#expectSound();
     return this.#changes;
-  }
-
-  /** Keys in the index, including deleted ones that are not compacted yet. */
-  get indexedKeys(): number {
-    return this.#mvcc.index.size;
   }
 
   get liveKeys(): number {
@@ -357,28 +356,6 @@ export class KvStateMachine {
   openHash(revision: number): HashRead {
     this.#expectSound();
     return new HashRead(this.#mvcc, revision);
-  }
-
-  /** A hash of the whole replicated state. Reads everything, so it is for tests only. */
-  contentHash(): number {
-    const numbers = [
-      this.#appliedIndex,
-      this.#appliedTerm,
-      this.revision,
-      this.compactRevision,
-      this.commandVersion,
-      this.timeline.id,
-    ];
-    let hash = crc32(Buffer.from(numbers.join(' ')), this.hashKV(0).hash);
-    hash = crc32(Buffer.from(String(hashIndex(this.#mvcc))), hash);
-    hash = crc32(Buffer.from(String(hashLeases(this.#mvcc.leases))), hash);
-    hash = crc32(this.#auth.content(), hash);
-    for (const alarm of this.#alarms.list()) {
-      hash = crc32(encodeAlarmRecord(alarm), crc32(encodeAlarmKey(alarm), hash));
-    }
-    for (const member of this.members()) hash = crc32(Member.encode(member), hash);
-    hash = crc32(Buffer.from([...this.removedMembers].sort().join(' ')), hash);
-    return hash;
   }
 
   /**

@@ -12,6 +12,7 @@ import {
   type RequestOp,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { contentHash } from './content-hash.js';
 import { Driver } from './support.js';
 
 const { noSpace, corrupt, none } = AlarmType;
@@ -126,10 +127,10 @@ test('alarms survive a restart', async () => {
   const driver = await Driver.start();
   setAlarm(driver, AlarmAction.activate, noSpace, 2n ** 64n - 1n, true);
   await driver.machine.flush();
-  const content = driver.machine.contentHash();
+  const content = contentHash(driver.machine);
   const reopened = await KvStateMachine.open(driver.store.copy());
   assert.deepEqual(reopened.alarms.list(), [
     { type: noSpace, memberId: 2n ** 64n - 1n, isAutomatic: true },
   ]);
-  assert.equal(reopened.contentHash(), content);
+  assert.equal(contentHash(reopened), content);
 });

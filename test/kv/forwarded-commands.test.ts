@@ -20,6 +20,7 @@ import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { likelyCommand } from '../fuzz/peer-messages.js';
+import { contentHash } from './content-hash.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array));
@@ -150,8 +151,8 @@ test('commands that no service has checked stop no member, and leave data that i
     }
     await machine.flush();
     assert.equal(
-      (await KvStateMachine.open(store)).contentHash(),
-      machine.contentHash(),
+      contentHash(await KvStateMachine.open(store)),
+      contentHash(machine),
       `seed ${seed}`,
     );
   }

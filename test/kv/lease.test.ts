@@ -13,6 +13,7 @@ import {
 import { LeaseCheckpoints, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import { assertNoSlower, collidingIds } from '../lib/collisions.js';
+import { contentHash } from './content-hash.js';
 import { Driver } from './support.js';
 
 const { put: PUT, txn: TXN } = CommandKind;
@@ -131,7 +132,7 @@ suite('leases in the state machine', () => {
     grant(driver, 2n);
     put(driver, 'a', 1n);
     put(driver, 'b', 1n);
-    const before = driver.machine.contentHash();
+    const before = contentHash(driver.machine);
     const putOf = (key: string, lease: bigint) =>
       ({
         request: {
@@ -181,11 +182,11 @@ suite('leases in the state machine', () => {
       [twin.machine.appliedIndex, twin.machine.appliedTerm],
       [appliedIndex, appliedTerm],
     );
-    assert.equal(twin.machine.contentHash(), before);
+    assert.equal(contentHash(twin.machine), before);
     while (twin.machine.appliedIndex < driver.machine.appliedIndex) {
       twin.machine.applyNoop(twin.machine.appliedIndex + 1, 1);
     }
-    assert.equal(twin.machine.contentHash(), driver.machine.contentHash());
+    assert.equal(contentHash(twin.machine), contentHash(driver.machine));
   });
 
   test('an expiry from an earlier term has no effect', async () => {
@@ -228,7 +229,7 @@ suite('leases in the state machine', () => {
     await driver.machine.flush();
     assert.equal(driver.machine.pendingBytes, 0);
     const restarted = await driver.restart();
-    assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
+    assert.equal(contentHash(restarted.machine), contentHash(driver.machine));
     assert.deepEqual(keysOf(restarted, -3n), ['a']);
     assert.equal(restarted.machine.leases.find(-3n)?.ttlSeconds, 1000);
     assert.deepEqual(

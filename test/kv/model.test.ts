@@ -8,6 +8,7 @@ import type { KvResult } from '../../src/kv/results.js';
 import { storedBytes } from '../../src/kv/revision-store.js';
 import * as pb from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
+import { contentHash } from './content-hash.js';
 import * as any from './generators.js';
 import { type ModelResult, ReferenceModel } from './reference-model.js';
 import { Driver, loadProtocol, rangeOf } from './support.js';
@@ -79,22 +80,22 @@ class Run {
 
   /** Loses what is not flushed, and applies the log again. */
   async crash(): Promise<void> {
-    const hash = this.driver.machine.contentHash();
+    const hash = contentHash(this.driver.machine);
     this.driver = await this.driver.restart(OPTIONS);
     for (const [kind, request] of this.#log.slice(this.driver.machine.appliedIndex)) {
       this.driver.apply(kind, request);
     }
-    assert.equal(this.driver.machine.contentHash(), hash);
+    assert.equal(contentHash(this.driver.machine), hash);
   }
 
   /** At the end the store contains exactly the revisions that compaction keeps. */
   async finish(): Promise<void> {
     while (this.#reads.length > 0) this.stepReads();
     const { machine, store } = this.driver;
-    const hash = machine.contentHash();
+    const hash = contentHash(machine);
     machine.compactionStep(Infinity); // completes a scan for an earlier revision
     assert.equal(machine.compactionStep(Infinity), false, 'a read has not released its revision');
-    assert.equal(machine.contentHash(), hash);
+    assert.equal(contentHash(machine), hash);
     await machine.flush();
     const stored = store.changes().map(({ main, sub }) => `${main}.${sub}`);
     assert.deepEqual(stored.sort(), this.model.kept());

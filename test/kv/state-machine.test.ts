@@ -2,12 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AuthOperation, CommandKind, INTRODUCED_IN } from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
+import { KvStateMachine } from '../../src/kv/state-machine.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
   RangeRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
+import { contentHash } from './content-hash.js';
 import type { MemoryKvStore } from './memory-kv-store.js';
 import { del, Driver, txnOf } from './support.js';
 
@@ -58,7 +60,7 @@ test('a flush writes all applied changes together with the applied index', async
     [kept.machine.appliedIndex, kept.machine.appliedTerm, kept.machine.revision],
     [1, 1, 2],
   );
-  assert.equal(kept.machine.contentHash(), driver.machine.contentHash());
+  assert.equal(contentHash(kept.machine), contentHash(driver.machine));
 });
 
 test('changes that are applied during a flush are readable, and written by the next flush', async () => {
@@ -108,13 +110,13 @@ test('compaction of a long history runs in steps, and continues after a crash be
   driver.put('b', '1'); // 23
   compact(driver, 23);
   await driver.machine.flush();
-  const hash = driver.machine.contentHash();
+  const hash = contentHash(driver.machine);
   let steps = 0;
   for (let hasWork = true; hasWork; steps++) {
     hasWork = driver.machine.compactionStep(4);
     await driver.machine.flush();
     const crashed = await driver.restart();
-    assert.equal(crashed.machine.contentHash(), hash);
+    assert.equal(contentHash(crashed.machine), hash);
     assert.equal(crashed.machine.revision, 23);
     crashed.finishCompaction();
     await crashed.machine.flush();
@@ -134,7 +136,7 @@ test('compaction waits for open ranges, and continues when they are complete', a
   remove(driver, 'a', '\0');
   compact(driver, machine.revision);
   assert.equal(machine.compactionStep(100), true);
-  assert.equal(machine.indexedKeys, 3);
+  assert.equal(KvStateMachine.inspect(machine).mvcc.index.size, 3);
   let result = null;
   while (result === null) result = read.step(1);
   assert.deepEqual(result, before);
@@ -266,7 +268,7 @@ test('members from the bootstrap publish their attributes, and are still there a
   await driver.machine.flush();
   const restarted = await driver.restart();
   assert.deepEqual(restarted.machine.members(), expected);
-  assert.equal(restarted.machine.contentHash(), driver.machine.contentHash());
+  assert.equal(contentHash(restarted.machine), contentHash(driver.machine));
 });
 
 test('members can be added, promoted, updated and removed, but a removed id cannot be used again', async () => {
@@ -319,7 +321,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   const { machine } = await driver.restart();
   assert.deepEqual(machine.members(), expected);
   assert.deepEqual([...machine.removedMembers], [one]);
-  assert.equal(machine.contentHash(), driver.machine.contentHash());
+  assert.equal(contentHash(machine), contentHash(driver.machine));
   assert.throws(
     () => change({ kind: 'add', id: one, peerURLs: [], isLearner: false }),
     /idRemoved/,
@@ -351,7 +353,7 @@ test('the command version is the lowest that a member has published, and never d
   await driver.machine.flush();
   const { machine } = await driver.restart();
   assert.equal(machine.commandVersion, 5);
-  assert.equal(machine.contentHash(), driver.machine.contentHash());
+  assert.equal(contentHash(machine), contentHash(driver.machine));
   change({ kind: 'remove', id: 3n });
   assert.equal(driver.machine.commandVersion, 6);
 });

@@ -15,6 +15,7 @@ import { Links } from '../../src/testing/simulation/links.js';
 import { Network } from '../../src/testing/simulation/network.js';
 import { Machine } from '../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
+import { contentHash } from '../kv/content-hash.js';
 import { DurableLog } from './durable-log.js';
 import { Invariants } from './invariants.js';
 import { raftOf } from './raft-of.js';
@@ -228,7 +229,7 @@ export class Cluster {
     const { kv } = Member.inspect(member).applier;
     let hash: string;
     try {
-      hash = String(kv.contentHash());
+      hash = String(contentHash(kv));
     } catch (error) {
       if (isDamaged) return; // reading all data may be the first to detect it
       throw error;

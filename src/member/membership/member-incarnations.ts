@@ -164,10 +164,9 @@ export class MemberIncarnations implements IncarnationCheck {
 
   /** Called before this incarnation is published. */
   async record(): Promise<void> {
-    const { store } = this;
-    const { incarnations } = store;
+    const { incarnations } = this.store;
     if (incarnations.published < this.own.number) {
-      await store.saveIncarnations({ ...incarnations, published: this.own.number });
+      await this.store.saveIncarnations({ ...incarnations, published: this.own.number });
     }
   }
 
@@ -177,12 +176,11 @@ export class MemberIncarnations implements IncarnationCheck {
    */
   #stop(): void {
     const { consensus, logger } = this.context;
-    const { store } = this;
     if (consensus.isStopped) return;
     this.node.halt();
-    const { incarnations } = store;
+    const { incarnations } = this.store;
     const onRecorded = (): void => this.leave(refusalOf(incarnations));
-    store
+    this.store
       .saveIncarnations({ ...incarnations, isRefused: true })
       .then(onRecorded, (thrown: unknown) => {
         logger.error(

@@ -54,7 +54,6 @@ export class ReadBarrier {
    */
   pass(done: Done<void>, canSkipApply?: () => boolean, call: RequestContext = {}): void {
     const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
-    const { waiters } = this;
     const { owner } = call.budget ?? MEMBER_BUDGET;
     if (!this.#pending.admits(owner, 1)) return done(tooManyRequests('reads'));
     const release = this.#pending.take(owner, 1);
@@ -73,7 +72,7 @@ export class ReadBarrier {
         done(null);
       } else {
         call.appliedAt = Infinity;
-        waiters.add({
+        this.waiters.add({
           index: readIndex,
           deadline,
           resume: (end) => {

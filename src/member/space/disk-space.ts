@@ -101,9 +101,8 @@ export class DiskSpace implements DiskSpaceStatus {
 
   async #measure(): Promise<void> {
     const { logger, reserveBytes } = this.context;
-    const { usage } = this;
-    await usage.measureFreeSpace();
-    const { freeBytes } = usage;
+    await this.usage.measureFreeSpace();
+    const { freeBytes } = this.usage;
     const wasLow = this.isLow;
     this.isLow = freeBytes < (wasLow ? RECOVERED * reserveBytes : reserveBytes);
     const fields = { freeBytes, reserveBytes };

@@ -137,8 +137,7 @@ export class NoSpaceAlarm {
     if (this.#waiting !== null) return;
     const waiting: (() => void)[] = (this.#waiting = []);
     const { logger, kv, quotaBytes, maxMemoryBytes, electionTimeoutMs } = this.context;
-    const { usage } = this;
-    const { dbSizeBytes, freeBytes } = usage;
+    const { dbSizeBytes, freeBytes } = this.usage;
     const { bytes: inUseBytes, memoryBytes } = kv();
     const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: formatId(memberId), ...why, ...sizes };

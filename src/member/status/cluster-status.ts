@@ -26,9 +26,8 @@ export class StatusReporter {
 
   status(): api.MemberStatus {
     const { memberId, clusterId, consensus } = this.context;
-    const { usage } = this;
     const { revision, bytes } = this.context.kv();
-    const { dbSizeBytes } = usage;
+    const { dbSizeBytes } = this.usage;
     return {
       memberId,
       clusterId,
@@ -80,10 +79,9 @@ export class StatusReporter {
   /** The status of this member with the details that the web console shows. */
   describe(): MemberStatus {
     const { clock, consensus, kv, quotaBytes = 0 } = this.context;
-    const { usage } = this;
     const status = this.status();
     const now = clock.now();
-    const { freeBytes } = usage;
+    const { freeBytes } = this.usage;
     return {
       ...status,
       version: VERSION,

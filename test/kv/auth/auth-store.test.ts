@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import type { AuthListener } from '../../../src/kv/auth/auth-store.js';
 import { AuthOperation } from '../../../src/kv/commands.js';
 import { Authenticate } from '../../../src/rpc/generated/raftkv.commands.js';
+import { contentHash } from '../content-hash.js';
 import { AuthDriver } from './support.js';
 
 /** Each command, its result, and the auth revision after it. */
@@ -86,11 +87,11 @@ test('users, roles and settings survive a restart, and the hash is the same', as
   const driver = (await AuthDriver.start()).enabled();
   await driver.driver.machine.flush();
   const again = await driver.restart();
-  assert.equal(again.driver.machine.contentHash(), driver.driver.machine.contentHash());
+  assert.equal(contentHash(again.driver.machine), contentHash(driver.driver.machine));
   assert.ok(again.auth.isEnabled);
   assert.equal(again.auth.revision, driver.auth.revision);
   assert.equal(again.as('root').do('user delete alice'), 'ok');
-  assert.notEqual(again.driver.machine.contentHash(), driver.driver.machine.contentHash());
+  assert.notEqual(contentHash(again.driver.machine), contentHash(driver.driver.machine));
   await again.driver.machine.flush();
   assert.deepEqual((await again.restart()).auth.userNames(), ['root']);
 });

@@ -6,6 +6,7 @@ import { encodeLeaseRecord } from '../../../src/kv/lease-table.js';
 import { LeaseRevokeRequest, PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { LeaseGrant } from '../../../src/rpc/generated/raftkv.commands.js';
 import { Member } from '../../../src/rpc/generated/raftkv.store.js';
+import { contentHash } from '../content-hash.js';
 import { AuthDriver } from './support.js';
 
 /** A cluster of this command version, with the users root, ann and bob. */
@@ -40,7 +41,7 @@ test('each user has its own limit of leases, also after a restart', async () => 
   assert.equal(grant(before.as('bob'), [4]), 'done');
   await before.driver.machine.flush();
   const users = await before.restart();
-  assert.equal(users.driver.machine.contentHash(), before.driver.machine.contentHash());
+  assert.equal(contentHash(users.driver.machine), contentHash(before.driver.machine));
   assert.equal(grant(users.as('ann'), [3]), 'TOO_MANY_LEASES');
   users.driver.done(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: 1n }));
   assert.equal(grant(users, [3, 5]), 'done TOO_MANY_LEASES');
