@@ -95,12 +95,13 @@ async function impersonate(
     clusterId: header.cluster_id,
     fromId: idOf(follower.name),
     toId: idOf(leader.name),
+    timeline: { id: 0n, origin: 0n, isOpen: true },
   };
   await verdict.eventually(
     'the honest client is served',
     `a peer connects to ${leader.name}`,
     async () => {
-      // The leader refuses this introduction, but its answer has the start that it expects.
+      // The leader refuses this introduction, but its answer has the incarnation it expects.
       const { knownIncarnation, version } = await converse(leader.peerPort, names);
       const introduction = {
         ...names,
