@@ -129,17 +129,22 @@ export async function txn<T>(
   checkOptions('a transaction', transaction, TRANSACTION);
   checkOptions('txn', call, CALL);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
+  // Without an operation a transaction is serializable, and a member could compare old keys.
+  const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
     compare: comparisons.map((one) => toCompare(one, codec)),
     success: success.map((one) => toOperation(one, codec)),
-    failure: failure.map((one) => toOperation(one, codec)),
+    failure: onlyCompared
+      ? [opGet(onlyCompared.key, { countOnly: true })]
+      : failure.map((one) => toOperation(one, codec)),
   };
   const response = await run(context, call, (operation) =>
     context.client.txn(request, operation.request).catch(rethrowAsLost),
   );
   const { succeeded, header } = response;
   try {
-    return { succeeded, revision: header.revision, results: resultsOf(response, codec) };
+    const results = onlyCompared ? [] : resultsOf(response, codec);
+    return { succeeded, revision: header.revision, results };
   } catch (thrown) {
     const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
     if (!hasWritten || !(thrown instanceof CoordinationError)) throw thrown;

@@ -202,3 +202,18 @@ test('rejects a cluster without members', async () => {
     await assert.rejects(testCluster({ members }), { code: 'TESTING_BAD_CALL' });
   }
 });
+
+test('a transaction that only compares does not answer from a member that lags', async () => {
+  const cluster = await testCluster();
+  const { leader, others } = sides(cluster);
+  cluster.partition([others[0]]);
+  await cluster.run(cluster.coordinator(leader).put('key', 'v'));
+  const comparing = cluster.coordinator(others[0]).txn({ if: [{ key: 'key', exists: true }] });
+  await cluster.run(cluster.clock.sleep(100));
+  cluster.heal();
+  const { succeeded, results } = await cluster.run(comparing);
+  assert.deepEqual([succeeded, results], [true, []]);
+  const failed = cluster.coordinator(leader).txn({ if: [{ key: 'key', exists: false }] });
+  assert.deepEqual((await cluster.run(failed)).results, []);
+  await cluster.close();
+});
