@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
+import { TurnScheduler } from '../../src/lib/turn-scheduler.js';
 import { type ConnectionMemory, MemoryBudget } from '../../src/net/memory-budget.js';
-import { stopTime } from '../manual-clock.js';
+import { ManualClock, stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 
 const MIB = 1024 * 1024;
 
 /** A budget whose connections have no requests to reject. `evicted` lists their names. */
 function budgetOf(limitBytes: number, isAuthEnabled = false) {
-  const budget = new MemoryBudget({ limitBytes, isAuthEnabled: () => isAuthEnabled });
+  // With a clock that runs, a busy machine would end turns at other places.
+  const scheduler = new TurnScheduler(new ManualClock());
+  const budget = new MemoryBudget({ limitBytes, isAuthEnabled: () => isAuthEnabled, scheduler });
   const evicted: string[] = [];
   const open = (name: string, bytes = 0, user = '', host = '10.0.0.7'): ConnectionMemory => {
     const memory = budget.open({
