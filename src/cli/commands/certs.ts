@@ -58,8 +58,9 @@ function memberOf(text: string): Holder {
   }
   const name = checkName(separator < 0 ? (hosts[0] ?? '') : text.slice(0, separator));
   // Its certificate would authenticate it as the user who may do everything.
-  if (name === 'root')
-    {throw badArguments('a member cannot be named root; did you mean --clients root?');}
+  if (name === 'root') {
+    throw badArguments('a member cannot be named root; did you mean --clients root?');
+  }
   return { name, hosts };
 }
 

@@ -127,9 +127,11 @@ export class Lessor {
     });
     this.propose(CommandKind.leaseExpire, request, {}, (error) => {
       this.#expiring.delete(lease);
-      if (error)
-        {this.context.logger.debug({ err: error }, 'lease could not be ended, trying again');}
-      else {this.counts.expired++;}
+      if (error) {
+        this.context.logger.debug({ err: error }, 'lease could not be ended, trying again');
+      } else {
+        this.counts.expired++;
+      }
     });
   }
 }
