@@ -63,8 +63,8 @@ export const REJECTED: typeof IGNORED = [
 ];
 const OFF = ['false', 'off', ''];
 
-/** Former names of raftkv's own boolean flags, which are rejected with any value. */
-const RENAMED = new Map([['allow-founding', 'allow-bootstrap']]);
+/** Boolean flags of 0.2.0, with their current names. The old name is an error. */
+const RENAMED_FLAGS = new Map([['allow-founding', 'allow-bootstrap']]);
 
 const BOOLEANS = new RegExp(
   '^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|' +
@@ -81,7 +81,7 @@ export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...reject
 /** Whether the flag needs no value. Undefined: etcd has no such flag, or raftkv has it too. */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
-  if (RENAMED.has(name)) return true;
+  if (RENAMED_FLAGS.has(name)) return true;
   return unsupportedFlags.includes(name) ? BOOLEANS.test(name) : undefined;
 }
 
@@ -92,7 +92,7 @@ export function isUnsupportedBoolean(flag: string): boolean | undefined {
  */
 export function checkUnsupported(flag: string, { text, place }: Given): string | null {
   const name = currentName(flag);
-  const renamed = RENAMED.get(name);
+  const renamed = RENAMED_FLAGS.get(name);
   if (renamed !== undefined) {
     const variable = environmentName(renamed);
     throw new ConfigError(`${place} was renamed: use ${renamed}, or ${variable} as a variable`);

@@ -1,4 +1,5 @@
 import type { Clock } from '../lib/clock.js';
+import { Condition } from '../lib/condition.js';
 import { ENDLESS, type Slice } from '../lib/turn-scheduler.js';
 
 /** The lengths of the frame and of its head, and the id of the call. */
@@ -49,6 +50,7 @@ export class FrameSocket<Sent, Received> {
   #input: Buffer[] = [];
   #missingBytes = 0;
   #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
+  readonly #inputRead = new Condition();
 
   constructor(socket: ByteSocket, clock: Clock, listener: FrameSocketListener<Received>) {
     this.#socket = socket;
@@ -121,6 +123,11 @@ export class FrameSocket<Sent, Received> {
     if (wasFull) this.#listener.onDrain?.();
   }
 
+  /** Resolves when the frames that have arrived are delivered. The socket pauses until then. */
+  async untilRead(): Promise<void> {
+    if (this.#reading !== 'idle') await this.#inputRead.wait();
+  }
+
   #receive(chunk: Buffer): void {
     this.#input.push(chunk);
     this.#missingBytes -= chunk.length;
@@ -151,6 +158,7 @@ export class FrameSocket<Sent, Received> {
     }
     if (this.#reading === 'paused') this.#socket.resume();
     this.#reading = 'idle';
+    this.#inputRead.notifyAll();
     return false;
   };
 

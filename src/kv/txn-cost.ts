@@ -17,7 +17,7 @@ import type { StepBudget, Steps } from './steps.js';
 
 /*
  * A small transaction can cost much: it can copy large values, and visit all keys thousands of
- * times. Every member pays that while all other writes wait, and again when it replays its log. So
+ * times. Every member does that while all other writes wait, and again when it replays its log. So
  * the cost is checked before the proposal, and again when the transaction is applied, because the
  * keys may have changed. These limits are part of the state machine: see COMMAND_VERSION.
  */

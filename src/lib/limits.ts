@@ -44,7 +44,7 @@ export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 
 /**
  * The most proposals, and the most reads, that wait for a leader. A member divides the same limits
- * among its clients, so consensus need not refuse whoever comes last.
+ * among its users, so it refuses the busiest user before consensus refuses any request.
  */
 export const MAX_WAITING_REQUESTS = 50_000;
 /** The most bytes of these proposals. */

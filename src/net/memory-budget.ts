@@ -69,8 +69,8 @@ interface Waiter {
  * All that the member holds for a connection is charged to its `ConnectionMemory`: open calls,
  * requests, watches, unread responses. A charge always succeeds. If it takes the budget beyond its
  * limit, a connection is evicted before the charge returns: the largest one of the largest host of
- * the largest user. It loses requests that were not executed yet, or else it is closed. So no user
- * can keep another one out, however many connections it opens.
+ * the largest user. It loses requests that were not executed yet, or else it is closed. So a user
+ * gets no more memory by opening more connections.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
  * built. A single one may exceed it. While responses wait, the largest connection that reads too
@@ -191,14 +191,14 @@ export class MemoryBudget {
   };
 
   /** The callers that are not authenticated, if they hold too much. */
-  get #excessOfStrangers(): Usage | null {
+  get #unauthenticatedOverLimit(): Usage | null {
     if (this.held.amount <= this.quarterBytes) return null;
-    const strangers = this.held.parts.get(null);
-    return strangers && strangers.amount > this.quarterBytes ? strangers : null;
+    const usage = this.held.parts.get(null);
+    return usage && usage.amount > this.quarterBytes ? usage : null;
   }
 
   get #isOverLimit(): boolean {
-    return this.#excessOfStrangers !== null || this.held.amount > 3 * this.quarterBytes;
+    return this.#unauthenticatedOverLimit !== null || this.held.amount > 3 * this.quarterBytes;
   }
 
   #enforce(charged: ConnectionMemory): void {
@@ -224,7 +224,7 @@ export class MemoryBudget {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
     const spared = new Set<Usage>();
     for (let usage: Usage | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
-    let usage = this.#excessOfStrangers ?? this.held;
+    let usage = this.#unauthenticatedOverLimit ?? this.held;
     while (usage.parts.size > 0) {
       let largest: Usage | null = null;
       for (const part of usage.parts.values()) {

@@ -181,3 +181,18 @@ test('the calls of a process take turns, and its end too', async (t) => {
   nodeSocket.destroy();
   await runUntil(400);
 });
+
+test('a stopping member reads the whole backlog of a node, and so sees that it is closing', async (t) => {
+  const time = stopTime(t);
+  let handled = 0;
+  const { session, frames } = await connected(echo, (stream, context) => {
+    time.jump(1);
+    handled++;
+    return silent(stream, context);
+  });
+  for (let id = 1; id <= 200; id++) frames.send(id, call('stream'));
+  frames.send(NO_CALL, { kind: 'closing' });
+  while (handled === 0) await turn();
+  await session.untilRead();
+  assert.equal(session.phase, 'closing');
+});

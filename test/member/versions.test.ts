@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict';
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
+import { saveDirectory } from '../../src/backup/save-directory.js';
 import {
   COMMAND_HEADER_BYTES,
   COMMAND_VERSION,
@@ -21,6 +24,7 @@ import { kvDatabase } from '../../src/storage/disk.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { introductionTo, mismatchOf } from '../../src/transport/introduction.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
 import { memberHome, put, startLeader, write } from './support.js';
 
@@ -157,6 +161,21 @@ test('data with an earlier command version are refused, and stay as they are', a
     ]),
   );
   await assert.rejects(home.start(), { code: 'MEMBER_CLUSTER_OUTDATED' });
+});
+
+test('the backup of a stopped member applies no entry of an earlier command version', async (t) => {
+  const { member, home } = await startLeader(t);
+  await member.stop();
+  const store = await KvStoreOnDisk.open(home.disk, kvDatabase(0), { create: false });
+  const state = { ...(await loadState(store)), commandVersion: 1, appliedIndex: 0, appliedTerm: 0 };
+  await store.write([stateWrite(state)]).finally(() => store.close());
+  // This process still has the lock of the original.
+  const copy = join(await temporaryDirectory(t), 'data');
+  cpSync(home.path, copy, { recursive: true });
+  await assert.rejects(
+    saveDirectory(copy, null, `${copy}.db`, () => undefined),
+    /the log has commands of version 1, which this build cannot apply/,
+  );
 });
 
 test('refuses a member of 0.2.0 only until it has started in a new static cluster', async (t) => {

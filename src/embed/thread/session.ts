@@ -104,9 +104,9 @@ export class Session {
     this.#frames.close();
   }
 
-  /** Resolves when the frames that have arrived had their turn. */
+  /** Resolves when the frames that have arrived are handled. */
   untilRead(): Promise<void> {
-    return this.#connection.memory.finish([].values());
+    return this.#frames.untilRead();
   }
 
   /** A new one after an eviction, and for a new member. */

@@ -1,3 +1,4 @@
+import { FIRST_ENTRY } from '../../backup/format/reader.js';
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
@@ -110,8 +111,9 @@ export class MemberIncarnations implements IncarnationCheck {
     const { consensus, kv } = this.context;
     const { firstIndex } = consensus.log;
     const record = kv().member(peer);
-    // A restored log begins after entry 1. From a shorter one, the peer would get a snapshot.
-    if (firstIndex > 2 || record === undefined || record.commandVersion) return false;
+    // A restored log begins after FIRST_ENTRY. After a compaction, the peer gets a snapshot.
+    const isCompacted = firstIndex > FIRST_ENTRY.index + 1;
+    if (isCompacted || record === undefined || record.commandVersion) return false;
     return (
       consensus.log.configurationAt(firstIndex - 1).voters.includes(peer) && !this.latestOf(peer)
     );
