@@ -12,6 +12,7 @@ const MAY_IMPORT = {
   storage: ['raft', 'kv', 'rpc', 'lib'],
   backup: ['config', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   member: ['backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
+  bootstrap: ['config', 'member', 'backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   http2: ['net', 'rpc', 'lib'],
   transport: ['http2', 'raft', 'tls', 'net', 'rpc', 'lib'],
   client: ['tls', 'rpc', 'lib'],
@@ -24,6 +25,7 @@ const MAY_IMPORT = {
     'metrics',
     'api',
     'transport',
+    'bootstrap',
     'member',
     'backup',
     'storage',
@@ -152,7 +154,7 @@ export default {
     {
       name: 'no-modules-of-node',
       comment: 'The simulator runs this code: time, disk and network come in through ports.',
-      from: { path: inFolders(['raft', 'kv', 'member', 'coordination']) },
+      from: { path: inFolders(['raft', 'kv', 'member', 'bootstrap', 'coordination']) },
       to: { dependencyTypes: ['core'], pathNot: '^(zlib|util/types)$' },
     },
     {

@@ -14,7 +14,7 @@ import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import type { NewIdentity } from '../member/membership/joining-member.js';
+import type { NewIdentity } from '../bootstrap/joining-member.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';

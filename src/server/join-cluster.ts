@@ -10,7 +10,7 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { isSameCluster } from '../member/membership/discovery.js';
+import { isSameCluster } from '../bootstrap/survey.js';
 import { majorityOf } from '../raft/node.js';
 import type { Timeline } from '../raft/timeline.js';
 import type {

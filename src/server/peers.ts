@@ -3,7 +3,7 @@ import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
-import { clusterOf } from '../member/membership/rediscovery.js';
+import { clusterOf } from '../bootstrap/rediscovery.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import { canBelieve } from '../raft/timeline.js';

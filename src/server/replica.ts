@@ -6,13 +6,9 @@ import { type HostPort, isWildcard, urlsOf, withHost } from '../config/urls.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
 import { SystemRandom } from '../lib/random.js';
 import type { Member } from '../member/member.js';
-import type { Discovery } from '../member/membership/discovery.js';
-import {
-  JoiningMember,
-  type NewIdentity,
-  WAITING_TO_JOIN,
-} from '../member/membership/joining-member.js';
-import { admitReplica, describeMember, runRediscovery } from '../member/membership/rediscovery.js';
+import type { Discovery } from '../bootstrap/survey.js';
+import { JoiningMember, type NewIdentity, WAITING_TO_JOIN } from '../bootstrap/joining-member.js';
+import { admitReplica, describeMember, runRediscovery } from '../bootstrap/rediscovery.js';
 import type { ConnectionLimits } from '../net/descriptors.js';
 import type { PeerAddress } from '../raft/ports.js';
 import { isSecureUrl } from '../tls/listeners.js';

@@ -8,7 +8,7 @@ import { urlsOf } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
-import { WaitReport } from '../member/membership/joining-member.js';
+import { WaitReport } from '../bootstrap/joining-member.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica } from '../transport/join.js';

@@ -4,7 +4,7 @@ import type { ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import { ReplicaLife } from '../member/membership/replica-life.js';
+import { ReplicaLife } from '../bootstrap/replica-life.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';

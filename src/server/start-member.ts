@@ -6,7 +6,7 @@ import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
-import type { NewIdentity } from '../member/membership/joining-member.js';
+import type { NewIdentity } from '../bootstrap/joining-member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';

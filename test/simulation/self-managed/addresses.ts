@@ -1,4 +1,4 @@
-import type { Discovery } from '../../../src/member/membership/discovery.js';
+import type { Discovery } from '../../../src/bootstrap/survey.js';
 import {
   type AdmitArgs,
   Replica as ReplicaMessage,

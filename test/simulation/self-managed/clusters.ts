@@ -1,5 +1,5 @@
 import { Member } from '../../../src/member/member.js';
-import type { NewIdentity } from '../../../src/member/membership/joining-member.js';
+import type { NewIdentity } from '../../../src/bootstrap/joining-member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
 import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
 import { Invariants, isMajority } from '../invariants.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Member } from '../../../src/member/member.js';
-import type { JoiningMemberParts } from '../../../src/member/membership/joining-member.js';
+import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';

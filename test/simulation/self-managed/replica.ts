@@ -1,12 +1,12 @@
 import type { Logger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
-import { JoiningMember, type NewIdentity } from '../../../src/member/membership/joining-member.js';
+import { JoiningMember, type NewIdentity } from '../../../src/bootstrap/joining-member.js';
 import {
   admitReplica,
   describeMember,
   runRediscovery,
-} from '../../../src/member/membership/rediscovery.js';
-import { ReplicaLife } from '../../../src/member/membership/replica-life.js';
+} from '../../../src/bootstrap/rediscovery.js';
+import { ReplicaLife } from '../../../src/bootstrap/replica-life.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';

@@ -1,6 +1,6 @@
 import { asError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import type { JoiningMemberParts } from '../../../src/member/membership/joining-member.js';
+import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
 import { Links } from '../../../src/testing/simulation/links.js';
 import { Network } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';

@@ -1,6 +1,6 @@
-import { asError } from '../../lib/errors.js';
-import type { Logger } from '../../lib/logger.js';
-import { MemberError, type MemberErrorCode } from '../errors.js';
+import { asError } from '../lib/errors.js';
+import type { Logger } from '../lib/logger.js';
+import { MemberError, type MemberErrorCode } from '../member/errors.js';
 
 /** After these errors the member is over, but its replica can return as a new one. */
 const REJOIN_CODES: readonly MemberErrorCode[] = [

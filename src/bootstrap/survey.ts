@@ -1,6 +1,6 @@
-import { asError } from '../../lib/errors.js';
-import { areDifferent, type Timeline } from '../../raft/timeline.js';
-import type { Replica } from '../../rpc/generated/raftkv.join.js';
+import { asError } from '../lib/errors.js';
+import { areDifferent, type Timeline } from '../raft/timeline.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
 
 /** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
 export interface Discovery {

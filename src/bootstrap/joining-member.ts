@@ -1,24 +1,24 @@
-import { chooseBeginning, type Restorer } from '../../backup/restore/offers.js';
-import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
-import type { MemberRecord } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
-import { asError } from '../../lib/errors.js';
-import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
-import type { Random } from '../../lib/random.js';
-import { majorityOf } from '../../raft/node.js';
-import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
-import { requireUpToDate } from '../command-version.js';
-import type { MemberOptions } from '../options.js';
+import { chooseBeginning, type Restorer } from '../backup/restore/offers.js';
+import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { Clock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import type { Logger } from '../lib/logger.js';
+import type { Random } from '../lib/random.js';
+import { majorityOf } from '../raft/node.js';
+import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import { requireUpToDate } from '../member/command-version.js';
+import type { MemberOptions } from '../member/options.js';
 import {
   type Discovery,
   isSameCluster,
   type ReplicaAnswer,
   type Survey,
   survey,
-} from './discovery.js';
-import { LOST_MAJORITY_REMEDY } from './lost-majority.js';
+} from './survey.js';
+import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 
 /** The pause between two rounds doubles, from the first value to the second. */
 const MIN_PAUSE_MS = 50;

@@ -1,24 +1,24 @@
-import { FIRST_ENTRY } from '../../backup/format/reader.js';
-import type { MemberRecord } from '../../kv/members.js';
-import type { Clock } from '../../lib/clock.js';
-import { asError } from '../../lib/errors.js';
-import { formatId } from '../../lib/ids.js';
-import { LimitedLog, type Logger } from '../../lib/logger.js';
-import { majorityOf } from '../../raft/node.js';
-import type { IncarnationCheck, PeerAddress } from '../../raft/ports.js';
-import type { RaftStatus } from '../../raft/status.js';
-import { canBelieve } from '../../raft/timeline.js';
-import type { AdmitArgs, Replica } from '../../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
-import type { MembershipApi } from '../api.js';
-import { MemberError } from '../errors.js';
+import { FIRST_ENTRY } from '../backup/format/reader.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { Clock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
+import { majorityOf } from '../raft/node.js';
+import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
+import type { RaftStatus } from '../raft/status.js';
+import { canBelieve } from '../raft/timeline.js';
+import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { MembershipApi } from '../member/api.js';
+import { MemberError } from '../member/errors.js';
 import {
   type Discovery,
   isSameCluster,
   type ReplicaAnswer,
   type Survey,
   survey,
-} from './discovery.js';
+} from './survey.js';
 import { AbandonedClusterError } from './replica-life.js';
 
 const PAUSE_MS = 500;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
-import { type ReplicaMember, runRediscovery } from '../../src/member/membership/rediscovery.js';
+import { type ReplicaMember, runRediscovery } from '../../src/bootstrap/rediscovery.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { ManualClock } from '../manual-clock.js';
 
