@@ -43,6 +43,7 @@ const MAY_IMPORT = {
     'client',
     'member',
     'storage',
+    'kv',
     'net',
     'rpc',
     'lib',

@@ -60,8 +60,8 @@ export interface JoiningMemberParts {
   readonly voters: number;
   readonly allowsBootstrap: boolean;
   readonly clock: Clock;
-  /** Milliseconds since 1970. */
-  readonly wallClock: () => number;
+  /** The revision at which a cluster begins that this replica bootstraps. */
+  readonly firstRevision: () => number;
   readonly random: Random;
   readonly logger: Logger;
   readonly discovery: Discovery;
@@ -256,7 +256,7 @@ export class JoiningMember {
   }
 
   #create(others: readonly ReplicaAnswer[]): NewIdentity {
-    const { peerURLs, voters, random, wallClock, logger } = this.parts;
+    const { peerURLs, voters, random, firstRevision, logger } = this.parts;
     const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
     const initialMembers = [{ id: this.#id, peerURLs }, ...sorted].slice(0, voters);
     const clusterId = randomId(random);
@@ -269,8 +269,7 @@ export class JoiningMember {
       clusterId,
       initialMembers: initialMembers.map(initialMemberOf),
       joinedMembers: [],
-      // Microseconds, so that revisions are higher than those of any earlier cluster.
-      firstRevision: Math.floor(wallClock() * 1000),
+      firstRevision: firstRevision(),
     };
   }
 }

@@ -21,6 +21,7 @@ export const FRESH_STATE: StateRecord = {
   commandVersion: FIRST_COMMAND_VERSION,
   timelineId: 0n,
   timelineOrigin: 0n,
+  timelineAncestors: [],
 };
 
 /**
@@ -28,6 +29,7 @@ export const FRESH_STATE: StateRecord = {
  * so a client that continues a watch of another timeline gets an error, and reads its keys again.
  */
 export function emptyStateAt(revision: number): StateRecord {
+  if (revision === FIRST_REVISION) return FRESH_STATE;
   return { ...FRESH_STATE, revision, compactRevision: revision, finishedCompactRevision: revision };
 }
 

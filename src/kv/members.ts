@@ -102,6 +102,7 @@ export type ChangeProblem =
 export interface TimelineRecord {
   readonly id: bigint;
   readonly origin: bigint;
+  readonly ancestors: readonly bigint[];
 }
 
 /** The current members and the ids of removed ones. */
@@ -249,7 +250,7 @@ export class MemberTable {
   constructor(
     records: readonly Member[],
     commandVersion: number,
-    timeline: TimelineRecord = { id: 0n, origin: 0n },
+    timeline: TimelineRecord = { id: 0n, origin: 0n, ancestors: [] },
   ) {
     for (const { isRemoved, ...member } of records) {
       if (isRemoved) this.#removed.add(member.id);

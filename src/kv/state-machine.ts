@@ -89,8 +89,8 @@ export class KvStateMachine {
     const { index, chunks, bytes, largestBytes, attachments } = await loadIndex(store);
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
-    const timeline = { id: state.timelineId, origin: state.timelineOrigin };
-    const members = new MemberTable(storedMembers, state.commandVersion, timeline);
+    const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
+    const members = new MemberTable(storedMembers, state.commandVersion, { id, origin, ancestors });
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
     const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
     const held = { count: state.revisionRecords, bytes, largestBytes };
@@ -438,6 +438,7 @@ export class KvStateMachine {
       commandVersion: this.#members.commandVersion,
       timelineId: this.timeline.id,
       timelineOrigin: this.timeline.origin,
+      timelineAncestors: this.timeline.ancestors,
     };
   }
 

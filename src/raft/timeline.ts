@@ -13,6 +13,13 @@ export interface Timeline {
    * The member has neither, and has never published an incarnation. It can still take any timeline.
    */
   readonly isOpen: boolean;
+  /** The ids of the timelines that a person has replaced by this one, its parent first. */
+  readonly ancestors: readonly bigint[];
+}
+
+/** Whether `other` has taken the place of `own`. The members of `own` must stop then. */
+export function isReplacedBy(own: Timeline, other: Timeline): boolean {
+  return other.ancestors.includes(own.id);
 }
 
 /** Whether two members certainly belong to different timelines. */

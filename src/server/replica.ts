@@ -27,6 +27,7 @@ export interface ReplicaParts extends Ports, SelfManagementConfig {
   /** See ServerHooks. */
   readonly signal?: AbortSignal | undefined;
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
+  readonly firstRevision?: () => number;
 }
 
 /**
@@ -91,7 +92,7 @@ export class Replica {
       voters,
       allowsBootstrap,
       clock: new SystemClock(),
-      wallClock: Date.now,
+      firstRevision: this.parts.firstRevision ?? (() => 1),
       random: new SystemRandom(),
       logger,
       discovery: { ...discovery, describe },

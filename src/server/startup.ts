@@ -33,6 +33,8 @@ export interface ServerHooks {
   readonly signal?: AbortSignal | undefined;
   /** In a self-managed cluster: returns the addresses of the replicas, instead of `--join`. */
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
+  /** In a self-managed cluster: returns the revision at which a new one begins. Default: 1. */
+  readonly firstRevision?: () => number;
   /**
    * Called when a replica has joined a self-managed cluster again, after its member was removed.
    * `Server.member`, `tables` and `ready` are then those of a new member, with another id.

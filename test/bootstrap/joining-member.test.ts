@@ -33,7 +33,7 @@ class Replicas {
         voters: 3,
         allowsBootstrap,
         clock: this.clock,
-        wallClock: () => 1_700_000_000_000,
+        firstRevision: () => 1_700_000_000_000_000,
         random: this.#random,
         logger: silentLogger,
         discovery: {
@@ -153,7 +153,7 @@ test('a bootstrapper that returns after a crash cannot count on those that have 
 test('a replica joins neither of two clusters, also if only their timelines differ', async () => {
   const replicas = new Replicas();
   const lead = (url: string, id: bigint, clusterId: bigint, timelineId: bigint) => {
-    const timeline = { id: timelineId, origin: 0n, isOpen: false };
+    const timeline = { id: timelineId, origin: 0n, isOpen: false, ancestors: [] };
     const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
     const cluster = { clusterId, timeline, ...rest };
     const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, ...NO_PROPOSAL };

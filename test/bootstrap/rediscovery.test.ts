@@ -16,7 +16,7 @@ const empty = (id: bigint, url: string): Replica => ({
   restore: undefined,
 });
 
-const TIMELINE = { id: 5n, origin: 0n, isOpen: false };
+const TIMELINE = { id: 5n, origin: 0n, isOpen: false, ancestors: [] };
 
 function leader(id: bigint, url: string, clusterId: bigint, timeline = TIMELINE): Replica {
   const cluster = { clusterId, memberId: id, members: [], removedIds: [], commandVersion: 0 };
@@ -92,7 +92,7 @@ test('a member with entries never gives up', async () => {
 
 test('an initial member that has only restored a backup gives up, unless an operator did it', async () => {
   const others = [empty(8n, 'b'), empty(9n, 'c')];
-  const incarnations = { timeline: { id: 0n, origin: 3n, isOpen: false } };
+  const incarnations = { timeline: { id: 0n, origin: 3n, isOpen: false, ancestors: [] } };
   const members = () => [{ id: 1n, peerURLs: ['a'], management: {} }];
   assert.equal(await endOf(1, others, { incarnations, members }), 'MEMBER_CANNOT_JOIN');
   assert.equal(await endOf(2, others, { incarnations, members }), null);
@@ -100,10 +100,13 @@ test('an initial member that has only restored a backup gives up, unless an oper
 });
 
 test('initial members without data give up when the one with the backup has lost it', async () => {
-  const timeline = { id: 0n, origin: 0n, isOpen: true };
+  const timeline = { id: 0n, origin: 0n, isOpen: true, ancestors: [] };
   const own = { incarnations: { timeline }, members: () => [] };
   const waiting = { ...leader(2n, 'b', 7n, timeline), leaderId: 0n };
-  const restored = { ...leader(3n, 'c', 7n, { id: 0n, origin: 3n, isOpen: false }), leaderId: 0n };
+  const restored = {
+    ...leader(3n, 'c', 7n, { id: 0n, origin: 3n, isOpen: false, ancestors: [] }),
+    leaderId: 0n,
+  };
   assert.equal(await endOf(0, [waiting, empty(9n, 'c')], own), 'MEMBER_CANNOT_JOIN');
   assert.equal(await endOf(0, [waiting, restored], own), null);
   assert.equal(await endOf(0, [waiting], own), null);

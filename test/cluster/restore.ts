@@ -40,5 +40,6 @@ export function untilBackedUp(members: readonly MemberProcess[], revision: bigin
 export async function assertNotDeceived(member: MemberProcess, revision: bigint): Promise<void> {
   const old = callOnce(member.clientPort, methods.range, { key: 'any', revision });
   await assert.rejects(old, /required revision has been compacted/);
-  assert.ok((await put(member, 'later')) > revision);
+  const later = await put(member, 'later');
+  assert.ok(later > revision && later < 10n ** 14n, `revision ${later} follows ${revision}`);
 }

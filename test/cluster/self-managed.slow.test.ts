@@ -2,12 +2,17 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { methods } from '../wire/etcd-messages.js';
+import type { Decoded } from '../wire/protobuf.js';
 import { callOnce } from './harness.js';
 import { freePort } from './ports.js';
 import { Increments, loseVolume, type Replica, scenario, type Three } from './replicas.js';
 
 scenario('replicas with persistent directories need no manual step', [], async (replicas, t) => {
   const initialMembers = await replicas.add(3);
+  for (const { clientPort } of initialMembers) {
+    const { header } = await callOnce(clientPort, methods.range, { key: 'any', revision: 1n });
+    assert.equal((header as Decoded)['revision'], 1n);
+  }
   const clients = await Increments.start(t, replicas);
 
   await clients.during('3 to 7', () => replicas.add(4));

@@ -24,7 +24,7 @@ test('the workers of a machine share one member, whose data last as long as one 
   const options = { cluster: { discover: await freeUrl(), voters: 1 } };
   const workers = await startApplications([options, options]);
   const [host, guest] = await withFirst(workers, (worker) => worker.ask('runsMember'));
-  const { id } = await host.ask('status');
+  const { id, revision: formerRevision } = await host.ask('status');
   await host.ask('put', 'key', 'value');
   await host.kill();
   assert.equal(await guest.ask('get', 'key'), 'value');
@@ -36,6 +36,8 @@ test('the workers of a machine share one member, whose data last as long as one 
   atEnd(() => node.close());
   await node.ready({ timeoutMs: 60_000 });
   assert.equal(await node.coordinator().get('key'), undefined);
+  const { revision } = node.status();
+  assert.ok(revision > formerRevision + 1 && revision < 10 ** 14, `revision ${revision}`);
   await assert.rejects(startNode({ cluster: { ...options.cluster, secret: 'x'.repeat(32) } }), {
     message: /other options: cluster\.secret;/,
   });

@@ -13,8 +13,13 @@ const THREE = [1n, 2n, 3n];
 const PEER: Incarnation = { number: 1, id: 5n };
 const LATER: Incarnation = { number: 99, id: 99n };
 
-const timeline = (id: bigint, origin = 0n): Timeline => ({ id, origin, isOpen: false });
-const OPEN: Timeline = { id: 0n, origin: 0n, isOpen: true };
+const timeline = (id: bigint, origin = 0n): Timeline => ({
+  id,
+  origin,
+  isOpen: false,
+  ancestors: [],
+});
+const OPEN: Timeline = { id: 0n, origin: 0n, isOpen: true, ancestors: [] };
 
 const setTimeline = (id: bigint): Buffer =>
   encodeCommand(CommandKind.setTimeline, 1, 1, SetTimeline.encode({ id }));

@@ -60,9 +60,9 @@ export class Oracle {
   constructor(
     private readonly scheduler: Scheduler,
     private readonly fastestRate: number,
-    firstRevision?: number,
+    firstRevision = 1,
   ) {
-    if (firstRevision) this.model.revision = this.model.compactRevision = firstRevision;
+    if (firstRevision > 1) this.model.revision = this.model.compactRevision = firstRevision;
   }
 
   /** A member is about to apply these entries. Only the first member to reach an index counts. */

@@ -28,7 +28,7 @@ export function secretOf(lines: readonly string[], isOptional = false): Promise<
 /** Permits every connection. */
 export const ANY_INCARNATION: IncarnationCheck = {
   own: { number: 1, id: 1n },
-  timeline: { id: 1n, origin: 0n, isOpen: false },
+  timeline: { id: 1n, origin: 0n, isOpen: false, ancestors: [] },
   latestOf: () => undefined,
   isBootstrapping: () => false,
   onIntroduction: () => true,

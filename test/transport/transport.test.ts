@@ -129,7 +129,7 @@ test('a removed member learns of its removal, on an open connection and on a new
 test('a member hears of no removal from a timeline that may not be its own', async (t) => {
   const incarnationsOf = (id: bigint) => ({
     ...ANY_INCARNATION,
-    timeline: { id, origin: 7n, isOpen: false },
+    timeline: { id, origin: 7n, isOpen: false, ancestors: [] },
   });
   for (const [id, reason] of [
     [2n, /^timeline mismatch/],

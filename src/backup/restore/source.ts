@@ -2,6 +2,7 @@ import { access, constants, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { type Directories, directoriesOf, restrictToOwner } from '../../config/directories.js';
 import { parseS3Url } from '../../config/urls.js';
+import { raisedRevision } from '../../kv/raise-revision.js';
 import { asError } from '../../lib/errors.js';
 import { PARTIAL } from '../../lib/files.js';
 import type { Logger } from '../../lib/logger.js';
@@ -19,8 +20,6 @@ import { newestOf, type Restorer } from './offers.js';
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The source is listed again after this time. */
 const REFRESH_MS = 3_000;
-/** What is added to the revision of a backup if the clock gives no higher one. */
-const FALLBACK_BUMP = 1_000_000_000;
 
 interface Found extends RestoreOffer_Backup {
   readonly store: BackupStore;
@@ -112,7 +111,8 @@ export class RestoreSource implements Restorer {
     const { config, disk, logger, signal } = this.parts;
     for (const directory of directoriesOf(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {
-      const bumpRevision = this.#bumpOf(backup.revision);
+      const revision = raisedRevision(backup.revision, Date.now(), logger);
+      const bumpRevision = revision - backup.revision;
       const onProgress = (): void => signal.throwIfAborted();
       await restoreMember(disk, backup, { ...cluster, bumpRevision, onProgress });
       logger.warn(
@@ -121,25 +121,11 @@ export class RestoreSource implements Restorer {
           backupTime: new Date(found.time).toISOString(),
           ageSeconds: Math.round((Date.now() - found.time) / 1000),
           backupRevision: backup.revision,
-          revision: backup.revision + bumpRevision,
+          revision,
         },
         'restored a backup, all changes after it are lost',
       );
     });
-  }
-
-  /**
-   * The lost cluster has used an unknown number of revisions, and the same backup may have been
-   * restored before. No cluster makes a change in each microsecond, so the clock is above them all.
-   */
-  #bumpOf(revision: number): number {
-    const nowMicroseconds = Date.now() * 1000;
-    if (nowMicroseconds > revision) return nowMicroseconds - revision;
-    this.parts.logger.warn(
-      { backupRevision: revision },
-      'the clock is behind the revision of the backup, so fencing tokens may repeat',
-    );
-    return FALLBACK_BUMP;
   }
 
   /** Resolves to the backups, or to what is missing. */

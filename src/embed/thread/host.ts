@@ -4,6 +4,7 @@ import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareDataDir } from '../../config/directories.js';
 import type { LoadedConfig } from '../../config/server-config.js';
+import { raisedRevision } from '../../kv/raise-revision.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import { identityAtStart } from '../../server/data-directory.js';
@@ -106,6 +107,8 @@ async function runMember(
   const server: Server | void = await startServer(config, logger, {
     signal,
     discover: typeof discover === 'function' ? discover : undefined,
+    // Applications lose all data in normal use, and their fencing tokens must rise all the same.
+    firstRevision: () => raisedRevision(0, Date.now(), logger),
     onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
     onMembershipChange: (change) => nodes.onMembershipChange(change),

@@ -22,7 +22,8 @@ export class MemberTimeline {
     const { kv } = this.context;
     const { store } = this;
     const { id, origin } = store.timeline.id === 0n ? kv().timeline : store.timeline;
-    return { id, origin, isOpen: id === 0n && origin === 0n && store.incarnations.published === 0 };
+    const isOpen = id === 0n && origin === 0n && store.incarnations.published === 0;
+    return { id, origin, isOpen, ancestors: kv().timeline.ancestors };
   }
 
   /** Called when the key space may have received the id. */

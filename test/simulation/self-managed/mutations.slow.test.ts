@@ -47,7 +47,7 @@ const mutations: readonly Mutation[] = [
     name: 'a bootstrap at a revision that does not come from the clock',
     violates: 'rising revisions',
     profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },
-    mutateJoiningMember: (parts) => ({ ...parts, wallClock: () => 1 }),
+    mutateJoiningMember: (parts) => ({ ...parts, firstRevision: () => 2 }),
   },
   {
     name: 'a voter that stops without a hand-over',

@@ -1,3 +1,4 @@
+import { raisedRevision } from '../../../src/kv/raise-revision.js';
 import type { Logger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
 import { JoiningMember, type NewIdentity } from '../../../src/bootstrap/joining-member.js';
@@ -216,7 +217,7 @@ export class Replica extends Machine {
         voters: profile.voters,
         allowsBootstrap: true,
         clock: this.#clockOf(this),
-        wallClock: () => EPOCH_MS + scheduler.nowMs,
+        firstRevision: () => raisedRevision(0, EPOCH_MS + scheduler.nowMs, this.#logger),
         random: this.#random,
         logger: this.#logger,
         discovery: addresses.discovery(this, this),

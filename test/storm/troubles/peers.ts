@@ -95,7 +95,7 @@ async function impersonate(
     clusterId: header.cluster_id,
     fromId: idOf(follower.name),
     toId: idOf(leader.name),
-    timeline: { id: 0n, origin: 0n, isOpen: true },
+    timeline: { id: 0n, origin: 0n, isOpen: true, ancestors: [] },
   };
   await verdict.eventually(
     'the honest client is served',

@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { raisedRevision } from '../../src/kv/raise-revision.js';
+import { silentLogger } from '../../src/lib/logger.js';
+
+const NOW = Date.UTC(2027, 0, 1);
+const raised = (known: number, nowMs: number) => raisedRevision(known, nowMs, silentLogger);
+
+test('a raised revision is above all that a busy cluster has used since the last one', () => {
+  const first = raised(0, NOW);
+  const lastUsed = first + 60 * 99_999;
+  for (const known of [0, 5, first]) assert.ok(raised(known, NOW + 60_000) > lastUsed);
+});
+
+test('a raised revision has at most 14 digits until 2056', () => {
+  assert.ok(raised(raised(0, NOW), Date.UTC(2056, 0, 1)) < 10 ** 14);
+});
+
+test('a cluster with the revisions of 0.2.0 stays above what 0.2.0 would have restored', () => {
+  const [backedUp, restoredBy020] = [NOW * 1000, (NOW + 60_000) * 1000];
+  assert.ok(raised(backedUp, NOW + 61_000) > restoredBy020 + 99_999);
+});
+
+test('a clock that is behind raises the revision too, with a warning', () => {
+  const warnings: string[] = [];
+  const logger = { ...silentLogger, warn: (_: object, text: string) => void warnings.push(text) };
+  const known = [0, raised(0, NOW), NOW * 1000];
+  assert.deepEqual(
+    known.map((revision) => raisedRevision(revision, 0, logger) - revision),
+    [1e9, 1e9, 1e9],
+  );
+  assert.equal(warnings.length, 3);
+});
