@@ -38,6 +38,10 @@ export type InvariantName =
   | 'one cluster'
   // Neither an automatic change nor a graceful stop costs the majority.
   | 'live majority'
+  // No step of an automatic change lowers the number of further failures that a cluster survives.
+  | 'tolerance'
+  // Automation chooses an odd number of voters, and fewer only if replicas leave or a person asks.
+  | 'number of voters'
   // With a majority and enough replicas, the wanted number of voters runs, and all replicas serve.
   | 'all voters'
   // A cluster that is bootstrapped again begins above all revisions of the lost one.

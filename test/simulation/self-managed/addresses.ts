@@ -16,7 +16,7 @@ import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
 /** So few that replicas often get the former address of another one. */
-const URLS = Array.from({ length: 14 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
+const URLS = Array.from({ length: 16 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
 
 /** The time in which discovery has an address. */
 interface Listing {

@@ -1,20 +1,14 @@
 import { Member } from '../../../src/member/member.js';
 import type { NewIdentity } from '../../../src/bootstrap/joining-member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
-import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
 import { Invariants, isMajority } from '../invariants.js';
 import { Oracle } from '../oracle.js';
 import { raftOf } from '../raft-of.js';
 import { assertInvariant } from '../violation.js';
+import { writeAfterElection } from './clients.js';
 import type { MemberProcess } from './member-process.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
-
-/**
- * A leader can count on a voter that has just ended, because its last reply may be this many
- * election timeouts old, and older if the network has delayed it.
- */
-const UNNOTICED_TIMEOUTS = 1.5;
 
 /** What discovery has shown to a replica: the others, each with the member that it had then. */
 type Sight = ReadonlyMap<Replica, MemberProcess | null>;
@@ -28,13 +22,18 @@ export class Cluster {
   readonly initialMembers = new Map<Replica, Sight>();
   readonly #first: Configuration;
   readonly firstRevision: number;
+  /** The numbers of voters that a person has chosen, at the bootstrap or later. */
+  readonly askedVoters: Set<number>;
+  readonly removedByHand = new Set<bigint>();
   checkedChanges = 0;
+  elections = 0;
 
-  constructor({ scheduler }: World, { initialMembers, firstRevision = 1 }: NewIdentity) {
+  constructor({ scheduler, profile }: World, { initialMembers, firstRevision = 1 }: NewIdentity) {
     this.invariants = new Invariants((violation) => scheduler.fail(violation));
     this.oracle = new Oracle(scheduler, 1, firstRevision);
     this.#first = { voters: initialMembers.map(({ id }) => id), learners: [] };
     this.firstRevision = firstRevision;
+    this.askedVoters = new Set([profile.voters]);
   }
 
   /** The latest committed configuration. */
@@ -48,11 +47,11 @@ export class Cluster {
   }
 
   /**
-   * Whether the members with data, apart from that of `lost`, are a majority of the committed
+   * Whether the members with data, apart from those of `lost`, are a majority of the committed
    * configuration and of every later one that a running member has.
    */
-  hasMajority(lost?: Replica): boolean {
-    const remaining = this.remaining.filter(({ replica }) => replica !== lost);
+  hasMajority(...lost: Replica[]): boolean {
+    const remaining = this.remaining.filter(({ replica }) => !lost.includes(replica));
     const committedIndex = this.invariants.committedChanges.at(-1)?.index ?? 0;
     const later = remaining
       .flatMap(({ member }) => (member ? raftOf(member).log : []))
@@ -114,35 +113,20 @@ export class Clusters {
   /** Called after each event of a member. */
   check(process: MemberProcess): void {
     const { cluster } = process;
-    const { changes, highestCommit } = cluster.invariants;
+    const { changes, highestCommit, leaders } = cluster.invariants;
     while (cluster.checkedChanges < changes.length) {
-      this.#checkChange(process, changes[cluster.checkedChanges++]!);
+      cluster.checkedChanges++;
+      this.world.count('change: appended');
+    }
+    if (cluster.elections < leaders.size) {
+      cluster.elections = leaders.size;
+      void writeAfterElection(this.world, process.replica);
     }
     if (highestCommit === 0 || this.established.includes(cluster)) return;
     for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
     this.established.push(cluster);
     this.world.count(
       this.established.length === 1 ? 'cluster: bootstrapped' : 'cluster: bootstrapped again',
-    );
-  }
-
-  /** A change of the voters must leave a majority that runs. */
-  #checkChange(leader: MemberProcess, { index, configuration }: Invariants['changes'][0]): void {
-    const { scheduler, profile } = this.world;
-    this.world.count('change: appended');
-    const before = raftOf(leader.member as Member).log.configurationAt(index - 1);
-    const delayMs = profile.network.reorder > 0 ? MAX_OVERTAKEN_MS : 0;
-    const sinceMs = scheduler.nowMs - delayMs - UNNOTICED_TIMEOUTS * profile.raft.electionTimeoutMs;
-    // After a pause, the leader reads replies of any age.
-    if (leader.replica.resumedMs > sinceMs) return;
-    const isAlive = (voter: bigint): boolean => {
-      const process = leader.cluster.processes.get(voter);
-      return process !== undefined && (process.status !== 'down' || process.endedMs > sinceMs);
-    };
-    assertInvariant(
-      isMajority(configuration, isAlive) || !isMajority(before, isAlive),
-      'live majority',
-      () => `${leader.name} has appended a change at ${index} whose voters have no majority`,
     );
   }
 

@@ -13,6 +13,14 @@ export const DEPLOYS = {
     if (count > wanted.length) world.add(count - wanted.length, 300);
     else await retire(world, random.shuffle(wanted).slice(count));
   },
+  /** All but a few stop at once, and the voters are among them. */
+  async 'mass stop'(world, random) {
+    if (world.wanted.length < MAX_SCALE) world.add(random.between(4, MAX_SCALE), 300);
+    if (!(await untilReady(world))) return;
+    const isLearner = ({ serving }: Replica) => Number(serving?.membership.isLearner === true);
+    const learnersFirst = random.shuffle(world.wanted).sort((a, b) => isLearner(b) - isLearner(a));
+    await retire(world, learnersFirst.slice(world.profile.voters));
+  },
   async 'rolling restart'(world, random) {
     for (const replica of random.shuffle(world.wanted)) {
       if (!(await untilReady(world)) || !canSpareOne(world)) return;
@@ -37,7 +45,7 @@ export const DEPLOYS = {
   },
   async 'blue and green'(world) {
     const blue = world.wanted;
-    const green = world.add(blue.length, 300);
+    const green = world.add(Math.min(blue.length, MAX_SCALE), 300);
     if (await untilReady(world)) await retire(world, blue.slice(0, green.length));
   },
 } satisfies Record<string, (world: World, random: SeededRandom) => Promise<void>>;

@@ -1,4 +1,6 @@
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { request } from './clients.js';
+import type { Condition } from './conditions.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -18,6 +20,13 @@ export const FAULTS = {
   'crash of a replica that is not ready'(strike) {
     const waiting = strike.world.replicas.filter(({ isReady }) => !isReady);
     if (waiting.length > 0) crash(strike, strike.random.pick(waiting));
+  },
+  'crash of the leader': (strike) => crash(strike, strike.world.leader ?? strike.target),
+  'loss of a zone'(strike) {
+    const { world, random, target } = strike;
+    const isInside = ({ zone }: Replica): boolean => zone === target.zone;
+    if (random.chance(0.5)) return cut(strike, (from, to) => isInside(from) !== isInside(to));
+    for (const replica of world.replicas.filter(isInside)) crash(strike, replica);
   },
   'power failure of all'(strike) {
     for (const replica of strike.world.replicas) crash(strike, replica);
@@ -39,6 +48,9 @@ export const FAULTS = {
     strike.target.pause();
     later(strike, () => strike.target.resume());
   },
+  'hanging disk': (strike) => fail(strike, strike.target.diskHang),
+  'large messages lost': (strike) =>
+    fail(strike, strike.world.links.largeMessages[strike.target.index] as Condition),
   isolation: (strike) =>
     cut(strike, (from, to) => (from === strike.target) !== (to === strike.target)),
   partition(strike) {
@@ -48,6 +60,21 @@ export const FAULTS = {
   'one-way partition'(strike) {
     const side = someReplicas(strike);
     cut(strike, (from, to) => side.includes(from) && !side.includes(to));
+  },
+  'one direction cut'(strike) {
+    const other = strike.random.pick(strike.world.replicas);
+    const [sender, receiver] = strike.random.shuffle([strike.target, other]);
+    cut(strike, (from, to) => from === sender && to === receiver);
+  },
+  /** The leader and the learners do not hear that a transfer of the leadership has succeeded. */
+  'deposed leader'(strike) {
+    const { world, random } = strike;
+    const { leader } = world;
+    const voters = leader?.serving?.consensus.otherVoters ?? [];
+    if (!leader || voters.length === 0) return;
+    const isVoter = ({ process }: Replica): boolean => voters.includes(process?.id ?? 0n);
+    cut(strike, (from, to) => isVoter(from) && !isVoter(to));
+    void request(world, leader, (member) => member.transferLeadership(random.pick(voters)));
   },
   'hidden addresses'(strike) {
     const { hiddenUrls } = strike.target;
@@ -60,6 +87,7 @@ export const FAULTS = {
     const leader = world.leader?.process;
     if (id === undefined || !leader || !mayDestroy(world, target)) return;
     world.scheduler.afterOn(leader, leader.boot, 0, 'member remove', () => {
+      leader.cluster.removedByHand.add(id);
       // The leader may refuse it. Only the invariants count.
       leader.member?.membership.change({ kind: 'remove', id }).catch(() => undefined);
     });
@@ -74,6 +102,7 @@ const CRITICAL_STEPS = new Set([
   'log: transferring the leadership',
   'log: this member has ended, joining again as a new one',
   'change: appended',
+  'change: of the voters',
 ]);
 
 /** Causes the faults of the profile until the first phase ends. */
@@ -110,9 +139,14 @@ function crash({ world, random, holdMs }: Strike, replica: Replica): void {
   replica.bootAfter(random.real(10, holdMs));
 }
 
+function fail(strike: Strike, condition: Condition): void {
+  condition.set(true);
+  later(strike, () => condition.set(false));
+}
+
 /** Faults overlap, so the end of one may end another one too. */
 function later({ world, holdMs }: Strike, end: () => void): void {
-  world.scheduler.after(holdMs, 'end of a fault', end);
+  world.scheduler.after(holdMs, 'end of a fault', () => world.phase === 'faults' && end());
 }
 
 function someReplicas({ world: { replicas }, random }: Strike): Replica[] {

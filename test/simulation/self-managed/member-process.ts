@@ -3,6 +3,7 @@ import type { PeerAddress } from '../../../src/raft/ports.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { DurableLog } from '../durable-log.js';
 import type { Cluster } from './clusters.js';
+import { Condition } from './conditions.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -14,8 +15,10 @@ export class MemberProcess extends Machine {
   readonly disk = new DurableLog(() => this.replica.files);
   /** Null until it has read its disk, and after its end. */
   member: Member | null = null;
-  /** Simulated time. */
-  endedMs = 0;
+  /** It is faulty while it is down or paused. */
+  readonly condition: Condition;
+  /** Its latest process was asked to stop. */
+  isStopping = false;
   /** As in PeerNetwork: from the list of members, and from discovery. */
   listed: readonly PeerAddress[] = [];
   found: readonly PeerAddress[] = [];
@@ -29,6 +32,24 @@ export class MemberProcess extends Machine {
     readonly cluster: Cluster,
   ) {
     super(replica.index, `${replica.name}/${id.toString(16).slice(0, 4)}`);
+    this.condition = new Condition(world.scheduler);
+    this.condition.set(true);
+  }
+
+  /** It was asked to stop, and its data end with it. */
+  get isLeaving(): boolean {
+    return this.isStopping && this.world.profile.isTemporary;
+  }
+
+  override start(): void {
+    super.start();
+    this.condition.set(false);
+    this.isStopping = false;
+  }
+
+  override crash(): void {
+    super.crash();
+    this.condition.set(true);
   }
 
   /** Whether a request of `from` reaches this member. A model of the checks in src/transport. */

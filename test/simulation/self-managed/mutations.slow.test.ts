@@ -72,6 +72,19 @@ const mutations: readonly Mutation[] = [
     },
   },
   {
+    name: 'a leader that takes the read of a learner for a confirmation, as that of a voter',
+    violates: 'linearizability',
+    profile: { replicas: 4, faults: { 'deposed leader': 1_500 } },
+    mutate(member) {
+      const raft = raftOf(member);
+      override(member.peerHandler, 'readIndex', (original) => async (args) => {
+        const isLeader = raft.role === 'leader' && raft.currentTerm === args.term;
+        const isShortcut = isLeader && raft.hasCommittedInTerm();
+        return isShortcut ? { term: args.term, readIndex: raft.commitIndex } : original(args);
+      });
+    },
+  },
+  {
     name: 'a leader that admits no replica while a voter is down',
     violates: 'all voters',
     profile: { faults: { 'lost disk': 2_000 } },

@@ -4,12 +4,15 @@ import { type NetworkFaults, perfectNetwork } from '../../../src/testing/simulat
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { DEPLOYS } from './deploys.js';
 import { FAULTS } from './faults.js';
+import { AFFLICTIONS } from './outage.js';
 
 /** Everything that is drawn once for a self-managed cluster. */
 export interface Profile {
   readonly voters: number;
   /** The number of replicas at the start. */
   readonly replicas: number;
+  /** Each replica draws one. The empty name is no zone. */
+  readonly zones: readonly string[];
   /** The data directories end with their processes. */
   readonly isTemporary: boolean;
   /** Probability that a replica has another address after a restart. */
@@ -29,6 +32,8 @@ export interface Profile {
   readonly isReckless: boolean;
   /** How long deploys and faults begin. */
   readonly faultsMs: number;
+  /** What an outage does to replicas after that time. Empty: there is no outage. */
+  readonly afflictions: readonly (keyof typeof AFFLICTIONS)[];
 }
 
 export interface DiscoveryFaults {
@@ -42,7 +47,7 @@ export interface DiscoveryFaults {
 }
 
 export function drawProfile(random: SeededRandom): Profile {
-  const voters = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 3, 5]);
+  const voters = random.pick([1, 3, 3, 3, 3, 3, 3, 3, 5, 5]);
   // With short timeouts and few polls, much happens in few events.
   const electionTimeoutMs = random.pick([200, 200, 300]);
   const someOf = <T>(items: readonly T[], part: number) => items.filter(() => random.chance(part));
@@ -52,6 +57,7 @@ export function drawProfile(random: SeededRandom): Profile {
   return {
     voters,
     replicas: voters + random.pick([0, 0, 1, 1, 2, 3]),
+    zones: random.pick([[''], ['a', 'b'], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'a', 'b', '']]),
     isTemporary: random.chance(0.4),
     addressChange: random.pick([0, 0.5, 1]),
     discovery: {
@@ -79,6 +85,7 @@ export function drawProfile(random: SeededRandom): Profile {
     ambush: hasFaults ? random.pick([0, 0.2, 0.5]) : 0,
     isReckless: random.chance(0.1),
     faultsMs: random.logUniform(1_500, 8_000),
+    afflictions: someOf(Object.keys(AFFLICTIONS) as Profile['afflictions'], 0.2),
   };
 }
 
@@ -86,6 +93,7 @@ export function drawProfile(random: SeededRandom): Profile {
 export const calm: Profile = {
   voters: 3,
   replicas: 3,
+  zones: [''],
   isTemporary: false,
   addressChange: 0,
   discovery: { maxAgeMs: 0, omission: 0, failure: 0, needsProcess: false },
@@ -103,4 +111,5 @@ export const calm: Profile = {
   ambush: 0,
   isReckless: false,
   faultsMs: 6_000,
+  afflictions: [],
 };

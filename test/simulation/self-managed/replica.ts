@@ -11,13 +11,13 @@ import { ReplicaLife } from '../../../src/bootstrap/replica-life.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
-import { SimDisk } from '../../../src/testing/simulation/disk.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../../src/testing/simulation/volume.js';
 import type { JoinHandler } from '../../../src/transport/join.js';
 import { raftOf } from '../raft-of.js';
 import { InvariantViolation } from '../violation.js';
+import { Condition, HangingDisk } from './conditions.js';
 import { MemberProcess } from './member-process.js';
 import type { World } from './world.js';
 
@@ -35,8 +35,11 @@ export class Replica extends Machine {
   readonly hiddenUrls = new Set<string>();
   /** It is being deleted, and nothing starts it again. */
   isDoomed = false;
-  /** Simulated time. */
-  resumedMs = -Infinity;
+  /** Nothing starts it until the world is healed. */
+  isHeldDown = false;
+  /** Empty: it has none. */
+  readonly zone: string;
+  readonly diskHang: Condition;
   /** The member that its data directory belongs to. */
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
@@ -56,6 +59,8 @@ export class Replica extends Machine {
     this.#random = world.random.fork(name);
     this.#logger = world.loggerOf(name);
     this.#volume = new Volume(this.#random);
+    this.zone = this.#random.pick(world.profile.zones);
+    this.diskHang = new Condition(world.scheduler);
   }
 
   /** The small files on its disk. */
@@ -81,7 +86,7 @@ export class Replica extends Machine {
 
   /** Starts a process, unless one runs. */
   launch(): void {
-    if (this.status !== 'down' || this.isDoomed) return;
+    if (this.status !== 'down' || this.isDoomed || this.isHeldDown) return;
     const { scheduler, addresses } = this.world;
     this.start();
     addresses.assign(this);
@@ -111,6 +116,7 @@ export class Replica extends Machine {
   async terminate(): Promise<void> {
     const { world, boot } = this;
     world.scheduler.afterOn(this, boot, 0, 'SIGTERM', () => {
+      if (this.process) this.process.isStopping = true;
       void world.spawn(Promise.resolve(this.#terminate?.()).then(() => this.crash('kill')));
     });
     while (this.runs(boot)) await world.sleep(20);
@@ -139,15 +145,16 @@ export class Replica extends Machine {
     for (const machine of [this, this.process]) {
       if (machine?.status === 'up') machine.status = 'paused';
     }
+    this.process?.condition.set(true);
   }
 
   resume(): void {
     for (const machine of [this, this.process]) {
       if (machine?.status !== 'paused') continue;
       machine.status = 'up';
-      this.resumedMs = this.world.scheduler.nowMs;
       this.world.scheduler.resume(machine);
     }
+    this.process?.condition.set(this.process.status !== 'up');
   }
 
   async #startMember(onFailure: (error: Error) => void, signal?: AbortSignal) {
@@ -159,7 +166,7 @@ export class Replica extends Machine {
     const member = await Member.start(this.#optionsOf(identity), {
       clock,
       random: this.#random.fork(`start ${process.boot} of ${process.name}`),
-      disk: new SimDisk(scheduler, process, this.#volume, profile.disk),
+      disk: new HangingDisk(this.diskHang, scheduler, process, this.#volume, profile.disk),
       transport: network.transport(process),
       peerClient: network.peerClient(process),
       logger: this.world.loggerOf(process.name),
@@ -202,7 +209,7 @@ export class Replica extends Machine {
   /** From the data directory, or from the other replicas. */
   async #identity(signal?: AbortSignal): Promise<NewIdentity> {
     const { scheduler, profile, addresses, options } = this.world;
-    const disk = new SimDisk(scheduler, this, this.#volume, profile.disk);
+    const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
     const marker = await readMemberMarker(disk);
     if (marker?.created) {
       const { memberId, clusterId } = marker;
@@ -269,7 +276,6 @@ export class Replica extends Machine {
     if (process === null || process.status === 'down') return;
     process.crash();
     process.member = null;
-    process.endedMs = scheduler.nowMs;
     process.listed = process.found = [];
     scheduler.dropBacklog(process);
     if (mode === 'kill') network.attach(process.id, process, null);

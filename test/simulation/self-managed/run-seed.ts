@@ -1,9 +1,9 @@
-import { MemberError } from '../../../src/member/errors.js';
-import { PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { perfectNetwork } from '../../../src/testing/simulation/links.js';
 import { assertInvariant } from '../violation.js';
+import { runClient, writeAndRead } from './clients.js';
 import { runDeploys } from './deploys.js';
 import { startFaults } from './faults.js';
+import { runOutage } from './outage.js';
 import type { Replica } from './replica.js';
 import { World, type WorldOptions } from './world.js';
 
@@ -34,6 +34,13 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
   await world.finish('the end of the deploy', deploys, RECOVERY_MS);
   world.add(Math.max(0, profile.voters - world.replicas.length));
   for (const replica of world.replicas) replica.launch();
+  if (profile.afflictions.length > 0) {
+    // Otherwise the outage meets a cluster that is still recovering.
+    if (random.chance(0.5)) await recovers(world);
+    await runOutage(world);
+    heal(world);
+    for (const replica of world.replicas) replica.launch();
+  }
   if (await recovers(world)) {
     world.count('end: all voters');
   } else if (clusters.withData.length > 1) {
@@ -59,6 +66,8 @@ function heal(world: World): void {
   addresses.faults = { ...addresses.faults, omission: 0, failure: 0 };
   for (const replica of world.replicas) {
     replica.hiddenUrls.clear();
+    replica.diskHang.set(false);
+    replica.isHeldDown = false;
     replica.resume();
   }
 }
@@ -99,35 +108,4 @@ async function recovers(world: World): Promise<boolean> {
         `not ready: ${unready.join() || 'none'}; ${served.size} have served; quiet: ${isQuiet}`,
     );
   }
-}
-
-async function runClient(world: World): Promise<void> {
-  const random = world.random.fork('client');
-  while (world.phase === 'faults') {
-    if (world.replicas.length > 0) void writeAndRead(world, random.pick(world.replicas));
-    await world.sleep(random.exponential(200));
-  }
-}
-
-/**
- * The oracle checks that the read shows every write that was acknowledged. Resolves to whether both
- * have succeeded, and never if the member ends first.
- */
-function writeAndRead(world: World, { process, serving }: Replica): Promise<boolean> {
-  return new Promise((resolve) => {
-    if (!process || !serving) return resolve(false);
-    const { oracle } = process.cluster;
-    const request = async (): Promise<void> => {
-      await oracle.write(serving, 'put', PutRequest.encode({ key: `k${world.random.below(4)}` }));
-      await oracle.read(serving, { key: '\0', rangeEnd: '\0' });
-      world.count('answered: write and read');
-    };
-    world.scheduler.afterOn(process, process.boot, 0.5, 'client request', () => {
-      request().then(
-        () => resolve(true),
-        (error: Error) =>
-          error instanceof MemberError ? resolve(false) : world.scheduler.fail(error),
-      );
-    });
-  });
 }

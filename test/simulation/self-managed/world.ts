@@ -1,17 +1,17 @@
 import { asError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
 import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
-import { Links } from '../../../src/testing/simulation/links.js';
 import { Network } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
 import { Clusters } from './clusters.js';
+import { ObservedLinks } from './conditions.js';
 import { MemberProcess } from './member-process.js';
 import { drawProfile, type Profile } from './profile.js';
 import { Replica } from './replica.js';
 
-const MAX_REPLICAS = 10;
+const MAX_REPLICAS = 14;
 
 export interface WorldOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
@@ -25,7 +25,7 @@ export interface WorldOptions extends RunOptions {
 /** Simulated replicas that manage their cluster themselves, controlled by a seed. */
 export class World extends Timeline {
   readonly profile: Profile;
-  readonly links: Links;
+  readonly links: ObservedLinks;
   readonly network: Network;
   readonly addresses: Addresses;
   readonly clusters: Clusters;
@@ -41,7 +41,8 @@ export class World extends Timeline {
     super(options);
     const { scheduler, random } = this;
     this.profile = { ...drawProfile(random.fork('profile')), ...options.profile };
-    this.links = new Links(MAX_REPLICAS, random.fork('network'), this.profile.network);
+    const { network } = this.profile;
+    this.links = new ObservedLinks(scheduler, MAX_REPLICAS, random.fork('network'), network);
     this.addresses = new Addresses(this);
     this.clusters = new Clusters(this);
     const processOf = (machine: unknown) => machine as MemberProcess;
