@@ -10,23 +10,26 @@ import type { Coordinator } from '../../src/coordination/coordinator.js';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
-import { callOnce, isInstalled, MemberProcess, peerUrlOf, TEST_TIMEOUT_MS } from './harness.js';
+import { callOnce, isInstalled, MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
 
-/** Most replicas that run at once. Clients know all their ports, as if behind a load balancer. */
+/** Clients know the ports of so many replicas, as if they were behind a load balancer. */
 const CLIENT_PORTS = 7;
 
 /** A process that runs with `--join`. */
 export class Replica extends MemberProcess {
   /** Of the next start. */
+  peerHost = '127.0.0.1';
   peerPort = 0;
+  /** A command that starts the program, such as `env`. */
+  under: readonly string[] = [];
 
   get address(): string {
-    return `127.0.0.1:${this.peerPort}`;
+    return `${this.peerHost}:${this.peerPort}`;
   }
 
   get peerUrl(): string {
-    return peerUrlOf({ name: this.name, client: this.clientPort, peer: this.peerPort });
+    return `http://${this.address}`;
   }
 
   /** The status is 0 if nothing answers. */
@@ -86,7 +89,7 @@ export class Replicas {
     while (created.length < count) {
       const name = `r${this.#created.length + 1}`;
       const isFree = (port: number) => !this.all.some(({ clientPort }) => clientPort === port);
-      const port = this.clientPorts.find(isFree) as number;
+      const port = this.clientPorts.find(isFree) ?? (await freePort());
       const dataDir = join(this.directory, name);
       const replica = new Replica(name, port, dataDir, 'raftkv', [
         `--name=${name}`,
@@ -104,7 +107,8 @@ export class Replicas {
   /** Does not wait. */
   start(replica: Replica, flags: readonly string[] = []): void {
     const addresses = this.all.map(({ address }) => address).join();
-    replica.start([`--join=${addresses}`, `--listen-peer-urls=${replica.peerUrl}`, ...flags]);
+    const own = [`--join=${addresses}`, `--listen-peer-urls=${replica.peerUrl}`];
+    replica.start([...own, ...flags], replica.under);
   }
 
   /** Starts replicas at once, and waits until they are ready. */
@@ -133,6 +137,13 @@ export class Replicas {
       return false;
     });
     return leader as Replica;
+  }
+
+  /** The replicas that have a vote, as `asked` knows them. */
+  async voters(asked: Replica): Promise<Replica[]> {
+    const { members } = await callOnce(asked.clientPort, methods.memberList, {});
+    const voters = (members as Decoded[]).filter(({ isLearner }) => isLearner !== true);
+    return this.all.filter(({ name }) => voters.some((voter) => voter['name'] === name));
   }
 
   /** Waits until `count` members vote, all of them running, and all replicas are members. */
@@ -164,13 +175,18 @@ export type Three = [Replica, Replica, Replica];
 
 const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'needs npm run build' };
 
-/** A test that shows the logs of its replicas when it fails. */
+/**
+ * A test that shows the logs of its replicas when it fails.
+ *
+ * @param skip why it cannot run here
+ */
 export function scenario(
   title: string,
   flags: readonly string[],
   run: (replicas: Replicas, t: TestContext) => Promise<void>,
+  skip: string | false = false,
 ): void {
-  test(title, options, async (t) => {
+  test(title, { ...options, skip: options.skip || skip }, async (t) => {
     const replicas = await Replicas.prepare(t, flags);
     await run(replicas, t).catch((thrown: unknown) => {
       throw new Error(`${String(thrown)}\nAll replicas:\n${replicas.log}`, { cause: thrown });
