@@ -244,9 +244,11 @@ const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
 
 /**
  * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. V8 also
- * shrinks the space, and then it may grow again. See docs/decisions/0014.
+ * shrinks the space, and then it may grow again. On Node.js 20 it costs too much speed. See
+ * docs/decisions/0014.
  */
 function limitYoungGeneration(): void {
+  if (process.versions.node.startsWith('20.')) return;
   const { NODE_OPTIONS } = process.env;
   if (/semi[-_]space/.test([NODE_OPTIONS, ...process.execArgv].join(' '))) return;
   let wasLarge = false;

@@ -81,6 +81,17 @@ export class PinnedRead implements SteppedRange {
   }
 }
 
+/** A class, because closures would cost each get three more objects. */
+class CompleteRead implements SteppedRange {
+  constructor(private readonly result: KvResult) {}
+
+  step(): KvResult {
+    return this.result;
+  }
+
+  close(): void {}
+}
+
 /**
  * Starts to read a range. A single key, which is the hot path, is read immediately.
  *
@@ -90,8 +101,7 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
   const at = readRevision(mvcc, request.revision);
   if (request.rangeEnd === '') {
     mvcc.counts.ranges++;
-    const result = { revision: mvcc.revision, body: readOne(mvcc, request, at) };
-    return { step: () => result, close() {} };
+    return new CompleteRead({ revision: mvcc.revision, body: readOne(mvcc, request, at) });
   }
   const budget = new StepBudget(0);
   return new PinnedRead(

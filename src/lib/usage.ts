@@ -42,7 +42,7 @@ export class Usage {
 /** A user, a host and a connection may each take this part of what the others have left. */
 const FAIR_PART = 15 / 16;
 /** Up to this part of a limit, nobody is refused, so hot paths need not find the owner. */
-const UNCOUNTED_PART = 1 / 256;
+const UNCOUNTED_PART = 1 / 32;
 
 /** A limit that refuses those who hold most, before it is reached. So others still find room. */
 export class FairLimit {

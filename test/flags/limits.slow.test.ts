@@ -178,7 +178,8 @@ test('a member limits its young generation, unless the size is given', options, 
     return Number((await member.said(/semi-space of (\d+) MiB/))[1]);
   };
   const size = await sizeWith('plain', '');
-  assert.ok(size >= 6 && size <= 12, `${size} MiB`);
+  const isLimited = !process.versions.node.startsWith('20.');
+  assert.ok(isLimited ? size >= 6 && size <= 12 : size > 12, `${size} MiB`);
   assert.ok((await sizeWith('own', '--max-semi-space-size=32')) > 16);
 });
 

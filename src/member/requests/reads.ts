@@ -51,13 +51,18 @@ export class ReadBarrier {
    * @param canSkipApply called when a majority has confirmed the leader, if entries are still to be
    *   applied. True: the caller does not need them
    * @param call receives the times of the two waits
+   * @param begunAt clock reading (ms), if the caller has one
    */
-  pass(done: Done<void>, canSkipApply?: () => boolean, call: RequestContext = {}): void {
+  pass(
+    done: Done<void>,
+    canSkipApply?: () => boolean,
+    call: RequestContext = {},
+    begunAt = this.context.clock.now(),
+  ): void {
     const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
     const { owner } = call.budget ?? MEMBER_BUDGET;
     if (!this.#pending.admits(owner, 1)) return done(tooManyRequests('reads'));
     const release = this.#pending.take(owner, 1);
-    const begunAt = clock.now();
     const deadline = begunAt + requestTimeoutMs;
     call.confirmedAt = Infinity;
     this.node.readIndex(deadline, (readIndex) => {
@@ -123,8 +128,7 @@ export class Queries {
     };
     // Reads of one key do not wait behind those of ranges.
     const workClass = request.rangeEnd === '' ? 'gets' : 'reads';
-    const timed = this.durations.timed('Range', done);
-    this.#confirmed(request.serializable, call, workClass, timed, open);
+    this.#serve('Range', request.serializable, call, workClass, done, open);
   }
 
   /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
@@ -137,9 +141,11 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#run('reads', call, () => this.applier.read(read));
-    if (request.serializable) this.context.clock.defer(begin);
-    else this.#confirm(call, (error) => (error ? done(error) : begin()));
+    const begin = (): void => this.#run(call, () => this.applier.read(read));
+    const { clock } = this.context;
+    if (request.serializable) clock.defer(begin);
+    else
+      this.#confirm(call, clock.now(), (error) => (error === null ? begin() : fail(done, error)));
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */
@@ -148,13 +154,7 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
     };
-    this.#confirmed(
-      isSerializableTxn(txn),
-      call,
-      'reads',
-      this.durations.timed('ReadonlyTxn', done),
-      open,
-    );
+    this.#serve('ReadonlyTxn', isSerializableTxn(txn), call, 'reads', done, open);
   }
 
   /**
@@ -176,38 +176,46 @@ export class Queries {
     return promised((done) => this.#begin(call, 'reads', done, open));
   }
 
-  #confirmed(
+  /** Hot: each closure and each reading of the clock costs about 1 % of the throughput of gets. */
+  #serve(
+    metricName: string,
     isSerializable: boolean,
     call: RequestContext,
     workClass: WorkClass,
-    done: Done<KvResult>,
+    untimed: Done<KvResult>,
     open: OpenRead,
   ): void {
+    const now = this.context.clock.now();
+    const done = this.durations.timed(metricName, untimed, now);
     if (isSerializable) {
       call.confirmedAt = 0;
       return this.#begin(call, workClass, done, open);
     }
-    const onConfirmed = (error: Error | null): void => {
+    this.#confirm(call, now, (error) => {
       call.onStep?.('Receive read index');
-      if (error) done(error);
-      else this.#begin(call, workClass, done, open);
-    };
-    this.#confirm(call, onConfirmed);
+      if (error === null) this.#begin(call, workClass, done, open);
+      else fail(done, error);
+    });
   }
 
-  /** Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory. */
-  #confirm(call: RequestContext, done: (error: Error | null) => void): void {
-    const onEnd = (error: Error | null | undefined): void =>
-      done(error === undefined ? errorOf('late') : error);
-    this.barrier.pass(call.budget?.untilCancelled(onEnd) ?? done, undefined, call);
+  /**
+   * Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory, so
+   * then `onEnd` is called early, with undefined.
+   */
+  #confirm(call: RequestContext, now: number, onEnd: (error?: Error | null) => void): void {
+    this.barrier.pass(call.budget?.untilCancelled(onEnd) ?? onEnd, undefined, call, now);
   }
 
   #begin(call: RequestContext, workClass: WorkClass, done: Done<KvResult>, open: OpenRead): void {
-    this.#run(workClass, call, () => this.#firstStep(call, workClass, done, open));
+    const { owner } = call.budget ?? MEMBER_BUDGET;
+    this.context.scheduler.run(workClass, owner, () => {
+      this.#firstStep(call, workClass, done, open);
+      return false;
+    });
   }
 
-  #run(workClass: WorkClass, { budget = MEMBER_BUDGET }: RequestContext, step: () => void): void {
-    this.context.scheduler.run(workClass, budget.owner, () => {
+  #run({ budget = MEMBER_BUDGET }: RequestContext, step: () => void): void {
+    this.context.scheduler.run('reads', budget.owner, () => {
       step();
       return false;
     });
@@ -258,8 +266,13 @@ export class Queries {
         else place.leave();
       });
     };
-    this.#long.enter(budget, (place) => this.#run('reads', call, () => begin(place)));
+    this.#long.enter(budget, (place) => this.#run(call, () => begin(place)));
   }
+}
+
+/** @param error undefined if the call was cancelled */
+function fail(done: Done<never>, error: Error | undefined): void {
+  done(error ?? errorOf('late'));
 }
 
 type OpenRead = (kv: KvStateMachine) => SteppedRange;

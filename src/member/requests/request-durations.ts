@@ -49,9 +49,9 @@ export class RequestDurations extends OutcomeHistograms {
    * the request, which would then stay in memory until the outcome is known.
    *
    * @param type see metricNameOf
+   * @param arrivedAt clock reading (ms)
    */
-  timed(type: string, done: Done<KvResult>): Done<KvResult> {
-    const arrivedAt = this.clock.now();
+  timed(type: string, done: Done<KvResult>, arrivedAt = this.clock.now()): Done<KvResult> {
     return (error, result) => {
       this.observe(type, !(error instanceof MemberError), (this.clock.now() - arrivedAt) / 1000);
       done(error, result);
