@@ -9,6 +9,9 @@
 # Name of this member. Must be one of the names in --initial-cluster.
 # name: default
 
+# Zone, rack or machine whose members may fail together. A self-managed cluster spreads its voters over the zones. Default: the host of the advertised peer URL.
+# zone: ''
+
 # Path to the data directory. Use a local disk with fast fsync. Default: <name>.raftkv.
 # data-dir:
 
@@ -58,7 +61,7 @@
 # Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses of a name count. The replicas bootstrap or join a cluster, which manages its members itself. Name and peer URLs are then derived, unless given. Needs --peer-secret-file or peer certificates, except on loopback.
 # join: ''
 
-# Number of members that vote. All further ones are learners. A new cluster needs this many replicas. Must be the same on all of them.
+# Odd number of members that vote. All further ones are learners. A new cluster needs this many replicas. An existing one adopts a new value when all its members have it.
 # voters: 3
 
 # Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.

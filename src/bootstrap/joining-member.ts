@@ -57,6 +57,7 @@ export type NewIdentity = Pick<
 
 export interface JoiningMemberParts {
   readonly peerURLs: readonly string[];
+  readonly zone?: string;
   readonly voters: number;
   readonly allowsBootstrap: boolean;
   readonly clock: Clock;
@@ -114,6 +115,7 @@ export class JoiningMember {
       proposal: this.#isProposing ? this.#promised : [],
       bootstrapperId: this.#bootstrapperId,
       restore: this.parts.restorer?.offer,
+      zone: this.parts.zone ?? '',
     };
   }
 

@@ -52,6 +52,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     proposal: [],
     bootstrapperId: 0n,
     restore: undefined,
+    zone: '',
   };
 }
 

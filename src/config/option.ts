@@ -1,3 +1,4 @@
+import { voterCountProblem } from '../lib/voters.js';
 import { CIPHER_SUITES } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
 import { formatGoDuration, parseGoDuration, parseGoInteger } from './go-flags.js';
@@ -112,6 +113,28 @@ export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): 
     },
   };
 }
+
+export const voterCount: Kind<number> = {
+  label: 'number',
+  parse(given, name) {
+    const voters = wholeNumber().parse(given, name);
+    const problem = voterCountProblem(voters);
+    if (problem !== null) throw new ConfigError(`${name}: ${problem}`);
+    return voters;
+  },
+};
+
+/** As long as a DNS name, so that the name of a machine fits. An empty text means none. */
+export const zoneName: Kind<string> = {
+  label: 'text',
+  parse(given, name) {
+    if (/^[\w.:/-]{0,253}$/.test(given)) return given;
+    throw new ConfigError(
+      `${name}: expected at most 253 letters, digits and . _ - : / such as eu-west-1a, ` +
+        `found "${given}"`,
+    );
+  },
+};
 
 /** A duration such as 10s. In milliseconds. */
 export function duration(leastMs: number, mostMs: number, read = parseGoDuration): Kind<number> {

@@ -22,6 +22,7 @@ const OMITTED = [
   'initialAdvertisePeerUrls',
   'join',
   'voters',
+  'zone',
   'allowBootstrap',
 ] as const;
 
@@ -46,7 +47,7 @@ type ServerOptions = {
 
 /**
  * A cluster that manages its members itself (docs/how-to/self-managed.md). The same on all
- * replicas.
+ * replicas, except for `zone`.
  */
 export interface ClusterOptions {
   /**
@@ -60,8 +61,16 @@ export interface ClusterOptions {
    * `peerSecretFile` or peer certificates, or listens only on loopback.
    */
   readonly secret?: string | undefined;
-  /** The number of members that vote. A new cluster needs this many replicas. Default: 3. */
+  /**
+   * The odd number of members that vote. A new cluster needs this many replicas. An existing one
+   * adopts a new value when all its members have it. Default: 3.
+   */
   readonly voters?: number;
+  /**
+   * The zone, rack or machine of this replica. The cluster spreads its voters over the zones.
+   * Default: the host of the advertised peer URL.
+   */
+  readonly zone?: string | undefined;
   /** Bootstraps a cluster if no replica has one. Default: true. */
   readonly allowBootstrap?: boolean;
 }
@@ -149,13 +158,13 @@ function requireKnown(options: object): void {
 }
 
 function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {
-  const { discover, secret, voters, allowBootstrap, ...others } = cluster;
+  const { discover, secret, voters, zone, allowBootstrap, ...others } = cluster;
   if ('allowFounding' in others) {
     throw new ConfigError('cluster.allowFounding was renamed: use cluster.allowBootstrap');
   }
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) {
-    const known = ['discover', 'secret', 'voters', 'allowBootstrap'];
+    const known = ['discover', 'secret', 'voters', 'zone', 'allowBootstrap'];
     throw new ConfigError(`cluster.${unknown} is not an option${didYouMean(unknown, known)}`);
   }
   const hasDiscoverFunction = typeof discover === 'function';
@@ -163,7 +172,7 @@ function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedCo
     throw new ConfigError('cluster.discover: expected host:port, a list of these, or a function');
   }
   const join = hasDiscoverFunction ? undefined : discover;
-  const values = { ...given, join, voters, allowBootstrap };
+  const values = { ...given, join, voters, zone, allowBootstrap };
   const nameInCluster = (key: OptionKey) =>
     key === 'peerSecretFile' && given.peerSecretFile === undefined ? 'cluster.secret' : nameOf(key);
   return programConfig(values, nameInCluster, { peerSecret: secret, hasDiscoverFunction });
@@ -174,6 +183,7 @@ const NAMES: Partial<Record<OptionKey, string>> = {
   initialAdvertisePeerUrls: 'advertisePeerUrls',
   join: 'cluster.discover',
   voters: 'cluster.voters',
+  zone: 'cluster.zone',
   allowBootstrap: 'cluster.allowBootstrap',
 };
 

@@ -90,6 +90,7 @@ const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
   CommandKind.auth,
   CommandKind.publishMember,
   CommandKind.setTimeline,
+  CommandKind.setVoterCount,
   // The change is already in force in consensus, so it must not fail here.
   CommandKind.changeMember,
   CommandKind.leaseExpire,

@@ -30,6 +30,8 @@ export const CommandKind = {
   changeMember: 34,
   /** Sets the id of the timeline, unless it has one. Request: SetTimeline. */
   setTimeline: 35,
+  /** Sets the number of voters of a self-managed cluster. Request: SetVoterCount. */
+  setVoterCount: 40,
 } as const;
 
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
@@ -44,6 +46,9 @@ export const COMMAND_VERSION = 5;
 /** From this version on, a lease belongs to the user who grants it. */
 export const LEASE_OWNER_VERSION = 5;
 
+/** From this version on, the cluster records the zone and the `--voters` of each member. */
+export const SETTINGS_VERSION = 5;
+
 /**
  * The version of release 0.2.0, with which every cluster begins. This build cannot apply the
  * commands of an earlier one.
@@ -51,7 +56,9 @@ export const LEASE_OWNER_VERSION = 5;
 export const FIRST_COMMAND_VERSION = 4;
 
 /** Kinds that the first version did not have, with the version that introduced them. */
-export const INTRODUCED_IN = new Map<CommandKind, number>();
+export const INTRODUCED_IN = new Map<CommandKind, number>([
+  [CommandKind.setVoterCount, SETTINGS_VERSION],
+]);
 
 /**
  * The error if not all members understand a command; otherwise null. Checked before a proposal, and

@@ -1,3 +1,4 @@
+import { voterCountProblem } from '../lib/voters.js';
 import {
   AuthUserDeleteRequest,
   CompactionRequest,
@@ -12,6 +13,7 @@ import {
   LeaseExpire,
   LeaseGrant,
   SetTimeline,
+  SetVoterCount,
 } from '../rpc/generated/raftkv.commands.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { AlarmTable } from './alarms.js';
@@ -86,6 +88,12 @@ export function execute(
     case CommandKind.setTimeline:
       members.setTimelineId(SetTimeline.decode(request).id);
       return EMPTY_BODY;
+    case CommandKind.setVoterCount: {
+      permissions?.checkRoot();
+      const { voters } = SetVoterCount.decode(request);
+      if (voterCountProblem(voters) === null) members.setVoterCount(voters);
+      return EMPTY_BODY;
+    }
     case CommandKind.changeMember:
       // The permission was checked before the proposal. The change is already in force in
       // consensus, so it must not be rejected here.

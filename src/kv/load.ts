@@ -7,6 +7,7 @@ import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
 import type { KvStore, KvWrite, Table } from './ports.js';
 import { decodeChunk, RevisionChunks } from './revision-chunks.js';
 import { storedBytes } from './revision-store.js';
+import { NO_SETTINGS } from './settings.js';
 import { decodeKeyValue } from './wire/key-value.js';
 
 export type { StateRecord };
@@ -22,6 +23,7 @@ export const FRESH_STATE: StateRecord = {
   timelineId: 0n,
   timelineOrigin: 0n,
   timelineAncestors: [],
+  ...NO_SETTINGS,
 };
 
 /**

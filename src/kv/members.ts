@@ -5,8 +5,10 @@ import {
 } from '../rpc/generated/raftkv.commands.js';
 import { type Incarnation, type Management, Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
+import { SETTINGS_VERSION } from './commands.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
+import { type ClusterSettings, NO_SETTINGS, settingsAfter } from './settings.js';
 
 /**
  * The replicated data of a member. `name` and `clientURLs` are empty until the member publishes
@@ -28,6 +30,10 @@ export interface MemberRecord {
   readonly incarnation?: Incarnation | undefined;
   /** Present if the autopilot manages the member. */
   readonly management?: Management | undefined;
+  /** Its `--zone`. Missing or empty if it has none, or has not published it yet. */
+  readonly zone?: string;
+  /** Its `--voters`. Missing or 0 if it is managed by hand, or has not published it yet. */
+  readonly votersOption?: number;
 }
 
 /**
@@ -195,6 +201,8 @@ export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
     commandVersion: 0,
     incarnation: undefined,
     management: undefined,
+    zone: '',
+    votersOption: 0,
   };
   return { kind: KINDS[kind], member: { ...unused, ...member }, reason };
 }
@@ -246,11 +254,13 @@ export class MemberTable {
   /** Members that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
   #timeline: TimelineRecord;
+  #settings: ClusterSettings;
 
   constructor(
     records: readonly Member[],
     commandVersion: number,
     timeline: TimelineRecord = { id: 0n, origin: 0n, ancestors: [] },
+    settings = NO_SETTINGS,
   ) {
     for (const { isRemoved, ...member } of records) {
       if (isRemoved) this.#removed.add(member.id);
@@ -258,6 +268,7 @@ export class MemberTable {
     }
     this.#commandVersion = commandVersion;
     this.#timeline = timeline;
+    this.#settings = settings;
   }
 
   /** The number of records in the store. */
@@ -286,6 +297,14 @@ export class MemberTable {
     if (this.#timeline.id === 0n) this.#timeline = { ...this.#timeline, id };
   }
 
+  get settings(): ClusterSettings {
+    return this.#settings;
+  }
+
+  setVoterCount(voters: number): void {
+    this.#settings = { ...this.#settings, voters };
+  }
+
   get(id: bigint): MemberRecord | undefined {
     return this.#members.get(id);
   }
@@ -310,12 +329,18 @@ export class MemberTable {
     name,
     clientURLs,
     commandVersion,
+    zone,
+    votersOption,
     incarnation = { number: 0, id: 0n },
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    this.set({ ...known, name, clientURLs, commandVersion, incarnation });
+    const published = { ...known, name, clientURLs, commandVersion, incarnation };
+    this.set(published);
     this.#raiseCommandVersion();
+    if (this.#commandVersion < SETTINGS_VERSION) return;
+    this.set({ ...published, zone, votersOption });
+    this.#settings = settingsAfter(this.#settings, this.list());
   }
 
   /**
@@ -337,6 +362,7 @@ export class MemberTable {
     this.#members.clear();
     for (const member of changed) this.#members.set(member.id, member);
     this.#raiseCommandVersion(); // the last member with an older version may have been removed
+    this.#settings = settingsAfter(this.#settings, changed);
   }
 
   #raiseCommandVersion(): void {

@@ -24,6 +24,7 @@ import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
 import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
+import type { ClusterSettings } from './settings.js';
 import { StepBudget, type Steps } from './steps.js';
 import { openReadOnlyTxn } from './txn.js';
 import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
@@ -90,7 +91,9 @@ export class KvStateMachine {
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
-    const members = new MemberTable(storedMembers, state.commandVersion, { id, origin, ancestors });
+    const timeline = { id, origin, ancestors };
+    const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
+    const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
     const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
     const held = { count: state.revisionRecords, bytes, largestBytes };
@@ -240,6 +243,10 @@ export class KvStateMachine {
 
   get timeline(): TimelineRecord {
     return this.#members.timeline;
+  }
+
+  get settings(): ClusterSettings {
+    return this.#members.settings;
   }
 
   /** Ids of removed members. They cannot be added again. */
@@ -439,6 +446,7 @@ export class KvStateMachine {
       timelineId: this.timeline.id,
       timelineOrigin: this.timeline.origin,
       timelineAncestors: this.timeline.ancestors,
+      ...this.settings,
     };
   }
 

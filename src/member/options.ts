@@ -39,7 +39,7 @@ export interface Tuning {
 
 /** Options of a member of a self-managed cluster. */
 export interface SelfManagementOptions {
-  /** The wanted number of voters. That of the leader counts. All further members are learners. */
+  /** The number of voters of a new cluster. Later it counts only if all members have it. */
   readonly voters: number;
   /** The data directory does not outlast the process, so the member leaves when it stops. */
   readonly leavesOnStop: boolean;
@@ -52,6 +52,8 @@ export interface MemberOptions {
   /** Published to the cluster after the start. */
   readonly name: string;
   readonly clientURLs: readonly string[];
+  /** Members of one zone may fail together. Default: none. */
+  readonly zone?: string;
   /**
    * The members of a new cluster. Empty if this member joins an existing one. Only the first start
    * uses them.

@@ -28,7 +28,7 @@ import { MemberIncarnations } from './membership/member-incarnations.js';
 import { MemberTimeline } from './membership/member-timeline.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
-import { runPublisher } from './membership/publisher.js';
+import { completePublication, runPublisher } from './membership/publisher.js';
 import { ReconfigurationQueue } from './membership/reconfiguration.js';
 import { SelfManagement } from './membership/self-management.js';
 import { PendingProposals } from './requests/proposals.js';
@@ -148,8 +148,7 @@ export function wire(
     timeline,
     leave,
   );
-  const autopilot =
-    local.selfManagement && new Autopilot(context, local.selfManagement.voters, node, queue);
+  const autopilot = local.selfManagement && new Autopilot(context, node, queue);
   const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
   const selfManagement = new SelfManagement(context, node, transport, membership, statusOf);
   const changes = new ChangeReporter(context, environment.onMembershipChange);
@@ -249,6 +248,7 @@ export function wire(
       flusher.run(),
       runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
       published.then(() => selfManagement.run()),
+      published.then(() => completePublication(context, incarnations, propose)),
       ...(autopilot ? [autopilot.run(), runMajorityCheck(context, reporter)] : []),
       leases.run(),
       runWatchCatchUp(context, watches),

@@ -36,6 +36,16 @@ export class Progress {
   /** When (clock, ms) the peer last replied in this term. Used by the quorum check. */
   lastAckAt: number;
   /**
+   * When (clock, ms) the peer last stored entries or a part of a snapshot, or replied with the
+   * whole log. See health.ts.
+   */
+  advancedAt: number;
+  /** The peer has stored all that was committed at this time (clock, ms). */
+  caughtUpAt = -Infinity;
+  /** A commit index that the peer has to reach next, and when (clock, ms) the leader had it. */
+  #goal: LogIndex = 0;
+  #goalAt = -Infinity;
+  /**
    * When (clock, ms) the last heartbeat was sent. Entries do not replace one: they may need long on
    * a slow link.
    */
@@ -71,7 +81,7 @@ export class Progress {
     private readonly maxInflight: number,
   ) {
     this.nextIndex = nextIndex;
-    this.lastAckAt = now;
+    this.lastAckAt = this.advancedAt = now;
   }
 
   /** Whether no more entries may be sent until the peer replies. */
@@ -102,6 +112,14 @@ export class Progress {
   raiseMatch(index: LogIndex): void {
     this.matchIndex = Math.max(this.matchIndex, index);
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
+  }
+
+  /** Called after each reply that has confirmed `matchIndex`. */
+  trackCatchUp(commitIndex: LogIndex): void {
+    if (this.matchIndex < this.#goal) return;
+    this.caughtUpAt = this.matchIndex >= commitIndex ? this.lastAckAt : this.#goalAt;
+    this.#goal = commitIndex;
+    this.#goalAt = this.lastAckAt;
   }
 
   /** Searches again for the point where the logs match. */

@@ -1,5 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
+import { healthOf } from './health.js';
 import { dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
@@ -117,7 +118,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   raft.transfer.expire(now);
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have stored the entries that the log was keeping for it
-  if (!wasSuspended && raft.disk.stallMs >= raft.options.electionTimeoutMs) {
+  if (!wasSuspended && !healthOf(raft, raft.id).isHealthy) {
     transferToBestPeer(raft, 'its disk does not respond');
   }
   if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data are damaged');

@@ -30,16 +30,6 @@ export function changeRefusal(raft: Raft): ChangeRefusal | null {
   return raft.log.configurationIndex > raft.commitIndex ? 'changeUnderWay' : null;
 }
 
-/**
- * Sends a heartbeat to all members. A peer is alive if its `ackedRound` reaches the returned
- * number. Without this, the leader notices only after an election timeout that a peer is down.
- */
-export function beginRound(raft: Raft): number {
-  const round = raft.readRounds.next();
-  for (const peer of raft.progress.keys()) sendHeartbeatTo(raft, peer);
-  return round;
-}
-
 /** Appends a membership change. @param payload the command for the state machine */
 export function changeConfiguration(
   raft: Raft,

@@ -1,6 +1,7 @@
 import { MalformedMessageError } from '../rpc/wire.js';
+import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
-import { beginRound, changeConfiguration, type ChangeRefusal } from './membership.js';
+import { changeConfiguration, type ChangeRefusal } from './membership.js';
 import type {
   AppendEntriesArgs,
   Configuration,
@@ -137,11 +138,12 @@ export class RaftNode {
   }
 
   /**
-   * On the leader: sends a heartbeat to all peers. Those are alive whose `ackedRound` in
-   * `status.followers` reaches the returned number.
+   * On the leader: appends an entry without a command, to learn which members store it.
+   *
+   * @returns its index, or null if this member takes no proposals now
    */
-  probeFollowers(): number {
-    return beginRound(this.#raft);
+  appendEmptyEntry(): LogIndex | null {
+    return appendEmptyEntry(this.#raft);
   }
 
   /**

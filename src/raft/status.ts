@@ -1,5 +1,6 @@
 import type { RaftCounts } from './counts.js';
 import type { EntryTimesView } from './entry-times.js';
+import { type Health, healthOf } from './health.js';
 import type { Progress } from './leader-state.js';
 import type { RaftLog } from './log.js';
 import { changeRefusal } from './membership.js';
@@ -8,9 +9,7 @@ import type { Raft } from './raft.js';
 import { bestSuccessor } from './rpc/timeout-now.js';
 
 /** What the leader knows about one peer. */
-export type FollowerStatus = Readonly<
-  Pick<Progress, 'matchIndex' | 'lastAckAt' | 'ackedRound' | 'needsSnapshot'>
->;
+export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'needsSnapshot'>>;
 
 /** The entries after the last snapshot, committed or not. */
 export type LogView = Pick<
@@ -99,6 +98,11 @@ export class RaftStatus {
   /** The peers that receive the log of this member. Empty unless it leads. */
   get followers(): ReadonlyMap<MemberId, FollowerStatus> {
     return this.#raft.progress;
+  }
+
+  /** Whether a member stores entries in time. No member is healthy unless this one leads. */
+  healthOf(id: MemberId): Health {
+    return healthOf(this.#raft, id);
   }
 
   /** Whether `RaftNode.changeConfiguration` would append a change now. */

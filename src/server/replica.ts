@@ -89,6 +89,7 @@ export class Replica {
     };
     const joining = new JoiningMember({
       peerURLs: this.#peerURLs,
+      zone: this.parts.config.zone,
       voters,
       allowsBootstrap,
       clock: new SystemClock(),

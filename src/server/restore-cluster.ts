@@ -183,6 +183,7 @@ async function answerWhileWaiting(
     firstRevision: 0,
     proposal: [],
     bootstrapperId: 0n,
+    zone: '',
     restore: restorer?.offer,
   });
   const probes = await openWaitingListeners(parts, connectionLimitsOfProcess(), reason);

@@ -110,6 +110,7 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptio
   return {
     ...identity,
     name: config.name,
+    zone: config.zone,
     clientURLs: urlsOf(config.advertiseClientUrls),
     ...(config.selfManagement && { selfManagement: config.selfManagement }),
     strictReconfigCheck: config.strictReconfigCheck,

@@ -8,7 +8,7 @@ import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
 
-const NO_PROPOSAL = { proposal: [], bootstrapperId: 0n, restore: undefined };
+const NO_PROPOSAL = { proposal: [], bootstrapperId: 0n, restore: undefined, zone: '' };
 
 /** Replicas whose URLs are single letters. */
 class Replicas {

@@ -13,6 +13,7 @@ const empty = (id: bigint, url: string): Replica => ({
   firstRevision: 0,
   proposal: [],
   bootstrapperId: 0n,
+  zone: '',
   restore: undefined,
 });
 

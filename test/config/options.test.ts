@@ -28,6 +28,7 @@ const resolved: readonly (readonly [
   at: (config: ServerConfig) => unknown,
   expected: unknown,
 ])[] = [
+  ['--zone=eu-1a', ({ zone }) => zone, 'eu-1a'],
   ['--voters=5 --join=localhost:1', ({ selfManagement }) => selfManagement?.voters, 5],
   [
     '--allow-bootstrap=false --join=localhost:1',

@@ -86,6 +86,8 @@ class Model {
             name: '',
             clientURLs: [],
             commandVersion: 0,
+            zone: '',
+            votersOption: 0,
             incarnation,
           });
         }

@@ -115,7 +115,7 @@ function settingsOf(own: Issued, all: readonly Issued[]): string[] {
     ...(listenHost === '0.0.0.0' ? [] : [`listen-peer-urls: ${listenUrl(PEER_PORT)}`]),
     `initial-advertise-peer-urls: https://${addressOf(own, PEER_PORT)}`,
     `join: "${members.map((member) => addressOf(member, PEER_PORT)).join()}"`,
-    ...(members.length < DEFAULT_VOTERS ? [`voters: ${members.length}`] : []),
+    ...(members.length < DEFAULT_VOTERS ? ['voters: 1'] : []),
   ];
 }
 

@@ -9,7 +9,9 @@ import {
   text,
   UINT32,
   urls,
+  voterCount,
   wholeNumber,
+  zoneName,
 } from '../option.js';
 
 export const member = {
@@ -18,6 +20,13 @@ export const member = {
     kind: text,
     defaultText: 'default',
     help: 'Name of this member. Must be one of the names in --initial-cluster.',
+  }),
+  zone: option({
+    flag: 'zone',
+    kind: zoneName,
+    help:
+      'Zone, rack or machine whose members may fail together. A self-managed cluster spreads ' +
+      'its voters over the zones. Default: the host of the advertised peer URL.',
   }),
   dataDir: option({
     flag: 'data-dir',
@@ -134,11 +143,11 @@ export const selfManagement = {
   }),
   voters: option({
     flag: 'voters',
-    kind: wholeNumber(1, 9),
+    kind: voterCount,
     defaultText: '3',
     help:
-      'Number of members that vote. All further ones are learners. A new cluster needs this ' +
-      'many replicas. Must be the same on all of them.',
+      'Odd number of members that vote. All further ones are learners. A new cluster needs this ' +
+      'many replicas. An existing one adopts a new value when all its members have it.',
   }),
   allowBootstrap: option({
     flag: 'allow-bootstrap',

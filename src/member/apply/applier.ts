@@ -39,8 +39,8 @@ const APPLY_STEP_KEYS = 5000;
 /** The applier calls these only after consensus has started. If one throws, the member stops. */
 export interface ApplierEvents {
   /**
-   * Called after each command that has changed the list of members. The argument is null after a
-   * snapshot was installed.
+   * Called after each command that has changed the members or their settings. The argument is null
+   * after a snapshot was installed.
    */
   onMembers(command: Command | null): void;
   /** Called after each command that may have set the id of the timeline. */
@@ -210,9 +210,7 @@ export class Applier implements StateMachine {
     this.pending.onApplied(entry, command, outcome);
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);
-    if (command.kind === CommandKind.changeMember || command.kind === CommandKind.publishMember) {
-      this.events.onMembers(command);
-    }
+    if (isAboutMembers(command.kind)) this.events.onMembers(command);
     if (command.kind === CommandKind.setTimeline) this.events.onTimeline();
     this.#checkCommandVersion();
     if (outcome instanceof KvError && outcome.code === 'KV_NOT_CAPABLE') {
@@ -307,4 +305,9 @@ export class Applier implements StateMachine {
     this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
     return result;
   }
+}
+
+function isAboutMembers(kind: CommandKind): boolean {
+  const { changeMember, publishMember, setVoterCount } = CommandKind;
+  return kind === changeMember || kind === publishMember || kind === setVoterCount;
 }

@@ -2,28 +2,12 @@ import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { MemberContext } from '../context.js';
-import {
-  type Change,
-  hasVacancy,
-  type MemberHealth,
-  nextChange,
-  UNREACHABLE_AFTER,
-} from './next-change.js';
+import { type Change, hasVacancy, type MemberHealth, nextChange } from './next-change.js';
 import type { ReconfigurationQueue } from './reconfiguration.js';
+import { voterCountOf } from './voter-count.js';
 
-/** Election timeouts for which a member must keep up with the log before it is ready. */
-const READY_AFTER = 0.5;
 /** How often the autopilot checks whether the last change was applied, in ms. */
 const BUSY_POLL_MS = 10;
-
-/** How a follower keeps up with the log. Times are clock readings (ms). */
-interface Pace {
-  /** The commit index at `setAt`. The follower must reach it within an election timeout. */
-  readonly goal: number;
-  readonly setAt: number;
-  /** Since then it has reached each goal in time. Infinity: it has missed the last one. */
-  readonly steadySince: number;
-}
 
 /**
  * On the leader of a self-managed cluster: watches the members, and makes the changes that
@@ -40,12 +24,9 @@ export class Autopilot {
   /** Since when (clock, ms) this leader has watched the members without a break. */
   #watchingSince = 0;
   #watchedAt = -Infinity;
-  #paces = new Map<bigint, Pace>();
 
   constructor(
     private readonly context: MemberContext,
-    /** The wanted number of voters. */
-    private readonly voters: number,
     private readonly node: Pick<RaftNode, 'transferLeadership'>,
     private readonly queue: ReconfigurationQueue,
   ) {
@@ -55,7 +36,7 @@ export class Autopilot {
   /** Whether this member leads, and has a vote to give to a learner. */
   get hasVacancy(): boolean {
     const { consensus } = this.context;
-    return consensus.isLeader && hasVacancy(this.#observe(), this.voters);
+    return consensus.isLeader && hasVacancy(this.#observe(), voterCountOf(this.context));
   }
 
   async run(): Promise<void> {
@@ -70,7 +51,7 @@ export class Autopilot {
   async #step(): Promise<boolean> {
     const members = this.#observe();
     if (!this.queue.canAppend) return true;
-    const change = nextChange(members, this.voters);
+    const change = nextChange(members, voterCountOf(this.context));
     return change !== undefined && this.#make(change);
   }
 
@@ -109,40 +90,20 @@ export class Autopilot {
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;
-      this.#paces.clear();
     }
     this.#watchedAt = now;
-    const paces = new Map<bigint, Pace>();
-    const health = members().map((member): MemberHealth => {
-      const follower = consensus.followers.get(member.id);
-      if (follower === undefined) {
-        const isLeader = member.id === memberId;
-        return { ...member, isLeader, silence: 0, isAnswering: isLeader, isReady: isLeader };
-      }
-      const { lastAckAt, matchIndex, needsSnapshot } = follower;
-      const isAnswering = matchIndex > 0 && now - lastAckAt < UNREACHABLE_AFTER * electionTimeoutMs;
-      const pace = this.#nextPace(this.#paces.get(member.id), isAnswering ? matchIndex : -1, now);
-      paces.set(member.id, pace);
-      const isSteady = now - pace.steadySince >= READY_AFTER * electionTimeoutMs;
+    return members().map((member): MemberHealth => {
+      const { isHealthy, stalledMs, silentMs } = consensus.healthOf(member.id);
+      const needsSnapshot = consensus.followers.get(member.id)?.needsSnapshot === true;
+      // A learner stores nothing while it installs a snapshot, which can take long.
+      const silenceMs = member.isLearner ? silentMs : stalledMs;
       return {
         ...member,
-        isLeader: false,
-        silence: (now - Math.max(lastAckAt, this.#watchingSince)) / electionTimeoutMs,
-        isAnswering,
-        isReady: isAnswering && isSteady && !needsSnapshot && member.incarnation !== undefined,
+        isLeader: member.id === memberId,
+        silence: Math.min(silenceMs, now - this.#watchingSince) / electionTimeoutMs,
+        isAnswering: isHealthy,
+        isReady: isHealthy && !needsSnapshot && member.incarnation !== undefined,
       };
     });
-    this.#paces = paces;
-    return health;
-  }
-
-  #nextPace(pace: Pace | undefined, matchIndex: number, now: number): Pace {
-    const { consensus, electionTimeoutMs } = this.context;
-    const next = { goal: consensus.commitIndex, setAt: now };
-    if (pace === undefined || now - pace.setAt > electionTimeoutMs) {
-      return { ...next, steadySince: Infinity };
-    }
-    if (matchIndex < pace.goal) return pace;
-    return { ...next, steadySince: Math.min(pace.steadySince, now) };
   }
 }

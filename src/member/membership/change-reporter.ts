@@ -26,6 +26,8 @@ export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
   /** Before the change. It has the name of a member that is removed. */
   #members: readonly MemberRecord[];
+  /** The setting that was logged last. */
+  #voters = 0;
 
   constructor(
     private readonly context: MemberContext,
@@ -39,6 +41,7 @@ export class ChangeReporter {
     const { logger, members } = this.context;
     const before = this.#members;
     this.#members = members();
+    this.#reportVoterCount();
     if (command?.kind !== CommandKind.changeMember) return;
     const { kind, id, reason } = decodeMemberChange(command.request);
     if (reason === undefined || kind === 'update' || kind === 'announce') return;
@@ -46,5 +49,16 @@ export class ChangeReporter {
     this.counts[kind]++;
     logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
     this.onChange?.({ kind, memberId: id, name, reason });
+  }
+
+  /** Also after each start, because a member then publishes itself. */
+  #reportVoterCount(): void {
+    const { kv, logger, selfManagement } = this.context;
+    const { voters } = kv().settings;
+    if (voters === this.#voters || selfManagement === undefined) return;
+    this.#voters = voters;
+    const fields = { voters, option: selfManagement.voters };
+    if (voters === fields.option) logger.info({ voters }, 'the cluster has a number of voters');
+    else logger.warn(fields, 'the number of voters of the cluster differs from --voters');
   }
 }

@@ -1,4 +1,4 @@
-import { CommandKind } from '../../kv/commands.js';
+import { CommandKind, SETTINGS_VERSION } from '../../kv/commands.js';
 import { asError } from '../../lib/errors.js';
 import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
@@ -27,20 +27,16 @@ export async function runPublisher(
   barrier: ReadBarrier,
   propose: Propose,
 ): Promise<void> {
-  const { memberId, name, clientURLs, commandVersion } = context;
-  const { clock, random, logger, consensus, kv } = context;
-  const proposed = (kind: CommandKind, request: Uint8Array) =>
-    new Promise<Error | null>((resolve) => propose(kind, request, {}, resolve));
+  const { memberId, clock, random, logger, consensus, kv } = context;
   const setTimeline = async (): Promise<Error | null> => {
     if (consensus.isStopped || incarnations.timeline.id !== 0n) return null;
     const id = BigInt(1 + random.below(2 ** 48 - 1));
-    return proposed(CommandKind.setTimeline, SetTimeline.encode({ id }));
+    return proposed(propose, CommandKind.setTimeline, SetTimeline.encode({ id }));
   };
   const publish = async (): Promise<Error | null> => {
     if (consensus.isStopped || incarnations.isPublished) return null;
     await incarnations.record();
-    const own = { id: memberId, name, clientURLs, commandVersion, incarnation: incarnations.own };
-    return proposed(CommandKind.publishMember, MemberMessage.encode(own));
+    return proposed(propose, CommandKind.publishMember, publicationOf(context, incarnations));
   };
 
   while (!consensus.isStopped && !incarnations.isPublished) {
@@ -52,6 +48,37 @@ export async function runPublisher(
     }
     await clock.sleep(RETRY_PAUSE_MS);
   }
+}
+
+/**
+ * A cluster below SETTINGS_VERSION ignores the zone and the `--voters` of a publication. So this
+ * repeats the publication when the cluster has reached that version.
+ */
+export async function completePublication(
+  context: MemberContext,
+  incarnations: MemberIncarnations,
+  propose: Propose,
+): Promise<void> {
+  const { memberId, zone = '', selfManagement, clock, consensus, kv } = context;
+  while (!consensus.isStopped && incarnations.isPublished) {
+    const own = kv().member(memberId);
+    const isComplete = !own?.zone === !zone && !own?.votersOption === !selfManagement;
+    if (isComplete) return;
+    if (kv().commandVersion >= SETTINGS_VERSION) {
+      await proposed(propose, CommandKind.publishMember, publicationOf(context, incarnations));
+    }
+    await clock.sleep(RETRY_PAUSE_MS);
+  }
+}
+
+function publicationOf(context: MemberContext, { own: incarnation }: MemberIncarnations): Buffer {
+  const { memberId: id, name, clientURLs, commandVersion, zone = '', selfManagement } = context;
+  const options = { zone, votersOption: selfManagement?.voters ?? 0 };
+  return MemberMessage.encode({ id, name, clientURLs, commandVersion, incarnation, ...options });
+}
+
+function proposed(propose: Propose, kind: CommandKind, request: Buffer): Promise<Error | null> {
+  return new Promise((resolve) => propose(kind, request, {}, resolve));
 }
 
 /**

@@ -10,7 +10,6 @@ import {
 } from '../../kv/members.js';
 import type { Configuration } from '../../raft/messages.js';
 import { majorityOf, type RaftNode } from '../../raft/node.js';
-import type { FollowerStatus } from '../../raft/status.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberContext } from '../context.js';
 import type { MemberErrorCode } from '../errors.js';
@@ -70,7 +69,7 @@ export class ReconfigurationQueue {
 
   constructor(
     private readonly context: MemberContext,
-    private readonly node: Pick<RaftNode, 'probeFollowers' | 'changeConfiguration'>,
+    private readonly node: Pick<RaftNode, 'appendEmptyEntry' | 'changeConfiguration'>,
     private readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number },
   ) {}
 
@@ -106,12 +105,12 @@ export class ReconfigurationQueue {
 
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
     const { consensus, clock } = this.context;
-    let round: number | null = null;
+    let emptyIndex: number | null = null;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
       if (this.canAppend) {
-        round ??= this.node.probeFollowers();
-        const answer = this.#attempt(request, round);
+        const answer = this.#attempt(request, emptyIndex);
         if (answer) return answer;
+        emptyIndex ??= this.node.appendEmptyEntry();
       }
       await clock.sleep(POLL_MS);
     }
@@ -128,9 +127,12 @@ export class ReconfigurationQueue {
     );
   }
 
-  /** Null while it depends on members that may still answer `round`. */
-  #attempt(request: ChangeRequest, round: number): ChangeAnswer | null {
-    const { clock, electionTimeoutMs } = this.context;
+  /**
+   * Null while it depends on members that look healthy, and have not shown it yet.
+   *
+   * @param emptyIndex the entry by which they show it; null: it is not appended yet
+   */
+  #attempt(request: ChangeRequest, emptyIndex: number | null): ChangeAnswer | null {
     const kv = this.context.kv();
     const { change, isRepeated, bootId, sequence } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
@@ -141,12 +143,10 @@ export class ReconfigurationQueue {
       return { case: 'done', value: true };
     }
 
-    const refusal = this.#check(change, ({ ackedRound }) => ackedRound >= round);
-    if (refusal) {
-      const oldest = clock.now() - electionTimeoutMs;
-      const mayPass = this.#check(change, ({ lastAckAt }) => lastAckAt >= oldest) === null;
-      return mayPass ? null : { case: 'refusal', value: refusal };
-    }
+    const lastIndex = emptyIndex === null ? this.context.consensus.log.lastIndex : emptyIndex - 1;
+    const refusal = this.#check(change, lastIndex, 0);
+    if (refusal) return { case: 'refusal', value: refusal };
+    if (this.#check(change, lastIndex, emptyIndex ?? Infinity)) return null;
     const isSelfManaged = change.kind === 'add' && change.management !== undefined;
     const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : this.context.maxLearners;
     const problem = problemOf(change, membership, maxLearners);
@@ -167,18 +167,18 @@ export class ReconfigurationQueue {
     return { case: 'appended', value: { index: entry.index, term: entry.term } };
   }
 
-  /** @param isAlive whether a peer that has the beginning of the log counts as healthy */
-  #check(change: MemberChange, isAlive: (peer: FollowerStatus) => boolean): RefusalCode | null {
+  /** @param provenIndex a member that has not stored this entry does not count as healthy */
+  #check(change: MemberChange, lastIndex: number, provenIndex: number): RefusalCode | null {
     const { consensus, kv, memberId, strictReconfigCheck } = this.context;
     const { log, followers } = consensus;
     const view: ClusterView = {
       members: kv().members(),
-      lastIndex: log.lastIndex,
+      lastIndex,
       matchIndexOf: (id) =>
         id === memberId ? log.lastIndex : (followers.get(id)?.matchIndex ?? null),
       isHealthy: (id) => {
-        const peer = followers.get(id);
-        return id === memberId || (peer !== undefined && peer.matchIndex > 0 && isAlive(peer));
+        const { isHealthy, storedIndex } = consensus.healthOf(id);
+        return isHealthy && storedIndex >= provenIndex;
       },
     };
     // Only an operator may take a risk.

@@ -9,6 +9,7 @@ import type { MembershipApi } from '../api.js';
 import type { MemberContext } from '../context.js';
 import type { SelfManagementOptions } from '../options.js';
 import { nextChange } from './next-change.js';
+import { voterCountOf } from './voter-count.js';
 
 /**
  * A member with a persistent directory stops without a hand-over when a leader has changed nothing
@@ -126,12 +127,12 @@ export class SelfManagement {
    * Voters that stop too early take the majority with them, perhaps for good. So a time without a
    * leader is no reason to give up, unless the processes of too many voters have ended.
    */
-  async #waitForAutopilot({ voters, leavesOnStop }: SelfManagementOptions): Promise<void> {
+  async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger, kv } = this.context;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
     const patienceMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
     let [members, unchangedSince] = ['', clock.now()];
-    while (!consensus.isStopped && !this.#hasHandedOver(voters)) {
+    while (!consensus.isStopped && !this.#hasHandedOver()) {
       const [now, current] = [clock.now(), membersText(kv().members())];
       const hasLeader = consensus.hasActiveLeader();
       if (!hasLeader || current !== members) [members, unchangedSince] = [current, now];
@@ -158,7 +159,7 @@ export class SelfManagement {
    * member, because each change needs a majority. Only the leader knows who is ready, so this
    * assumes that all are.
    */
-  #hasHandedOver(voters: number): boolean {
+  #hasHandedOver(): boolean {
     const { consensus, kv } = this.context;
     const own = this.#own;
     if (own === undefined) return true;
@@ -173,6 +174,6 @@ export class SelfManagement {
     const leader = members.find(({ isLeader }) => isLeader);
     if (leader === undefined) return false;
     // A leader that is managed by hand has no autopilot.
-    return !leader.management || nextChange(members, voters) === undefined;
+    return !leader.management || nextChange(members, voterCountOf(this.context)) === undefined;
   }
 }

@@ -18,6 +18,7 @@ const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, stri
   [CommandKind.leaseCheckpoint]: 'LeaseCheckpoint',
   [CommandKind.alarm]: 'Alarm',
   [CommandKind.changeMember]: 'ConfChange',
+  [CommandKind.setVoterCount]: 'ConfChange',
 };
 
 const AUTH_NAMES: ReadonlyMap<number, string> = new Map(

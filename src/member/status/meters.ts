@@ -94,14 +94,10 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
   };
 }
 
-/** How many more voters may fail. Null unless this member leads: only then it knows who answers. */
-function failureToleranceOf({ clock, electionTimeoutMs, consensus }: MemberContext): number | null {
+/** How many more voters may fail. Null unless this member leads: only then it knows. */
+function failureToleranceOf({ consensus }: MemberContext): number | null {
   if (!consensus.isLeader) return null;
-  const { voters } = consensus.log.configuration;
-  const oldest = clock.now() - electionTimeoutMs;
-  const silent = voters.filter((id) => {
-    const follower = consensus.followers.get(id);
-    return follower !== undefined && (follower.matchIndex === 0 || follower.lastAckAt < oldest);
-  });
-  return Math.max(0, voters.length - silent.length - majorityOf(voters.length));
+  const { voters } = consensus.configuration;
+  const healthy = voters.filter((id) => consensus.healthOf(id).isHealthy);
+  return Math.max(0, healthy.length - majorityOf(voters.length));
 }

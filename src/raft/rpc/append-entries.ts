@@ -231,6 +231,8 @@ function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void 
   const matched = args.prevLogIndex + args.entries.length;
   const isNews = matched > progress.matchIndex;
   progress.raiseMatch(matched);
+  progress.trackCatchUp(raft.commitIndex);
+  if (isNews || matched === raft.log.lastIndex) progress.advancedAt = progress.lastAckAt;
   if (progress.mode === 'probe' && args.entries.length > 0) progress.mode = 'replicate';
   if (!isNews) return;
   raft.advanceCommitIndex();

@@ -121,6 +121,7 @@ async function sendChunks(
     }
     unansweredChunks = 0;
     progress.lastAckAt = raft.ports.clock.now();
+    if (reply.installed || reply.nextOffset > offset) progress.advancedAt = progress.lastAckAt;
     if (reply.installed) return true;
     if (reply.nextOffset === offset + data.length && following) {
       offset += data.length;

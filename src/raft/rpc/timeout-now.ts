@@ -1,5 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { TransferError } from '../errors.js';
+import { healthOf } from '../health.js';
 import type { Progress } from '../leader-state.js';
 import type { MemberId, TimeoutNowArgs, TimeoutNowReply } from '../messages.js';
 import type { Raft } from '../raft.js';
@@ -66,7 +67,7 @@ export function transferToBestPeer(
   reason: 'its disk does not respond' | 'its data are damaged',
 ): void {
   const target = bestSuccessor(raft);
-  if (raft.transfer.underWay || target === null || !hasRepliedLately(raft, target)) return;
+  if (raft.transfer.underWay || target === null || !healthOf(raft, target).isHealthy) return;
   raft.ports.logger.warn(
     { term: raft.currentTerm, peer: formatId(target) },
     `transferring leadership, ${reason}`,
@@ -79,11 +80,6 @@ export function transferToBestPeer(
       );
     }
   });
-}
-
-function hasRepliedLately(raft: Raft, peer: MemberId): boolean {
-  const { matchIndex = 0, lastAckAt = -Infinity } = raft.progress.get(peer) ?? {};
-  return matchIndex > 0 && raft.ports.clock.now() - lastAckAt < raft.options.electionTimeoutMs;
 }
 
 /** Sends TimeoutNow when the target has the whole log. */

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Member } from '../../../src/member/member.js';
 import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
@@ -60,15 +59,8 @@ const mutations: readonly Mutation[] = [
     violates: 'live majority',
     profile: { isTemporary: true, faults: { death: 2_000 }, deploys: ['rolling restart'] },
     mutate(member) {
-      const { clock } = Member.inspect(member).environment;
-      const get = () => {
-        const alive = { lastAckAt: clock.now(), ackedRound: Infinity };
-        const followers = [...raftOf(member).progress].map(([id, { matchIndex }]) => {
-          return [id, { ...alive, matchIndex: Math.max(1, matchIndex) }] as const;
-        });
-        return new Map(followers);
-      };
-      Object.defineProperty(member.consensus, 'followers', { get });
+      const health = { isHealthy: true, stalledMs: 0, silentMs: 0, storedIndex: Infinity };
+      member.consensus.healthOf = () => health;
     },
   },
   {

@@ -1,0 +1,31 @@
+/* Arithmetic on voters that the server and the command line share. */
+
+export const MAX_VOTERS = 9;
+
+/** Why a cluster cannot have this number of voters. Null: it can. */
+export function voterCountProblem(voters: number): string | null {
+  if (voters >= 1 && voters <= MAX_VOTERS && voters % 2 === 1) return null;
+  const expected = `expected an odd number from 1 to ${MAX_VOTERS}, found ${voters}`;
+  if (voters < 2 || voters > MAX_VOTERS) return expected;
+  return `${expected}: ${voters} voters survive no more failures than ${voters - 1}`;
+}
+
+/** Where a member runs. */
+export interface Location {
+  /** Absent or empty: it has none. */
+  readonly zone?: string;
+  readonly peerURLs: readonly string[];
+}
+
+/**
+ * The host of the first peer URL. Unlike the host name, it is the same for containers that publish
+ * their ports on one machine, and it is known for a member that has never started.
+ */
+export function hostOf({ peerURLs: [url = ''] }: Location): string {
+  return /^https?:\/\/(.+):\d+/i.exec(url)?.[1] ?? 'localhost';
+}
+
+/** Members with the same failure domain fail together. */
+export function failureDomainOf(member: Location): string {
+  return member.zone || hostOf(member);
+}

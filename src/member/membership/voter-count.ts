@@ -1,0 +1,16 @@
+import type { MemberContext } from '../context.js';
+
+/**
+ * How many voters a self-managed cluster should have.
+ *
+ * A cluster has no setting just after its bootstrap, and while it has a member of 0.2.0. The option
+ * of this member then counts, unless the present voters show that the others have another one. They
+ * differ by one from the right number while a vote moves, and are fewer after replicas have left.
+ */
+export function voterCountOf({ kv, consensus, selfManagement }: MemberContext): number {
+  const { voters } = kv().settings;
+  if (voters !== 0) return voters;
+  const present = consensus.configuration.voters.length;
+  const option = selfManagement?.voters ?? present;
+  return present >= 3 && Math.abs(option - present) > 1 ? present : option;
+}
