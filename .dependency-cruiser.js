@@ -159,6 +159,11 @@ export default {
       to: { dependencyTypes: ['core'], pathNot: '^(zlib|util/types)$' },
     },
     {
+      name: 'names-are-resolved-in-one-place',
+      from: { pathNot: '^src/lib/names\\.ts$' },
+      to: { dependencyTypes: ['core'], path: '^dns' },
+    },
+    {
       name: 'no-dynamic-import-of-packages',
       comment: 'The bundled program has no named exports of them.',
       from: {},

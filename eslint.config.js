@@ -103,6 +103,16 @@ export default tseslint.config(
   },
   { files: ['src/**'], rules: { 'no-restricted-properties': ['error', ...inspections] } },
   {
+    files: ['src/**'],
+    ignores: ['src/console/**'],
+    rules: {
+      'no-restricted-globals': [
+        'error',
+        { name: 'fetch', message: 'it resolves names in the thread pool; use src/lib/http.ts' },
+      ],
+    },
+  },
+  {
     files: ['src/raft/**', 'src/kv/**', 'src/member/**', 'src/coordination/**'],
     rules: {
       'no-restricted-globals': ['error', ...worldly],

@@ -18,7 +18,7 @@
 # Path to a separate directory for the Raft log, on a faster disk.
 # wal-dir: ''
 
-# URLs to listen on for peer traffic, such as http://0.0.0.0:2380.
+# URLs to listen on for peer traffic, such as http://0.0.0.0:2380 for IPv4 and IPv6.
 # listen-peer-urls: http://localhost:2380
 
 # URLs to listen on for client traffic, such as http://0.0.0.0:2379. Port 0 selects a free port.

@@ -38,6 +38,8 @@ import {
 } from './installation.js';
 import { humanBytes } from './print.js';
 import { requireFreePort } from './processes.js';
+import { sendRequest } from '../lib/http.js';
+import { lookupUntil } from '../lib/names.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -318,7 +320,8 @@ function connectFailure(
   timeoutMs: number,
 ): Promise<string | null> {
   return new Promise((done) => {
-    const socket = connect(socketPath === null ? { host, port } : { path: socketPath });
+    const lookup = lookupUntil(AbortSignal.timeout(timeoutMs));
+    const socket = connect(socketPath === null ? { host, port, lookup } : { path: socketPath });
     const end = (failure: string | null): void => {
       socket.destroy();
       done(failure);
@@ -470,10 +473,9 @@ const TOLERATED_SECONDS = 5;
  */
 async function checkClock(endpoint: string, timeoutMs: number): Promise<Finding[]> {
   if (!endpoint.startsWith('http:')) return [];
-  const response = await fetch(`${endpoint}/version`, {
-    signal: AbortSignal.timeout(timeoutMs),
-  }).catch(() => null);
-  const theirs = Date.parse(response?.headers.get('date') ?? '');
+  const signal = AbortSignal.timeout(timeoutMs);
+  const response = await sendRequest(new URL('/version', endpoint), { signal }).catch(() => null);
+  const theirs = Date.parse(response?.resume().headers.date ?? '');
   const seconds = Math.round(Math.abs(theirs - Date.now()) / 1000);
   if (Number.isNaN(seconds) || seconds <= TOLERATED_SECONDS) return [];
   return [

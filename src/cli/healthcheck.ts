@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { get as getPlain } from 'node:http';
 import { get as getSecure } from 'node:https';
+import { lookupUntil } from '../lib/names.js';
 import { filesIn } from '../tls/certificate-folder.js';
 
 const TIMEOUT_SECONDS = 2;
@@ -38,7 +39,7 @@ const url = new URL(
 );
 if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = '127.0.0.1';
 
-const plain = { timeout: TIMEOUT_SECONDS * 1000, socketPath };
+const plain = { timeout: TIMEOUT_SECONDS * 1000, socketPath, lookup: lookupUntil() };
 
 function ask(): ReturnType<typeof getPlain> {
   if (url.protocol === 'http:') return getPlain(url, plain);

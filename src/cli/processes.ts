@@ -2,6 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { constants } from 'node:os';
+import { addressToBind } from '../net/listener.js';
 
 /**
  * Aborted with the name of the signal by SIGINT, SIGTERM and SIGHUP, so that a command can release
@@ -22,7 +23,7 @@ export function interruption(
 
 /** Rejects with the system's error if a process could not listen there. */
 export async function requireFreePort(host: string, port: number): Promise<void> {
-  const server = createServer().listen(port, host);
+  const server = createServer().listen({ port, host: await addressToBind(host) });
   await once(server, 'listening');
   await once(server.close(), 'close');
 }

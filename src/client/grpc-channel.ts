@@ -12,6 +12,7 @@ import {
   type ChannelStreamListener,
 } from './channel.js';
 import { aborted, CLIENT_PORT_HINT, ClientError } from './errors.js';
+import { grpcTargetOf } from './grpc-resolver.js';
 import { sourceOf } from './tls-options.js';
 
 /** etcd's servers close connections of clients that ping more often than every 5 s. */
@@ -25,7 +26,6 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
   'grpc.max_receive_message_length': -1,
   // calls.ts decides which calls can be repeated.
   'grpc.enable_retries': 0,
-  'grpc.service_config_disable_resolution': 1,
   'grpc.enable_http_proxy': 0,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1_000,
@@ -257,7 +257,7 @@ function targetOf(endpoint: string): Target {
   const [, scheme, host = '', port = ''] = parts;
   if (Number(port) > 65_535) return refuse('ports end at 65535');
   return {
-    target: `dns:${host}:${port}`,
+    target: grpcTargetOf(`${host}:${port}`),
     host: host.replace(/^\[|\]$/g, ''),
     isSecure: scheme === undefined ? null : scheme.toLowerCase() === 'https',
   };
@@ -266,7 +266,8 @@ function targetOf(endpoint: string): Target {
 /** Explains common system errors. */
 function explain(text: string): string {
   if (text.includes('ECONNREFUSED')) return 'connection refused';
-  if (/ENOTFOUND|EAI_AGAIN|Name resolution failed/.test(text)) return 'this host name is not known';
+  if (text.includes('ENOTFOUND')) return 'this host name is not known';
+  if (text.includes('EAI_AGAIN')) return 'DNS fails for this host name';
   if (/EHOSTUNREACH|ENETUNREACH/.test(text)) return 'no route to this host';
   // Errors of failed TLS handshakes are readable already.
   if (/^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/.test(text)) {

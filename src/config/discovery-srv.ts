@@ -53,9 +53,11 @@ async function membersOf(given: ReadonlyMap<string, Given>, resolver: Resolver):
       failures.push(`${recordName}: ${asError(thrown).message}`);
       return [];
     });
-    for (const target of targets) {
+    const resolved = await Promise.all(
+      targets.map(async (target) => ({ target, addresses: await addressesOf(target, resolver) })),
+    );
+    for (const { target, addresses } of resolved) {
       const url = `${scheme}://${targetAddress(target)}`;
-      const addresses = await addressesOf(target, resolver);
       const ownUrl = ownAddresses.find((candidate) =>
         candidate.addresses.some((one) => addresses.includes(one)),
       )?.url;

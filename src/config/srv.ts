@@ -1,4 +1,4 @@
-import { promises as dns } from 'node:dns';
+import { resolveHost, resolveService } from '../lib/names.js';
 
 /** Host and port of a service in DNS (RFC 2782). */
 export interface SrvTarget {
@@ -12,21 +12,19 @@ export interface Resolver {
   /** Rejects if the name does not exist or DNS does not respond. */
   services(name: string): Promise<readonly SrvTarget[]>;
   /** IPv4 and IPv6 addresses of a host. Rejects if it has none. */
-  addresses(host: string): Promise<readonly string[]>;
+  addresses(host: string, signal?: AbortSignal): Promise<readonly string[]>;
 }
 
 /** Uses the DNS configuration of the operating system. */
 export const systemResolver: Resolver = {
   async services(name) {
-    const records = await dns.resolveSrv(name);
+    const records = await resolveService(name);
     // Sorted by priority and weight, so that all members use the same order.
     return records
       .toSorted((a, b) => a.priority - b.priority || b.weight - a.weight)
       .map(({ name: host, port }) => ({ host: host.replace(/\.$/, ''), port }));
   },
-  async addresses(host) {
-    return (await dns.lookup(host, { all: true })).map(({ address }) => address);
-  },
+  addresses: resolveHost,
 };
 
 /**

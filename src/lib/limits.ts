@@ -20,7 +20,7 @@ const THREAD_EXIT_MS = 1_000;
 /** Time after shutdownGraceMs before `close` of an embedded node gives up. */
 export const CLOSE_MARGIN_MS = CLOSING_WAIT_MS + DRAIN_WAIT_MS + STOP_MARGIN_MS + THREAD_EXIT_MS;
 
-/** For DNS, and for the function with which an application discovers the replicas. */
+/** For the function with which an application discovers the replicas. */
 export const DISCOVERY_TIMEOUT_MS = 10_000;
 
 /** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */

@@ -5,6 +5,7 @@
  *
  * - tls/channel-credentials.ts implements `_createSecureConnector` and its siblings for grpc-js.
  * - client/grpc-channel.ts reads the reason of a failed connection from a message of grpc-js.
+ * - client/grpc-resolver.ts implements the experimental interface of grpc-js for resolvers.
  * - tls/listeners.ts expects that TLS reads the bytes which were put back into a socket.
  * - tls/listeners.ts and tls/client-handshake.ts compare the reasons of OpenSSL.
  * - cli/server.ts sets flags of V8.

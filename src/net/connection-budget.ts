@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { groupBy } from '../lib/group-by.js';
 import { wrappedSocketOf } from '../lib/private-fields.js';
+import { remoteAddressOf } from './peer-address.js';
 
 /** The first bytes and the handshakes of an honest client may take this long. */
 const GRACE_MS = 2_000;
@@ -52,7 +53,7 @@ export class ConnectionBudget {
     if (performance.now() - acceptedAt >= GRACE_MS) return this.#closeNew(oldest);
     const isFlood = this.#new.size > Math.ceil(this.limit / 2);
     if (!isFlood && this.servers.some((server) => server.closeIdle())) return true;
-    const byHost = groupBy(this.#new.keys(), ({ remoteAddress }) => remoteAddress);
+    const byHost = groupBy(this.#new.keys(), remoteAddressOf);
     const [ofBusiestHost] = [...byHost.values()].sort((a, b) => b.length - a.length);
     return this.#closeNew(ofBusiestHost?.[0]);
   }

@@ -1,4 +1,3 @@
-import { lookup } from 'node:dns/promises';
 import {
   type AddressInfo,
   createServer,
@@ -6,6 +5,7 @@ import {
   type Server,
   type Socket,
 } from 'node:net';
+import { resolveHost } from '../lib/names.js';
 import type { ConnectionBudget } from './connection-budget.js';
 import { ListenError, parseListenUrl } from './listen-url.js';
 import { removeLeftOver } from './unix-socket.js';
@@ -51,8 +51,14 @@ export async function listen(
     onConnection(socket);
   });
   if ('path' in place) await removeLeftOver(place.path, url);
-  const at = 'path' in place ? place : { host: await addressOf(place.host, url), port: place.port };
-  await bound(server, at, url);
+  try {
+    await bound(
+      server,
+      'path' in place ? place : { host: await addressToBind(place.host), port: place.port },
+    );
+  } catch (cause) {
+    throw new ListenError(`cannot listen on ${url}: ${reasonOf(cause as Error)}`, { cause });
+  }
   const closed = new Promise<void>((resolve) => server.once('close', resolve));
   return {
     url:
@@ -85,25 +91,20 @@ export async function assertCanListen(url: string): Promise<string> {
   return listener.url;
 }
 
-const refused = (url: string, error: NodeJS.ErrnoException) =>
-  new ListenError(`cannot listen on ${url}: ${reasonOf(error)}`, { cause: error });
-
 /**
- * If a name has addresses of both kinds, as localhost often has, IPv4 is used, because clients try
- * 127.0.0.1.
+ * The address to bind. If a name has addresses of both families, as localhost often has, it is that
+ * of IPv4, because clients try 127.0.0.1.
+ *
+ * Undefined for `0.0.0.0` and `::`, which mean both families, as in etcd. Without an address,
+ * Node.js listens on both, or on IPv4 if the machine has no IPv6.
  */
-async function addressOf(host: string, url: string): Promise<string> {
-  const { address } = await lookup(host, { verbatim: false }).catch(
-    (error: NodeJS.ErrnoException) => {
-      throw refused(url, error);
-    },
-  );
-  return address;
+export async function addressToBind(host: string): Promise<string | undefined> {
+  return host === '0.0.0.0' || host === '::' ? undefined : (await resolveHost(host))[0];
 }
 
-function bound(server: Server, at: ListenOptions, url: string): Promise<void> {
+function bound(server: Server, at: ListenOptions): Promise<void> {
   return new Promise((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => reject(refused(url, error)));
+    server.once('error', reject);
     // Otherwise the workers of node:cluster would share the port, each with a member of its own.
     server.listen({ ...at, exclusive: true }, () => {
       server.removeAllListeners('error');

@@ -2,11 +2,18 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { LRUCache } from 'lru-cache';
 import { parseAddress } from '../config/self-management.js';
 import { type Resolver, systemResolver } from '../config/srv.js';
 import { type HostPort, isLoopback, withHost } from '../config/urls.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
+
+/** How long discovery waits for one name. The other names must not wait for a silent one. */
+const NAME_WAIT_MS = 1_000;
+
+/** The result of the last lookup of each name. It is used while the next lookup is slow. */
+const lastResults = new LRUCache<string, readonly string[]>({ max: 1_000, ttl: 60_000 });
 
 /** The address of a replica. */
 export interface Discovered extends HostPort {
@@ -30,7 +37,7 @@ export async function discoverAddresses(
 ): Promise<Discovered[]> {
   const resolve = async (entry: string): Promise<Discovered[]> => {
     const at = parseAddress('discover', entry, own.isSecure);
-    const all = at.socketPath === null ? await resolver.addresses(at.host).catch(() => []) : [];
+    const all = at.socketPath === null ? await addressesOf(at.host, resolver, signal) : [];
     // A replica with addresses of both families may listen on only one of them.
     const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
     const hosts = preferred.length > 0 ? preferred : all;
@@ -51,6 +58,26 @@ export async function discoverAddresses(
   });
 }
 
+/** Empty if the host has no address, or if none is known yet. */
+async function addressesOf(
+  host: string,
+  resolver: Pick<Resolver, 'addresses'>,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  await new Promise<void>((done) => {
+    const timer = setTimeout(done, NAME_WAIT_MS);
+    void resolver
+      .addresses(host, signal)
+      .catch(() => [])
+      .then((addresses) => {
+        lastResults.set(host, addresses);
+        clearTimeout(timer);
+        done();
+      });
+  });
+  return lastResults.get(host) ?? [];
+}
+
 /**
  * The address at which the other replicas reach this machine: the one from which it reaches them,
  * or else its only one. Null if that cannot be known yet.
@@ -61,9 +88,12 @@ export async function ownAddress(replicas: readonly HostPort[]): Promise<string 
   const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
   const routed = target && (await sourceAddress(target).catch(() => null));
   if (routed) return routed;
-  const [only, ...others] = Object.values(networkInterfaces())
+  // An address with a scope is valid only on its link.
+  const all = Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
-    .filter(({ internal, family }) => !internal && family === 'IPv4');
+    .filter(({ internal, scopeid }) => !internal && !scopeid);
+  const ipv4 = all.filter(({ family }) => family === 'IPv4');
+  const [only, ...others] = ipv4.length > 0 ? ipv4 : all;
   return others.length === 0 ? (only?.address ?? null) : null;
 }
 

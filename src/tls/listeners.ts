@@ -13,6 +13,7 @@ import { peek } from '../net/peek.js';
 import type { TlsSource } from './certificate-files.js';
 import { untrustedReason } from './peer-certificate.js';
 import type { RevocationList } from './revocation-list.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;
@@ -102,7 +103,7 @@ export class HandshakeQueue {
       const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
       const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
       peek(socket, RECORD_HEADER_BYTES + bytes, () => {
-        this.#waiting.push([socket.remoteAddress], () => socket.destroyed || handshake());
+        this.#waiting.push([remoteAddressOf(socket)], () => socket.destroyed || handshake());
         this.#lastTurn = this.#lastTurn.then(async () => {
           await nextTurn();
           this.#waiting.shift()?.();
@@ -185,7 +186,7 @@ export class TlsAcceptor {
   }
 
   #reject(socket: Socket, reason: string | null): void {
-    const { remoteAddress } = socket;
+    const remoteAddress = remoteAddressOf(socket);
     socket.on('error', () => undefined);
     socket.destroy();
     // Port scans and health checks close the connection without a handshake. They are not logged.

@@ -1,4 +1,3 @@
-import { lookup, reverse } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import {
   checkServerIdentity,
@@ -6,6 +5,8 @@ import {
   type PeerCertificate,
   type TLSSocket,
 } from 'node:tls';
+import { resolveAddress, resolveHost } from '../lib/names.js';
+import { unmapped } from '../net/peer-address.js';
 
 /**
  * The common name of a certificate, as Go reads it: the last, if there are several; null when there
@@ -122,7 +123,7 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
   ) {
     return null;
   }
-  if (await isOneOf(from, hosts)) return null;
+  if (await isFromOneOf(socket, from, hosts)) return null;
   return `its certificate names ${[...addresses, ...hosts].join(', ')}, but it comes from ${from}`;
 }
 
@@ -156,21 +157,32 @@ export function notMemberReason(
   return 'its certificate is only valid for clients, expected the extended key usage serverAuth';
 }
 
-/** Queries DNS in both directions, as etcd does. */
-async function isOneOf(address: string, hosts: readonly string[]): Promise<boolean> {
+/** Queries DNS in both directions, as etcd does. The first match ends the other lookups. */
+async function isFromOneOf(
+  socket: TLSSocket,
+  from: string,
+  hosts: readonly string[],
+): Promise<boolean> {
   if (hosts.length === 0) return false;
-  for (const host of hosts.filter((name) => !name.startsWith('*.'))) {
-    const found = await lookup(host, { all: true }).catch(() => []);
-    if (found.some((one) => plainAddress(one.address) === address)) return true;
-  }
-  const names = await reverse(address).catch(() => []);
-  return names.some((name) =>
-    hosts.some((host) => (host.startsWith('*.') ? name.endsWith(host.slice(1)) : name === host)),
-  );
+  const done = new AbortController();
+  const { signal } = done;
+  socket.once('close', () => done.abort());
+  const hasAddress = async (host: string) =>
+    (await resolveHost(host, signal)).map(plainAddress).includes(from);
+  const isNamed = (name: string) =>
+    hosts.some((host) => (host.startsWith('*.') ? name.endsWith(host.slice(1)) : name === host));
+  const checks = [
+    ...hosts.filter((host) => !host.startsWith('*.')).map(hasAddress),
+    resolveAddress(from, signal).then((names) => names.some(isNamed)),
+  ];
+  return new Promise<boolean>((resolve) => {
+    const ended = checks.map(async (check) => (await check) && resolve(true));
+    void Promise.allSettled(ended).then(() => resolve(false));
+  }).finally(() => done.abort());
 }
 
 /** Normalizes an address: IPv4 in IPv6 becomes IPv4, and IPv6 gets its short form. */
 function plainAddress(address: string): string {
-  const plain = address.replace(/^::ffff:(?=\d+\.)/i, '').replace(/%.*$/, '');
+  const plain = unmapped(address).replace(/%.*$/, '');
   return isIP(plain) === 6 ? new URL(`http://[${plain}]`).hostname : plain;
 }

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 
 /** How a value is made from files. Both functions throw if the files are unusable. */
 export interface Loader<Content, T> {
@@ -77,7 +78,7 @@ export class OpenConnections<T> {
     for (const [socket, check] of this.#checks) {
       const reason = check(value);
       if (reason === null) continue;
-      const { remoteAddress } = socket;
+      const remoteAddress = remoteAddressOf(socket);
       this.#log.warn(reason, { remoteAddress, reason }, 'closed a connection');
       socket.destroy();
     }

@@ -1,6 +1,7 @@
-import { connect, type Socket } from 'node:net';
+import { connect, isIP, type Socket } from 'node:net';
 import type { Dialed } from '../http2/client.js';
 import { asError } from '../lib/errors.js';
+import { lookupUntil } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
 import { secureConnection } from '../tls/client-handshake.js';
 import type { ConnectionIds } from '../tls/legacy-proof.js';
@@ -19,6 +20,9 @@ const SILENCE_MS = 2_000;
  * distant or busy peer can exceed.
  */
 const ADDRESS_MS = SILENCE_MS / 2;
+
+/** How a machine without IPv6, or without IPv4, fails to connect to such an address. */
+const UNUSABLE_FAMILY: readonly unknown[] = ['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
 /** How a member proves its identity to its peers. */
 export interface PeerSecurity {
@@ -64,8 +68,11 @@ export async function dial(
 }
 
 async function open(url: string, signal: AbortSignal): Promise<Socket> {
+  const target = dialTargetOf(url);
   const socket = connect({
-    ...dialTargetOf(url),
+    ...target,
+    // The lookup outlives this attempt, so that a later one gets the answer of a slow server.
+    lookup: lookupUntil(signal),
     noDelay: true,
     autoSelectFamilyAttemptTimeout: ADDRESS_MS,
   });
@@ -75,9 +82,12 @@ async function open(url: string, signal: AbortSignal): Promise<Socket> {
     'close',
     onAbort(signal, () => socket.destroy(new Error('closed by this member'))),
   );
-  socket.setTimeout(SILENCE_MS, () =>
-    socket.destroy(new Error(`no answer within ${SILENCE_MS / 1000} s`)),
-  );
+  let isResolving = 'host' in target && isIP(target.host) === 0;
+  socket.once('lookup', () => (isResolving = false));
+  socket.setTimeout(SILENCE_MS, () => {
+    const from = isResolving ? ' from DNS' : '';
+    socket.destroy(new Error(`no answer${from} within ${SILENCE_MS / 1000} s`));
+  });
   await new Promise<void>((resolve, reject) => {
     // Stays, so that an error always has a listener.
     socket.once('connect', resolve).on('error', (error) => reject(reasonOf(error)));
@@ -89,8 +99,9 @@ async function open(url: string, signal: AbortSignal): Promise<Socket> {
 function reasonOf(error: NodeJS.ErrnoException): Error {
   const errors =
     error instanceof AggregateError ? (error.errors as NodeJS.ErrnoException[]) : [error];
-  const { message } = errors[0] ?? error;
-  return errors.every(({ code }) => code === 'ECONNREFUSED')
+  const tried = errors.filter(({ code }) => !UNUSABLE_FAMILY.includes(code));
+  const { message } = tried[0] ?? errors[0] ?? error;
+  return tried.length > 0 && tried.every(({ code }) => code === 'ECONNREFUSED')
     ? new PortClosedError(message)
     : new Error(message);
 }

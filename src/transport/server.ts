@@ -27,6 +27,7 @@ import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 
 /** The peer port of a member, or of a replica that is no member yet. */
 export interface PeerPortOptions {
@@ -144,7 +145,7 @@ async function openPeerPort(
   connections.servers.push(server, joinServer);
 
   const onConnection = (socket: Socket): void => {
-    const { remoteAddress = 'unix socket' } = socket;
+    const remoteAddress = remoteAddressOf(socket) ?? 'unix socket';
     const certificate = socket instanceof TLSSocket ? peerCertificateOf(socket) : null;
     if (socket instanceof TLSSocket && tls?.requiresClientCertificate && !certificate) {
       socket.destroy(); // it has closed since the handshake

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { Resolver } from 'node:dns/promises';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { callOnce, Cluster, program } from '../cluster/harness.js';
+import { bootstrap, callOnce, Cluster, program } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { methods } from '../wire/etcd-messages.js';
 import { copyOf, missing } from './programs.js';
@@ -13,7 +13,7 @@ const START_TIMEOUT_MS = 600_000; // The first build of CoreDNS downloads and co
 const options = { skip: missing('go'), timeout: 900_000 };
 
 test('CoreDNS answers from the cluster while each member is killed once', options, async (t) => {
-  const cluster = await Cluster.start({ program, members: 3 });
+  const cluster = await Cluster.start({ program, bootstrap, members: 3 });
   t.after(() => cluster.destroy());
   const port = await freePort();
   const dns = spawn('go', ['run', '.', '-conf', 'stdin', '-dns.port', String(port)], {

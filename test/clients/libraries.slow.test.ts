@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { callOnce, Cluster, program } from '../cluster/harness.js';
+import { bootstrap, callOnce, Cluster, program } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import { copyOf, missing } from './programs.js';
 
@@ -15,31 +15,47 @@ import { copyOf, missing } from './programs.js';
 const python = (script: string) =>
   `python3 -m venv .venv && .venv/bin/pip install -qr requirements.txt && exec .venv/bin/python ${script}`;
 
+/** The reason to skip the Lua client, or false. test/README.md says how to install it. */
+function missingForLua(): string | false {
+  const fails = (code: string) =>
+    spawnSync('sh', ['run.sh', code], { cwd: copyOf('lua') }).status !== 0;
+  return (
+    (fails('return') && 'not installed: OpenResty, or nginx with its Lua module') ||
+    (fails('require "resty.etcd"') && 'not installed: lua-resty-etcd or one of its dependencies')
+  );
+}
+
 const libraries = [
-  { name: 'Go: clientv3 3.7.1', folder: 'go', needs: ['go'], command: 'go run .' },
+  { name: 'Go: clientv3 3.7.1', folder: 'go', skip: missing('go'), command: 'go run .' },
   {
     name: 'Go: clientv3 3.5.36',
     folder: 'go',
-    needs: ['go'],
+    skip: missing('go'),
     command: 'go run -modfile=go-3.5.mod .',
   },
   {
     name: 'Python: aetcd 1.0.0',
     folder: 'python',
-    needs: ['python3'],
+    skip: missing('python3'),
     command: python('aetcd_client.py'),
   },
   {
     name: 'Python: etcd3gw 2.8.0',
     folder: 'python',
-    needs: ['python3'],
+    skip: missing('python3'),
     command: python('etcd3gw_client.py'),
+  },
+  {
+    name: 'Lua: lua-resty-etcd',
+    folder: 'lua',
+    skip: missingForLua(),
+    command: `exec sh run.sh 'dofile "client.lua"'`,
   },
 ];
 
-for (const { name, folder, needs, command } of libraries) {
-  test(name, { skip: missing(...needs), timeout: 900_000 }, async (t) => {
-    const cluster = await Cluster.start({ program, members: 3 });
+for (const { name, folder, skip, command } of libraries) {
+  test(name, { skip, timeout: 900_000 }, async (t) => {
+    const cluster = await Cluster.start({ program, bootstrap, members: 3 });
     t.after(() => cluster.destroy());
     const client = spawn('sh', ['-c', command], {
       cwd: copyOf(folder),

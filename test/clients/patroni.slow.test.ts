@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { callOnce, Cluster, type MemberProcess, program } from '../cluster/harness.js';
+import { bootstrap, callOnce, Cluster, type MemberProcess, program } from '../cluster/harness.js';
 import { auth } from '../wire/etcd-messages.js';
 import { LEASE_TTL_MS, PatroniCluster, type PatroniNode } from './patroni.js';
 import { missing } from './programs.js';
@@ -21,7 +21,7 @@ let patroni: PatroniCluster;
 
 before(async () => {
   if (options.skip !== false) return;
-  cluster = await Cluster.start({ program, members: 3 });
+  cluster = await Cluster.start({ program, bootstrap, members: 3 });
   cluster.onDestroy(async () => patroni?.destroy());
   await addUser(cluster.members[0]?.clientPort ?? 0);
   patroni = await PatroniCluster.start(PATRONI, { hosts: cluster.endpoints, ...USER });

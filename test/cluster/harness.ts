@@ -12,9 +12,14 @@ import { GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
 import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
 import { freePort } from './ports.js';
 
+/** `join`: with `--join` and a peer secret. `static`: with `--initial-cluster`. */
+export type Bootstrap = 'join' | 'static';
+
 interface ClusterOptions {
   readonly program: Program;
   readonly members: number;
+  /** Default: static, which is all that etcd has. */
+  readonly bootstrap?: Bootstrap;
   /** Milliseconds; the heartbeat interval is a tenth of it. Default: that of the program. */
   readonly electionTimeoutMs?: number;
   readonly extraArgs?: readonly string[];
@@ -105,7 +110,9 @@ export class Cluster {
   }
 
   /** Prepares a cluster of new members without starting them. */
-  static async prepare(options: ClusterOptions): Promise<Cluster> {
+  static async prepare(given: ClusterOptions): Promise<Cluster> {
+    const isJoining = given.bootstrap === 'join' && given.program === 'raftkv';
+    const options = isJoining ? { ...given, hasSecret: true } : given;
     const directory = mkdtempSync(join(tmpdir(), `${options.program}-cluster-`));
     if (options.hasSecret) createPeerSecret(join(directory, 'secret'));
     const names = Array.from({ length: options.members }, (_, i) => `m${i + 1}`);
@@ -115,9 +122,11 @@ export class Cluster {
     const initialCluster = places
       .map(({ name, peer }) => `${name}=${peerScheme}://127.0.0.1:${peer}`)
       .join(',');
-    const members = places.map((place) =>
-      memberOf(place, directory, options, initialCluster, 'new'),
-    );
+    const addresses = places.map(({ peer }) => `127.0.0.1:${peer}`).join();
+    const bootstrapFlags = isJoining
+      ? ['--join', addresses, '--voters', String(options.members)]
+      : staticFlags(directory, initialCluster, 'new');
+    const members = places.map((place) => memberOf(place, directory, options, bootstrapFlags));
     return new Cluster(members, directory, options);
   }
 
@@ -144,7 +153,8 @@ export class Cluster {
         .map((url) => `${isIt ? place.name : name || `not-started-${ID}`}=${url}`)
         .join(',');
     });
-    const added = memberOf(place, this.directory, this.#options, entries.join(','), 'existing');
+    const bootstrapFlags = staticFlags(this.directory, entries.join(','), 'existing');
+    const added = memberOf(place, this.directory, this.#options, bootstrapFlags);
     this.#members = [...this.#members, added];
     return added;
   }
@@ -219,12 +229,22 @@ export class Cluster {
   }
 }
 
+function staticFlags(token: string, initialCluster: string, state: 'new' | 'existing'): string[] {
+  return [
+    '--initial-cluster',
+    initialCluster,
+    '--initial-cluster-token',
+    token,
+    '--initial-cluster-state',
+    state,
+  ];
+}
+
 function memberOf(
   place: Place,
   directory: string,
   options: ClusterOptions,
-  initialCluster: string,
-  state: 'new' | 'existing',
+  bootstrapFlags: readonly string[],
 ): MemberProcess {
   const { name, client, peer } = place;
   const { peerScheme = 'http', electionTimeoutMs } = options;
@@ -251,12 +271,7 @@ function memberOf(
     `${peerScheme}://127.0.0.1:${peer}`,
     '--initial-advertise-peer-urls',
     `${peerScheme}://127.0.0.1:${peer}`,
-    '--initial-cluster',
-    initialCluster,
-    '--initial-cluster-token',
-    directory,
-    '--initial-cluster-state',
-    state,
+    ...bootstrapFlags,
     ...timing,
     ...(options.hasSecret ? ['--peer-secret-file', join(directory, 'secret')] : []),
     ...(options.extraArgs ?? []),
@@ -451,6 +466,13 @@ export class MemberProcess {
 
 /** CLUSTER_PROGRAM=etcd runs the tests against etcd, to check the tests themselves. */
 export const program: Program = process.env['CLUSTER_PROGRAM'] === 'etcd' ? 'etcd' : 'raftkv';
+
+/**
+ * For the tests with other people's programs: the way in which the Compose file, the chart and the
+ * systemd unit start a cluster, unless CLUSTER_BOOTSTRAP=static is set.
+ */
+export const bootstrap: Bootstrap =
+  process.env['CLUSTER_BOOTSTRAP'] === 'static' ? 'static' : 'join';
 
 /** The default of both programs. */
 export const electionTimeoutMs = 1_000;

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import fc from 'fast-check';
 import type { Input } from '../../src/rpc/message.js';
 import type { Method } from '../../src/rpc/service.js';
-import { Cluster, type Program } from '../cluster/harness.js';
+import { bootstrap, Cluster, type Program } from '../cluster/harness.js';
 import { type Route, Side } from './side.js';
 
 /**
@@ -83,6 +83,7 @@ export async function compare(
   // A single member elects itself, so a longer timeout would only cost time.
   const cluster = {
     members,
+    bootstrap,
     extraArgs: flags,
     ...(members === 1 ? { electionTimeoutMs: 100 } : {}),
   };

@@ -33,6 +33,7 @@ const HELP = `Sends the same random requests to etcd (left) and raftkv (right), 
   --etcd DIR      directory of the etcd program (npm run etcd, which needs Go)
   --self          compares etcd with etcd, to test the comparison
 
+raftkv runs with --join. CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster.
 The exit code is 0 if all responses were equal, else 1.`;
 
 const { values, positionals } = parseArgs({

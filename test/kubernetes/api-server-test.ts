@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { Cluster, type Program } from '../cluster/harness.js';
+import { bootstrap, Cluster, type Program } from '../cluster/harness.js';
 import { assertMembersEqual } from '../cluster/writers.js';
 import { ApiServer } from './api-server.js';
 import { list, Mirror, selectorListMs, Writers } from './config-maps.js';
@@ -15,7 +15,7 @@ export async function testApiServer(
   program: Program,
   report: (text: string) => void,
 ): Promise<void> {
-  const cluster = await Cluster.start({ program, members: 3 });
+  const cluster = await Cluster.start({ program, bootstrap, members: 3 });
   try {
     const server = await ApiServer.start(apiServer, cluster.directory, cluster.endpoints);
     cluster.onDestroy(() => server.stop());

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { cannotCompare, isInstalled, type Program } from '../cluster/harness.js';
+import { bootstrap, cannotCompare, isInstalled, type Program } from '../cluster/harness.js';
 import { testApiServer } from './api-server-test.js';
 import { KubernetesModule } from './build.js';
 import { type Results, runStorageTests } from './storage-tests.js';
@@ -16,6 +16,8 @@ members whose leaders are killed and paused; nothing that it has acknowledged ma
   --run REGEX        only the storage tests whose names match
   --on NAME          run the API server on raftkv or etcd (raftkv)
   --kubernetes N     version of Kubernetes (1.37.3)
+
+raftkv runs with --join. CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster.
 
 Needs Go 1.26 or newer, kubectl, etcd 3.7 (npm run etcd) and a built raftkv. The first run downloads and compiles Kubernetes, which takes
 10 minutes of CPU time and 2 GB of disk. The exit code is 0 if raftkv passed.`;
@@ -44,7 +46,9 @@ if (!isInstalled('raftkv')) throw new Error('raftkv is not installed: run npm ru
 
 const only = values.only.split(',');
 const kubernetes = await KubernetesModule.download(values.kubernetes);
-const RAFTKV = `${fileURLToPath(new URL('../../bin/raftkv', import.meta.url))} server`;
+const SERVER = `${fileURLToPath(new URL('../../bin/raftkv', import.meta.url))} server`;
+/** embed/embed.go appends the address to `--join`. */
+const RAFTKV = bootstrap === 'join' ? `${SERVER} --voters 1 --join` : SERVER;
 
 /** @returns whether raftkv passed all tests that etcd passed */
 async function compareStorageTests(name: string): Promise<boolean> {

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { linkSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
+import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { assertCanListen, listen } from '../../src/net/listener.js';
+import { addressOf } from '../../src/net/peer-address.js';
+import { until } from '../until.js';
 
 const canConnect = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {
@@ -22,6 +25,28 @@ test('localhost means the IPv4 address if it has both kinds', async () => {
   assert.ok(await canConnect('127.0.0.1', Number(new URL(listener.url).port)));
   listener.stop();
   await listener.destroy();
+});
+
+const hasIpv6 = Object.values(networkInterfaces()).some((addresses) =>
+  addresses?.some(({ address }) => address === '::1'),
+);
+
+test('0.0.0.0 means both families, and clients keep their addresses', async (t) => {
+  const clients: string[] = [];
+  const listener = await listen('http://0.0.0.0:0', (socket) => clients.push(addressOf(socket)));
+  t.after(() => {
+    listener.stop();
+    return listener.destroy();
+  });
+  assert.match(listener.url, /^http:\/\/0\.0\.0\.0:\d+$/);
+  if (!hasIpv6) t.diagnostic('this machine has no IPv6, so only IPv4 is tested');
+  for (const host of hasIpv6 ? ['127.0.0.1', '[::1]'] : ['127.0.0.1']) {
+    const socket = connect(Number(new URL(listener.url).port), host.replace(/[[\]]/g, ''));
+    t.after(() => socket.destroy());
+    await once(socket, 'connect');
+    await until('the listener has the connection', () => clients.length > 0);
+    assert.equal(clients.pop(), `${host}:${socket.localPort}`);
+  }
 });
 
 test('errors explain why listening failed, and what to do', async () => {

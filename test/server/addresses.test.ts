@@ -28,6 +28,24 @@ test('a name without an address still stands for a replica', async () => {
   assert.deepEqual(await discover('http://0.0.0.0:1', 'late:2380'), ['late http://late:2380']);
 });
 
+test('a slow name does not delay the others, and its answer counts in the next round', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const answers: ((addresses: string[]) => void)[] = [];
+  const { addresses } = resolver;
+  t.mock.method(resolver, 'addresses', (host: string) =>
+    host === 'slow' ? new Promise((answer) => answers.push(answer)) : addresses(host),
+  );
+  const round = async () => {
+    const found = discover('http://0.0.0.0:1', 'slow:2380', 'six:2380');
+    await new Promise(setImmediate);
+    t.mock.timers.tick(1_000);
+    return found;
+  };
+  assert.deepEqual(await round(), ['slow http://slow:2380', 'six http://[fd00::6]:2380']);
+  answers[0]?.(['10.0.0.3']);
+  assert.deepEqual(await round(), ['slow http://10.0.0.3:2380', 'six http://[fd00::6]:2380']);
+});
+
 test('a malformed address is an error', async () => {
   await assert.rejects(discover('http://0.0.0.0:1', 'peers'), /expected host:port/);
 });

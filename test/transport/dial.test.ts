@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import dns from 'node:dns';
+import { promises as dns } from 'node:dns';
 import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { dial, PortClosedError } from '../../src/transport/dial.js';
 import { until } from '../until.js';
 
@@ -10,25 +10,24 @@ import { until } from '../until.js';
 const SLOW_MS = 400;
 const MAX_ATTEMPTS = 20;
 
+/** Replaces DNS, and the resolver of the system where raftkv uses that. */
+function resolveWith(t: TestContext, addresses: () => Promise<string[]>): void {
+  t.mock.method(dns.Resolver.prototype, 'resolve4', addresses);
+  t.mock.method(dns.Resolver.prototype, 'resolve6', async () => []);
+  t.mock.method(dns, 'lookup', async () => (await addresses()).map((address) => ({ address })));
+}
+
 test('the first of two addresses may take long to connect', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');
   t.after(() => server.close());
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
   // Nobody listens at the second address.
-  const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
-  const lookup = (
-    _host: string,
-    _options: object,
-    found: (error: null, all: object) => void,
-  ): void => {
-    setImmediate(() => {
-      found(null, addresses);
-      // The connection is open in the meantime, as far as the operating system is concerned.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SLOW_MS);
-    });
-  };
-  t.mock.method(dns, 'lookup', lookup as typeof dns.lookup);
+  resolveWith(t, async () => {
+    // The connection is open in the meantime, as far as the operating system is concerned.
+    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SLOW_MS));
+    return ['127.0.0.1', '127.0.0.2'];
+  });
   const closing = new AbortController();
   t.after(() => closing.abort());
   // On a busy machine an attempt may take longer than any limit.
@@ -55,10 +54,9 @@ test('nothing remains in memory of connections that failed or were closed', asyn
 });
 
 test('closing a client ends an attempt to connect', async (t) => {
-  const lookup = (): void => undefined; // never answers
-  t.mock.method(dns, 'lookup', lookup as unknown as typeof dns.lookup);
+  resolveWith(t, () => new Promise(() => undefined));
   const closing = new AbortController();
-  const attempt = dial('http://peer.test:2380', {}, null, closing.signal);
+  const attempt = dial('http://silent.test:2380', {}, null, closing.signal);
   closing.abort();
   await assert.rejects(attempt, /closed by this member/);
 });

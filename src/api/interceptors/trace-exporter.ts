@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
+import { grpcTargetOf } from '../../client/grpc-resolver.js';
 import { FLUSH_TRACES_MS } from '../../lib/limits.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { ExportTraceServiceRequest, type Span } from '../../rpc/generated/raftkv.otlp.js';
@@ -29,7 +30,9 @@ export class TraceExporter {
     private readonly resource: Readonly<Record<string, string>>,
     logger: Logger,
   ) {
-    this.#client = new Client(address, credentials.createInsecure());
+    this.#client = new Client(grpcTargetOf(address), credentials.createInsecure(), {
+      'grpc.enable_http_proxy': 0,
+    });
     this.#log = new LimitedLog(logger);
     this.#timer = setInterval(() => this.#send(), INTERVAL_MS).unref();
   }

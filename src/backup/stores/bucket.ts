@@ -1,8 +1,11 @@
 import { subtle } from 'node:crypto';
 import { open } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
+import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AwsV4Signer } from 'aws4fetch';
 import { asError, RaftkvError } from '../../lib/errors.js';
+import { sendRequest } from '../../lib/http.js';
 import { DISCARD_UPLOAD_MS } from '../../lib/limits.js';
 import { onAbort } from '../../lib/on-abort.js';
 import type { BackupStore, StoredFile } from './store.js';
@@ -11,7 +14,7 @@ import type { BackupStore, StoredFile } from './store.js';
 const PART_BYTES = 8 * 1024 * 1024;
 /** A request fails when the store is silent for this time. */
 const SILENCE_MS = 20_000;
-/** The time for a request with a body, whose progress `fetch` does not show. */
+/** The time for a request with a body, whose progress is not known. */
 const UPLOAD_MS = 120_000;
 /** The pauses before a request is repeated. S3 expects that clients repeat after a status 5xx. */
 const RETRY_PAUSES_MS = [200, 1_000];
@@ -55,9 +58,7 @@ interface Request {
 }
 
 /** Reads a successful response. @param onData restarts the time limit */
-type Reader = (response: Response, onData: () => void) => Promise<string>;
-
-const readText: Reader = (response) => response.text();
+type Reader = (response: IncomingMessage, onData: () => void) => Promise<string>;
 
 /**
  * Backups in a bucket of an S3-compatible store. The store verifies the SHA-256 of each request.
@@ -136,10 +137,10 @@ export class BackupBucket implements BackupStore {
   }
 
   fetch(name: string, copyPath: string): Promise<string> {
-    return this.#send({ method: 'GET', name }, async ({ body }, onData) => {
+    return this.#send({ method: 'GET', name }, async (response, onData) => {
       const file = await open(copyPath, 'w', 0o600);
       try {
-        for await (const chunk of body ?? []) {
+        for await (const chunk of response) {
           await file.writeFile(chunk as Uint8Array);
           onData();
         }
@@ -182,7 +183,7 @@ export class BackupBucket implements BackupStore {
     throw this.#error(name, `the response has no ${element} (${found})`);
   }
 
-  async #send(request: Request, read = readText): Promise<string> {
+  async #send(request: Request, read: Reader = readText): Promise<string> {
     const { signal = this.signal } = request;
     for (const pauseMs of RETRY_PAUSES_MS) {
       try {
@@ -196,25 +197,27 @@ export class BackupBucket implements BackupStore {
   }
 
   async #sendOnce(request: Request, read: Reader): Promise<string> {
-    const { method, name = '', body = null, signal = this.signal } = request;
-    const limitMs = body === null ? SILENCE_MS : UPLOAD_MS;
+    const { method, name = '', body, signal = this.signal } = request;
+    const limitMs = body === undefined ? SILENCE_MS : UPLOAD_MS;
     const ending = new AbortController();
     const timer = setTimeout(() => ending.abort(new Error(`silent for ${limitMs} ms`)), limitMs);
     const forget = onAbort(signal, () => ending.abort());
     try {
       const { url, headers } = await this.#sign(request);
-      const options = { method, headers, body, redirect: 'manual', signal: ending.signal } as const;
-      const response = await fetch(url, options);
-      if (response.ok) return await read(response, () => timer.refresh());
-      const { status } = response;
+      const options = { method, headers: Object.fromEntries(headers), body, signal: ending.signal };
+      const response = await sendRequest(url, options);
+      const { statusCode: status = 0 } = response;
+      if (status < 300) return await read(response, () => timer.refresh());
       // The rest of the body can repeat the request, with its session token.
-      const code = codeOf(await response.text());
+      const code = codeOf(await readText(response));
       throw this.#error(name, `${method} has failed with ${status} ${code}`.trimEnd(), status);
     } catch (thrown) {
       signal.throwIfAborted();
       // An error with a system call is one of the local disk.
       if (thrown instanceof BucketError || 'syscall' in asError(thrown)) throw thrown;
-      const reason: NodeJS.ErrnoException = asError(asError(thrown).cause ?? thrown);
+      const reason: NodeJS.ErrnoException = asError(
+        ending.signal.reason ?? asError(thrown).cause ?? thrown,
+      );
       throw this.#error(name, `${method} has failed: ${reason.message || reason.code}`);
     } finally {
       clearTimeout(timer);
@@ -239,9 +242,9 @@ export class BackupBucket implements BackupStore {
   }
 }
 
-async function readTag(response: Response): Promise<string> {
-  await response.text();
-  return response.headers.get('etag') ?? '';
+async function readTag(response: IncomingMessage): Promise<string> {
+  await readText(response);
+  return response.headers.etag ?? '';
 }
 
 /** All parts but the last have PART_BYTES: some stores require equal sizes. */

@@ -105,7 +105,7 @@ function settingsOf(own: Issued, all: readonly Issued[]): string[] {
     ];
   }
   const [host = ''] = hosts;
-  const listenHost = isLoopback(host) ? host : isIP(host) === 6 ? '::' : '0.0.0.0';
+  const listenHost = isLoopback(host) ? host : '0.0.0.0';
   const listenUrl = (port: number) => `https://${targetAddress({ host: listenHost, port })}`;
   return [
     `# For the member ${name}. Copy ${folder} to ${INSTALLED_FOLDER} on ${host}.`,

@@ -1,4 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
+import { text as readText } from 'node:stream/consumers';
+import { sendRequest } from '../../lib/http.js';
 import * as fs from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -125,8 +127,8 @@ class Child {
    */
   async state() {
     try {
-      const url = `http://127.0.0.1:${this.layout.clientPort}/metrics`;
-      const page = await (await fetch(url, { signal: AbortSignal.timeout(1_000) })).text();
+      const url = new URL(`http://127.0.0.1:${this.layout.clientPort}/metrics`);
+      const page = await readText(await sendRequest(url, { signal: AbortSignal.timeout(1_000) }));
       const metric = (name: string): number =>
         Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
       return {

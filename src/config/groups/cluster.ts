@@ -43,7 +43,7 @@ export const member = {
     flag: 'listen-peer-urls',
     kind: urls,
     defaultText: 'http://localhost:2380',
-    help: 'URLs to listen on for peer traffic, such as http://0.0.0.0:2380.',
+    help: 'URLs to listen on for peer traffic, such as http://0.0.0.0:2380 for IPv4 and IPv6.',
   }),
   listenClientUrls: option({
     flag: 'listen-client-urls',

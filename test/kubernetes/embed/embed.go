@@ -44,7 +44,13 @@ func StartEtcd(config *Config) (*Etcd, error) {
 		return nil, err
 	}
 	defer log.Close()
-	args := append(strings.Fields(os.Getenv("STORAGE_SERVER")), flags(config)...)
+	args := strings.Fields(os.Getenv("STORAGE_SERVER"))
+	if args[len(args)-1] == "--join" {
+		args = append(args, join(config.AdvertisePeerUrls))
+	} else {
+		args = append(args, "--initial-cluster", config.InitialCluster)
+	}
+	args = append(args, flags(config)...)
 	process := exec.Command(args[0], args[1:]...)
 	process.Stdout, process.Stderr = log, log
 	if err := process.Start(); err != nil {
@@ -75,7 +81,6 @@ func flags(config *Config) []string {
 		"--advertise-client-urls", join(config.AdvertiseClientUrls),
 		"--listen-peer-urls", join(config.ListenPeerUrls),
 		"--initial-advertise-peer-urls", join(config.AdvertisePeerUrls),
-		"--initial-cluster", config.InitialCluster,
 		"--quota-backend-bytes", fmt.Sprint(config.QuotaBackendBytes),
 		"--unsafe-no-fsync",
 		"--log-level", "error",

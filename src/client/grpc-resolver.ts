@@ -1,0 +1,66 @@
+import { isIP } from 'node:net';
+import { experimental, Metadata, status } from '@grpc/grpc-js';
+import { resolveHost } from '../lib/names.js';
+
+const SCHEME = 'raftkv';
+/** The least time between two lookups. grpc-js asks for one after each failed connection. */
+const PAUSE_MS = 1_000;
+
+/** The target of grpc-js for `host:port`. Its own resolver would use the thread pool. */
+export function grpcTargetOf(address: string): string {
+  if (isIP(experimental.splitHostPort(address)?.host ?? '') !== 0) return `dns:${address}`;
+  experimental.registerResolver(SCHEME, NameResolver);
+  return `${SCHEME}:${address}`;
+}
+
+type Result = Parameters<experimental.ResolverListener>[0];
+
+class NameResolver implements experimental.Resolver {
+  /** Exists during a lookup and the pause after it. */
+  #running: AbortController | null = null;
+  #isWantedAgain = false;
+
+  constructor(
+    private readonly target: experimental.GrpcUri,
+    private readonly listener: experimental.ResolverListener,
+  ) {}
+
+  static getDefaultAuthority(target: experimental.GrpcUri): string {
+    return target.path;
+  }
+
+  updateResolution(): void {
+    this.#isWantedAgain = this.#running !== null;
+    if (this.#running !== null) return;
+    const { signal } = (this.#running = new AbortController());
+    void this.#resolve(signal).then((result) => {
+      if (signal.aborted) return;
+      const isAccepted = this.listener(result, {}, null, '');
+      setTimeout(() => {
+        if (signal.aborted) return;
+        this.#running = null;
+        if (this.#isWantedAgain || !isAccepted) this.updateResolution();
+      }, PAUSE_MS).unref();
+    });
+  }
+
+  /** grpc-js also calls this for an idle channel, and later uses the resolver again. */
+  destroy(): void {
+    this.#running?.abort();
+    this.#running = null;
+  }
+
+  #resolve(signal: AbortSignal): Promise<Result> {
+    const { host = '', port = 0 } = experimental.splitHostPort(this.target.path) ?? {};
+    return resolveHost(host, signal).then(
+      (hosts) =>
+        experimental.statusOrFromValue(hosts.map((host) => ({ addresses: [{ host, port }] }))),
+      ({ message: details }: Error) =>
+        experimental.statusOrFromError({
+          code: status.UNAVAILABLE,
+          details,
+          metadata: new Metadata(),
+        }),
+    );
+  }
+}

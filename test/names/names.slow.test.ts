@@ -1,0 +1,281 @@
+import assert from 'node:assert/strict';
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync } from 'node:fs';
+import { connect, createServer, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { test, type TestContext } from 'node:test';
+import type { TLSSocket } from 'node:tls';
+import { createPeerSecret } from '../../src/config/peer-secret.js';
+import { resolveHost } from '../../src/lib/names.js';
+import { wrongOriginReason } from '../../src/tls/peer-certificate.js';
+import { Running } from '../cli/processes.js';
+import { run } from '../clients/programs.js';
+import { isInstalled, MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
+import { until } from '../until.js';
+import { enterSandbox, Sandbox } from './sandbox.js';
+
+const skip = isInstalled('raftkv') ? enterSandbox() : 'needs npm run build';
+const sandbox = (skip ? null : await Sandbox.create()) as Sandbox;
+
+/** The system then waits for a silent name for minutes, which is longer than `until` does. */
+const PATIENT = 'options timeout:30 attempts:5';
+const KUBERNETES =
+  'search default.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5';
+
+/** @param settings of /etc/resolv.conf */
+function scenario(title: string, settings: string, body: (t: TestContext) => Promise<void>): void {
+  test(title, { skip, timeout: TEST_TIMEOUT_MS }, (t) => {
+    sandbox.reset(settings);
+    return body(t);
+  });
+}
+
+/** Returns a function that starts a replica, with `under` as a wrapper command. */
+function replicas(t: TestContext) {
+  const folder = mkdtempSync(join(sandbox.folder, 'cluster-'));
+  const secret = join(folder, 'secret');
+  createPeerSecret(secret);
+  return (name: string, flags: readonly string[], under: readonly string[]): MemberProcess => {
+    const dataDir = join(folder, name);
+    const own = [`--name=${name}`, `--data-dir=${dataDir}`, `--peer-secret-file=${secret}`];
+    const member = new MemberProcess(name, 2379, dataDir, 'raftkv', own);
+    t.after(() => member.kill());
+    member.start(flags, under);
+    return member;
+  };
+}
+
+function writes(member: MemberProcess, host: string): Promise<void> {
+  const put = { method: 'POST', body: '{"key":"aw=="}' };
+  return member.until('accepts a write', () =>
+    fetch(`http://${host}:2379/v3/kv/put`, put).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  );
+}
+
+async function exitCodeOf(program: Running): Promise<number | string | null> {
+  let code: number | string | null = null;
+  void program.ended.then((ending) => (code = ending));
+  await until('the program exits', () => code !== null).finally(() => program.kill());
+  return code;
+}
+
+/** Forwards the peer port from one address to another. Returns a function that resets. */
+async function forward(t: TestContext, from: string, to: string): Promise<() => void> {
+  const sockets: Socket[] = [];
+  const server = createServer({ noDelay: true }, (caller) => {
+    const member = connect({ host: to, port: 2380, noDelay: true });
+    caller.on('error', () => member.destroy()).pipe(member);
+    member.on('error', () => caller.destroy()).pipe(caller);
+    sockets.push(caller, member);
+  });
+  t.after(() => server.close());
+  await once(server.listen(2380, from), 'listening');
+  return () => sockets.splice(0).forEach((socket) => socket.destroy());
+}
+
+scenario(
+  'members reconnect and stop while DNS is silent for the name of a stopped member',
+  `search example.test\n${PATIENT}`,
+  async (t) => {
+    const { dns } = sandbox;
+    const start = replicas(t);
+    const members: MemberProcess[] = [];
+    const resets: (() => void)[] = [];
+    for (const n of [1, 2, 3]) {
+      dns.records.set(`m${n}.example.test`, [`127.0.1.${n}`]);
+      resets.push(await forward(t, `127.0.1.${n}`, `127.0.2.${n}`));
+      const flags = [
+        '--join=m1:2380,m2:2380,m3:2380',
+        `--initial-advertise-peer-urls=http://m${n}:2380`,
+        `--listen-peer-urls=http://127.0.2.${n}:2380`,
+        `--listen-client-urls=http://127.0.2.${n}:2379`,
+      ];
+      // The pool has the size that it has in an application which embeds a member.
+      members.push(start(`m${n}`, flags, ['env', 'UV_THREADPOOL_SIZE=4']));
+    }
+    const [first, second, third] = members as [MemberProcess, MemberProcess, MemberProcess];
+    await Promise.all(members.map((member, i) => writes(member, `127.0.2.${i + 1}`)));
+
+    dns.silent.add('m3');
+    dns.asked.length = 0;
+    await third.kill();
+    const asked = () => dns.asked.filter((name) => name === 'm3.example.test').length;
+    await until('the others have asked for its name twice each', () => asked() >= 4);
+    for (const reset of resets) reset();
+
+    await writes(first, '127.0.2.1');
+    await writes(second, '127.0.2.2');
+    for (const member of [first, second]) void member.terminate();
+    assert.deepEqual([await first.ended(), await second.ended()], [0, 0]);
+  },
+);
+
+scenario(
+  'replicas with the addresses of the chart form a cluster on IPv6',
+  KUBERNETES,
+  async (t) => {
+    const peers = 'raftkv-peers.default.svc';
+    const chart = readFileSync(
+      new URL('../../config/helm/templates/_helpers.tpl', import.meta.url),
+    );
+    const flags = [...String(chart).matchAll(/^(join|[\w-]+-urls): (.*)/gm)].map(
+      ([, flag, value]) =>
+        `--${flag}=${value}`.replace('{{ $scheme }}', 'http').replace('{{ $peers }}', peers),
+    );
+    assert.ok(flags.includes('--listen-peer-urls=http://0.0.0.0:2380'), flags.join(' '));
+    const pods = [await sandbox.addHost(), await sandbox.addHost(), await sandbox.addHost()];
+    const { records } = sandbox.dns;
+    records.set(
+      `${peers}.cluster.local`,
+      pods.map(({ address }) => address),
+    );
+    const start = replicas(t);
+    const started = pods.map(({ address, enter }, i) => {
+      const name = `raftkv-${i}`;
+      records.set(`${name}.${peers}.cluster.local`, [address]);
+      const own = flags.map((flag) => flag.replace('$(POD_NAME)', name));
+      return writes(start(name, own, enter), `[${address}]`);
+    });
+    await Promise.all(started);
+
+    const list = new Running([`--endpoints=${peers}:2379`, '--dial-timeout=60s', 'member', 'list']);
+    assert.equal(await exitCodeOf(list), 0, list.stderr);
+    assert.equal(list.stdout.match(/, started, raftkv-\d, /g)?.length, 3, list.stdout);
+  },
+);
+
+scenario('0.0.0.0 serves IPv4 on a host where IPv6 is disabled', '', async (t) => {
+  const { enter } = await sandbox.addHost();
+  const [nsenter = '', ...there] = enter;
+  await run(nsenter, [...there, 'sh', '-c', 'echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6']);
+  const member = replicas(t)('alone', ['--listen-client-urls=http://0.0.0.0:2379'], enter);
+  await member.logs(/ready to serve client requests/);
+  const put = ['--endpoints=127.0.0.1:2379', '--command-timeout=60s', 'put', 'k', 'v'];
+  assert.equal(await run(nsenter, [...there, member.executable, ...put]), 'OK\n');
+});
+
+scenario(
+  'a member stops while DNS is silent for its bucket and its collector',
+  `search .\n${PATIENT}`,
+  async (t) => {
+    const { dns } = sandbox;
+    dns.silent.add('store').add('collector');
+    const flags = [
+      '--backup-dir=s3://backups',
+      '--enable-distributed-tracing',
+      '--distributed-tracing-address=collector:4317',
+      '--distributed-tracing-sampling-rate=1000000',
+    ];
+    const aws = ['AWS_ENDPOINT_URL=http://store', 'AWS_ACCESS_KEY_ID=a', 'AWS_SECRET_ACCESS_KEY=b'];
+    const member = replicas(t)('alone', flags, ['env', ...aws]);
+    await writes(member, '127.0.0.1');
+    await member.until('asks for its bucket', () => dns.asked.includes('store'));
+    void member.terminate();
+    assert.equal(await member.ended(), 0);
+    assert.ok(dns.asked.includes('collector'), dns.asked.join());
+  },
+);
+
+scenario('a command and an application exit while DNS is silent', PATIENT, async () => {
+  sandbox.dns.silent.add('member');
+  const library = new URL('../../dist/client.js', import.meta.url).href;
+  const script = `import { connect } from '${library}';
+    await connect({ endpoints: ['member:2379'], defaultTimeoutMs: 500 }).catch(console.log);`;
+  const application = new Running(
+    ['--input-type=module', '-e', script],
+    {},
+    { program: [process.execPath] },
+  );
+  const command = new Running(['--endpoints=member:2379', '--dial-timeout=500ms', 'get', 'k']);
+  assert.deepEqual(await Promise.all([application, command].map(exitCodeOf)), [0, 1]);
+  assert.match(application.stdout, /CLIENT_UNREACHABLE|COORDINATION_/);
+});
+
+scenario('names resolve as they do for other programs', '', async () => {
+  const { records } = sandbox.dns;
+  records.set('db', ['10.0.0.1']).set('db.one.test', ['10.0.0.2']).set('db.two.test', ['10.0.0.3']);
+  records.set('a.b', ['10.0.0.4']).set('a.b.two.test', ['10.0.0.5']).set('listed', ['10.0.0.6']);
+  records.set('six.two.test', ['fd00::6']).set('both', ['fd00::7', '10.0.0.7']);
+  records.set('empty.one.test', []).set('empty.two.test', ['10.0.0.8']);
+  const names = 'db db. DB a.b six both empty listed alias commented absent localhost'.split(' ');
+  const ofSystem = async (name: string) =>
+    (await lookup(name, { all: true })).map(({ address }) => address);
+  const outcome = (result: Promise<string[]>) =>
+    result.then(
+      (addresses) => addresses.sort(),
+      ({ code }: NodeJS.ErrnoException) => code,
+    );
+  for (const settings of [
+    'search one.test two.test',
+    'search one.test two.test\noptions edns0 ndots:5',
+    'search one.test\noptions ndots:0',
+    'search one.test\ndomain two.test.\n# search one.test',
+    'search .',
+  ]) {
+    sandbox.write('/etc/resolv.conf', `nameserver fd00::1\n${settings}\n`);
+    sandbox.write('/etc/hosts', '127.0.0.1 localhost\n10.0.1.1\tListed alias # commented\n');
+    for (const name of names) {
+      const expected = await outcome(ofSystem(name));
+      assert.deepEqual(await outcome(resolveHost(name)), expected, `${name} with ${settings}`);
+    }
+  }
+  sandbox.write('/etc/hosts', '');
+  assert.deepEqual(await resolveHost('localhost'), ['127.0.0.1', '::1']);
+});
+
+scenario('the system is asked only if it has other sources of names', 'search .', async () => {
+  await assert.rejects(resolveHost('printer.local'), /cannot resolve printer.local: no such host/);
+  sandbox.write('/etc/nsswitch.conf', 'hosts: files mdns4_minimal [NOTFOUND=return] dns\n');
+  await assert.rejects(resolveHost('printer.local'), { syscall: 'getaddrinfo' });
+});
+
+scenario(
+  'callers share a lookup, which goes on when one of them gives up',
+  'search .',
+  async () => {
+    sandbox.dns.records.set('db', ['10.0.0.1']);
+    const impatient = new AbortController();
+    const first = resolveHost('db', impatient.signal);
+    const others = Array.from({ length: 20 }, () => resolveHost('db'));
+    impatient.abort();
+    await assert.rejects(first, { name: 'AbortError' });
+    for (const other of others) assert.deepEqual(await other, ['10.0.0.1']);
+    // A busy machine can make the resolver repeat its query twice.
+    assert.ok(sandbox.dns.asked.length <= 3, sandbox.dns.asked.join());
+  },
+);
+
+scenario('a caller does not inherit the end of a lookup that nobody waits for', '', async () => {
+  sandbox.dns.records.set('db', ['10.0.0.1']);
+  const impatient = new AbortController();
+  const first = resolveHost('db', impatient.signal);
+  impatient.abort();
+  await assert.rejects(first, { name: 'AbortError' });
+  assert.deepEqual(await resolveHost('db'), ['10.0.0.1']);
+});
+
+scenario(
+  'a silent name in the certificate of a peer does not delay it',
+  `search .\n${PATIENT}`,
+  async () => {
+    const { dns } = sandbox;
+    dns.silent.add('stopped');
+    dns.records.set('running', ['10.0.0.1']);
+    const socket = {
+      remoteAddress: '::ffff:10.0.0.1',
+      getPeerCertificate: () => ({ subjectaltname: 'DNS:stopped, DNS:running' }),
+      once: () => undefined,
+    };
+    const silence = resolveHost('stopped', AbortSignal.timeout(TEST_TIMEOUT_MS)).catch(
+      () => 'failed',
+    );
+    assert.equal(
+      await Promise.race([silence, wrongOriginReason(socket as unknown as TLSSocket)]),
+      null,
+    );
+  },
+);
