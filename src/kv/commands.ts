@@ -49,6 +49,9 @@ export const LEASE_OWNER_VERSION = 5;
 /** From this version on, the cluster records the zone and the `--voters` of each member. */
 export const SETTINGS_VERSION = 5;
 
+/** From this version on, all members understand joint changes of the voters. */
+export const JOINT_CHANGE_VERSION = 5;
+
 /**
  * The version of release 0.2.0, with which every cluster begins. This build cannot apply the
  * commands of an earlier one.

@@ -95,10 +95,20 @@ export type MemberChange = {
     }
   | { readonly kind: 'promote'; readonly id: bigint }
   | { readonly kind: 'demote'; readonly id: bigint }
+  | { readonly kind: 'moveVotes'; readonly voters: readonly bigint[] }
   | { readonly kind: 'remove'; readonly id: bigint }
   | { readonly kind: 'update'; readonly id: bigint; readonly peerURLs: readonly string[] }
   | { readonly kind: 'announce'; readonly id: bigint; readonly management: Management | undefined }
 );
+
+/** A change that concerns one member. Only the leader itself makes others. */
+export type ChangeOfOne = Extract<MemberChange, { readonly id: bigint }>;
+
+/** Describes a change for an error message. */
+export function changeText(change: MemberChange): string {
+  const ids = change.kind === 'moveVotes' ? change.voters : [change.id];
+  return `${change.kind} ${ids.map(formatId).join()}`;
+}
 
 /** Why a membership change is not possible. */
 export type ChangeProblem =
@@ -129,6 +139,9 @@ export function problemOf(
   { members, removed }: MemberList,
   maxLearners: number,
 ): ChangeProblem | null {
+  if (change.kind === 'moveVotes') {
+    return change.voters.every((id) => members.some((one) => one.id === id)) ? null : 'notFound';
+  }
   if (removed.has(change.id)) return 'idRemoved';
   const known = members.find((member) => member.id === change.id);
   if (change.kind === 'add') {
@@ -155,6 +168,9 @@ export function changedMembers(
   members: readonly MemberRecord[],
   change: MemberChange,
 ): MemberRecord[] {
+  if (change.kind === 'moveVotes') {
+    return members.map((member) => ({ ...member, isLearner: !change.voters.includes(member.id) }));
+  }
   const { id } = change;
   const changed = (fields: Partial<MemberRecord>) =>
     members.map((member) => (member.id === id ? { ...member, ...fields } : member));
@@ -191,6 +207,10 @@ export function encodeMemberChange(change: MemberChange): Buffer {
 }
 
 export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
+  if (change.kind === 'moveVotes') {
+    const { voters, reason = '' } = change;
+    return { kind: Kind.MOVE_VOTES, member: undefined, reason, voters };
+  }
   const { kind, reason = '', ...member } = change;
   const unused = {
     name: '',
@@ -204,7 +224,7 @@ export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
     zone: '',
     votersOption: 0,
   };
-  return { kind: KINDS[kind], member: { ...unused, ...member }, reason };
+  return { kind: KINDS[kind], member: { ...unused, ...member }, reason, voters: [] };
 }
 
 /** @throws MalformedMessageError, KvError KV_NOT_CAPABLE for an unknown kind */
@@ -218,7 +238,8 @@ export function memberChangeOf(command: MemberChangeCommand): MemberChange {
   return command.reason === '' ? change : { ...change, reason: command.reason };
 }
 
-function changeWithoutReason({ kind, member }: MemberChangeCommand): MemberChange {
+function changeWithoutReason({ kind, member, voters }: MemberChangeCommand): MemberChange {
+  if (kind === Kind.MOVE_VOTES) return { kind: 'moveVotes', voters };
   if (member === undefined) {
     throw new MalformedMessageError('the membership change contains no member');
   }
@@ -352,11 +373,10 @@ export class MemberTable {
   change(change: MemberChange): void {
     const problem = problemOf(change, this.#membership(), Infinity);
     if (problem !== null && problem !== 'urlExists') {
-      throw new Error(
-        `member ${formatId(change.id)} cannot be changed (${change.kind}): ${problem}`,
-      );
+      throw new Error(`the change "${changeText(change)}" is not possible: ${problem}`);
     }
-    this.#changed.add(change.id);
+    const ids = change.kind === 'moveVotes' ? this.#members.keys() : [change.id];
+    for (const id of ids) this.#changed.add(id);
     if (change.kind === 'remove') this.#removed.add(change.id);
     const changed = changedMembers(this.list(), change);
     this.#members.clear();

@@ -7,6 +7,7 @@ import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
 import { SnapshotExpiredError } from '../raft/errors.js';
+import { voterSets } from '../raft/configuration.js';
 import { RaftLog } from '../raft/log.js';
 import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
@@ -78,7 +79,10 @@ export async function openMemberDisk(
     const loaded = await raftStore.load();
     const log = new RaftLog(loaded.snapshot, loaded.entries);
     const isAlone =
-      options.isAlone === true || log.configuration.voters.every((voter) => voter === memberId);
+      options.isAlone === true ||
+      voterSets(log.configuration)
+        .flat()
+        .every((voter) => voter === memberId);
     await keySpace.rewriteIfDamaged(isAlone, () => raftStore.install(log.marker, true));
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;

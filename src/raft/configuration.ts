@@ -6,52 +6,97 @@ export function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-/** Whether `claim` holds for a majority of `voters`. */
+/** The sets of voters that must each have a majority: one, or two during a joint change (§6). */
+export function voterSets({ voters, outgoingVoters }: Configuration): (readonly MemberId[])[] {
+  return outgoingVoters ? [voters, outgoingVoters] : [voters];
+}
+
+/** Whether `id` counts for a majority. */
+export function hasVote({ voters, outgoingVoters }: Configuration, id: MemberId): boolean {
+  return voters.includes(id) || outgoingVoters?.includes(id) === true;
+}
+
+/** Whether `claim` holds for a majority of each set of voters. Hot: it allocates nothing. */
 export function hasQuorum(
-  voters: readonly MemberId[],
+  { voters, outgoingVoters }: Configuration,
   claim: (voter: MemberId) => boolean,
 ): boolean {
+  return hasMajority(voters, claim) && (!outgoingVoters || hasMajority(outgoingVoters, claim));
+}
+
+/**
+ * The highest value that a majority of each set of voters has reached, such as the highest index
+ * that is on their disks.
+ */
+export function quorumReached(
+  { voters, outgoingVoters }: Configuration,
+  reached: (voter: MemberId) => number,
+): number {
+  const value = majorityReached(voters, reached);
+  return outgoingVoters ? Math.min(value, majorityReached(outgoingVoters, reached)) : value;
+}
+
+function hasMajority(voters: readonly MemberId[], claim: (voter: MemberId) => boolean): boolean {
   let agreeing = 0;
   for (const voter of voters) if (claim(voter)) agreeing++;
   return agreeing >= majorityOf(voters.length);
 }
 
-/**
- * The highest value that a majority of `voters` has reached, such as the highest index that is on a
- * majority's disks.
- */
-export function quorumReached(
+function majorityReached(
   voters: readonly MemberId[],
   reached: (voter: MemberId) => number,
 ): number {
   let highest = 0;
   for (const voter of voters) {
     const value = reached(voter);
-    if (value > highest && hasQuorum(voters, (other) => reached(other) >= value)) highest = value;
+    if (value > highest && hasMajority(voters, (other) => reached(other) >= value)) highest = value;
   }
   return highest;
 }
 
-/**
- * Whether the configurations differ by at most one voter, so that each majority of one has a member
- * in common with each majority of the other (thesis 4.1). Also checks that `to` is well-formed.
- */
-export function isOneStep(from: Configuration, to: Configuration): boolean {
-  const changed =
-    difference(from.voters, to.voters).length + difference(to.voters, from.voters).length;
-  const isOrdered = [to.voters, to.learners].every((ids) =>
-    ids.every((id, at) => at === 0 || id > ids[at - 1]!),
-  );
+/** Reads a configuration from a message or a record, where a list that is absent is empty. */
+export function configurationFrom({
+  voters,
+  learners,
+  outgoingVoters = [],
+}: Configuration): Configuration {
+  return outgoingVoters.length > 0 ? { voters, learners, outgoingVoters } : { voters, learners };
+}
+
+/** The configuration that ends a joint change. */
+export function withoutOutgoing({ voters, learners }: Configuration): Configuration {
+  return { voters, learners };
+}
+
+/** Whether a configuration with voters is as `Configuration` describes it. */
+export function isWellFormed({ voters, learners, outgoingVoters = [] }: Configuration): boolean {
+  const members = new Set([...voters, ...learners]);
   return (
-    changed <= 1 &&
-    to.voters.length > 0 &&
-    isOrdered &&
-    !to.learners.some((id) => to.voters.includes(id))
+    voters.length > 0 &&
+    [voters, learners, outgoingVoters].every(isAscending) &&
+    members.size === voters.length + learners.length &&
+    outgoingVoters.every((id) => members.has(id))
   );
 }
 
-function difference(a: readonly MemberId[], b: readonly MemberId[]): MemberId[] {
-  return a.filter((id) => !b.includes(id));
+/**
+ * Whether `to` may follow `from` in a log: it changes one voter, or begins or ends a joint change.
+ * Each quorum of one then has a member in common with each quorum of the other (§6, thesis 4.1).
+ */
+export function mayFollow(from: Configuration, to: Configuration): boolean {
+  if (!isWellFormed(to)) return false;
+  if (from.outgoingVoters) return !to.outgoingVoters && distance(from.voters, to.voters) === 0;
+  if (to.outgoingVoters) return distance(from.voters, to.outgoingVoters) === 0;
+  return distance(from.voters, to.voters) <= 1;
+}
+
+function isAscending(ids: readonly MemberId[]): boolean {
+  return ids.every((id, at) => id > (ids[at - 1] ?? 0n));
+}
+
+/** The number of members that are in only one of the lists. */
+function distance(a: readonly MemberId[], b: readonly MemberId[]): number {
+  return 2 * new Set([...a, ...b]).size - a.length - b.length;
 }
 
 /*
@@ -90,8 +135,9 @@ export function committedAlone(log: RaftLog, id: MemberId): LogIndex {
   return changes.findLast(({ index }) => wasAlone(log, index, id))?.index ?? log.marker.index;
 }
 
-/** Whether `id` was the only voter before the entry at `index`. */
+/** Whether `id` was the only voter before the entry at `index`, which is not of a joint change. */
 function wasAlone(log: RaftLog, index: LogIndex, id: MemberId): boolean {
-  const { voters } = log.configurationAt(index - 1);
+  const { voters, outgoingVoters } = log.configurationAt(index - 1);
+  if (outgoingVoters || log.configurationAt(index).outgoingVoters) return false;
   return voters.length === 1 && voters[0] === id;
 }

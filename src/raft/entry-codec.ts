@@ -9,11 +9,11 @@ import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messag
  *   offset  size  field
  *        0     4  payload length in bytes, big-endian
  *        4     4  CRC-32 of everything after this field
- *        8     1  kind: 0 is a command or a no-op, 1 a change of the configuration
+ *        8     1  kind: 0 is a command or a no-op, 1 a configuration, 2 a joint configuration
  *        9     7  index, big-endian
  *       16     8  term, big-endian
- *       24     n  payload; before it, in a change of the configuration: number of voters (2),
- *                 number of learners (2), their ids (8 each)
+ *       24     n  payload; before it, in a configuration: the numbers of voters, of learners and,
+ *                 if it is joint, of outgoing voters (2 each), and then their ids (8 each)
  */
 
 /** Bytes of a record before its payload. */
@@ -25,8 +25,7 @@ export const RECORD_HEADER_BYTES = 24;
  */
 const KIND_OFFSET = 8;
 const CHANGE = 1;
-/** Bytes of a configuration before its ids. */
-const COUNTS_BYTES = 4;
+const JOINT_CHANGE = 2;
 
 class EncodedEntry implements LogEntry {
   constructor(
@@ -56,7 +55,7 @@ export function makeEntry(
   const record = allocateRecord(RECORD_HEADER_BYTES + prefix.length + payload.length);
   record.writeUInt32BE(prefix.length + payload.length, 0);
   writeUInt53BE(record, index, 8);
-  if (configuration) record[KIND_OFFSET] = CHANGE;
+  if (configuration) record[KIND_OFFSET] = configuration.outgoingVoters ? JOINT_CHANGE : CHANGE;
   writeUInt53BE(record, term, 16);
   record.set(prefix, RECORD_HEADER_BYTES);
   record.set(payload, RECORD_HEADER_BYTES + prefix.length);
@@ -98,13 +97,13 @@ export function detachedRecords(records: Buffer): Buffer {
   return copy;
 }
 
-function encodeConfiguration({ voters, learners }: Configuration): Buffer {
-  const bytes = Buffer.alloc(COUNTS_BYTES + 8 * (voters.length + learners.length));
-  bytes.writeUInt16BE(voters.length, 0);
-  bytes.writeUInt16BE(learners.length, 2);
-  [...voters, ...learners].forEach((id, position) =>
-    bytes.writeBigUInt64BE(id, COUNTS_BYTES + 8 * position),
-  );
+function encodeConfiguration({ voters, learners, outgoingVoters }: Configuration): Buffer {
+  const lists = outgoingVoters ? [voters, learners, outgoingVoters] : [voters, learners];
+  const ids = lists.flat();
+  const bytes = Buffer.alloc(2 * lists.length + 8 * ids.length);
+  let at = 0;
+  for (const { length } of lists) at = bytes.writeUInt16BE(length, at);
+  for (const id of ids) at = bytes.writeBigUInt64BE(id, at);
   return bytes;
 }
 
@@ -143,26 +142,31 @@ export function decodeRecords(bytes: Buffer): LogEntry[] {
 function entryOf(record: Buffer, offset: number): LogEntry {
   const kind = record[KIND_OFFSET];
   const term = readUInt53BE(record, 16);
-  if (kind !== CHANGE) return new EncodedEntry(readUInt53BE(record, 8), term, null, record);
-  const index = readUInt53BE(record, 8, CHANGE * 2 ** 24);
-  return new EncodedEntry(
-    index,
-    term,
-    decodeConfiguration(record.subarray(RECORD_HEADER_BYTES), offset),
-    record,
-  );
+  if (kind !== CHANGE && kind !== JOINT_CHANGE) {
+    return new EncodedEntry(readUInt53BE(record, 8), term, null, record);
+  }
+  const index = readUInt53BE(record, 8, kind * 2 ** 24);
+  const lists = decodeLists(record.subarray(RECORD_HEADER_BYTES), kind === CHANGE ? 2 : 3, offset);
+  const [voters = [], learners = [], outgoingVoters] = lists;
+  if (outgoingVoters?.length === 0) {
+    throw new CorruptRecordError(`record at byte ${offset} is joint, but has no outgoing voters`);
+  }
+  const configuration = { voters, learners, ...(outgoingVoters && { outgoingVoters }) };
+  return new EncodedEntry(index, term, configuration, record);
 }
 
-function decodeConfiguration(content: Buffer, offset: number): Configuration {
-  const voters = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(0);
-  const learners = content.length < COUNTS_BYTES ? Infinity : content.readUInt16BE(2);
-  const end = COUNTS_BYTES + 8 * (voters + learners);
-  if (end > content.length) {
-    throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
-  }
-  const ids: MemberId[] = [];
-  for (let at = COUNTS_BYTES; at < end; at += 8) ids.push(content.readBigUInt64BE(at));
-  return { voters: ids.slice(0, voters), learners: ids.slice(voters) };
+/** Reads the `count` lists of a configuration. */
+function decodeLists(content: Buffer, count: number, offset: number): MemberId[][] {
+  let at = 2 * count;
+  return Array.from({ length: count }, (_, list) => {
+    const end = at > content.length ? Infinity : at + 8 * content.readUInt16BE(2 * list);
+    if (end > content.length) {
+      throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
+    }
+    const ids: MemberId[] = [];
+    for (; at < end; at += 8) ids.push(content.readBigUInt64BE(at));
+    return ids;
+  });
 }
 
 function recordAt(bytes: Buffer, offset: number): Buffer {

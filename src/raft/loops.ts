@@ -1,7 +1,7 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
 import { healthOf } from './health.js';
-import { dropRemovedPeers, stepDownIfRemoved } from './membership.js';
+import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
 import type { Raft } from './raft.js';
@@ -116,6 +116,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
     return;
   }
   raft.transfer.expire(now);
+  completeJointChange(raft); // it may have waited for the transfer
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have stored the entries that the log was keeping for it
   if (!wasSuspended && !healthOf(raft, raft.id).isHealthy) {
@@ -209,6 +210,7 @@ export function endTurn(raft: Raft): void {
 
 function endLeaderTurn(raft: Raft): void {
   if (stepDownIfRemoved(raft)) return;
+  completeJointChange(raft);
   appendWaiting(raft);
   // The peers come first, because a commit waits for their disks. The leader counts itself when its
   // own write is complete.

@@ -1,21 +1,22 @@
-import { isOneStep } from './configuration.js';
+import { mayFollow, withoutOutgoing } from './configuration.js';
 import type { Configuration, LogEntry } from './messages.js';
 import type { Raft } from './raft.js';
 import { sendHeartbeatTo } from './rpc/append-entries.js';
 import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
 
 /*
- * Membership changes, one server at a time (thesis, chapter 4). A configuration is a log entry, and
- * is in force as soon as it is appended. Majorities of two configurations that differ in one voter
- * have a member in common, which makes this safe under these rules:
+ * Membership changes. A configuration is a log entry, and is in force as soon as it is appended.
+ * The quorums of two consecutive configurations have a member in common, which makes this safe
+ * under these rules:
  *
- *   1. A change is appended only after the previous one was committed.
+ *   1. A configuration is appended only after the previous one was committed.
  *   2. A leader first commits an entry of its own term. Otherwise two leaders that each delete
  *      uncommitted changes of the other could count disjoint majorities.
- *   3. A change adds or removes at most one voter.
+ *   3. A change adds or removes at most one voter (thesis 4.1). Or it is a joint change (§6), which
+ *      takes two entries: one with both sets of voters, and one with the new set.
  *   4. When an entry is deleted from the log, the configuration before it is in force again.
  *
- * The exception is the second voter of a cluster: see configuration.ts.
+ * README.md has the argument. The exception is the second voter of a cluster: see configuration.ts.
  */
 
 /** Why a change was not appended. */
@@ -23,6 +24,11 @@ export type ChangeRefusal = 'notLeader' | 'nothingCommittedInTerm' | 'changeUnde
 
 /** Null when a change can be appended. */
 export function changeRefusal(raft: Raft): ChangeRefusal | null {
+  return entryRefusal(raft) ?? (raft.configuration.outgoingVoters ? 'changeUnderWay' : null);
+}
+
+/** Rules 1 and 2. */
+function entryRefusal(raft: Raft): ChangeRefusal | null {
   if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.underWay) {
     return 'notLeader';
   }
@@ -38,9 +44,19 @@ export function changeConfiguration(
 ): LogEntry | ChangeRefusal {
   const refusal = changeRefusal(raft);
   if (refusal) return refusal;
+  return appendConfiguration(raft, next, payload);
+}
+
+/** Ends a joint change whose first entry is committed, whichever leader has begun it. */
+export function completeJointChange(raft: Raft): void {
+  if (!raft.configuration.outgoingVoters || entryRefusal(raft)) return;
+  appendConfiguration(raft, withoutOutgoing(raft.configuration), Buffer.alloc(0));
+}
+
+function appendConfiguration(raft: Raft, next: Configuration, payload: Uint8Array): LogEntry {
   raft.check(
-    isOneStep(raft.configuration, next),
-    () => 'a change of the configuration changes more than one voter',
+    mayFollow(raft.configuration, next),
+    () => 'a configuration is invalid, or cannot follow the one before it',
   );
   raft.scheduleTurn();
   return raft.appendToLog(payload, next);
@@ -60,15 +76,15 @@ export function dropRemovedPeers(raft: Raft): void {
 }
 
 /**
- * A removed leader stays leader until its removal is committed, without counting itself (thesis
- * 4.2.2). Then it sends the commit index to the peers, asks one of them to start an election, and
- * steps down.
+ * A leader that loses its vote stays leader until that is committed, without counting itself
+ * (thesis 4.2.2). Then it sends the commit index to the peers, asks one of them to start an
+ * election, and steps down.
  *
  * @returns whether it has stepped down
  */
 export function stepDownIfRemoved(raft: Raft): boolean {
   if (raft.isVoter || raft.log.configurationIndex > raft.commitIndex) return false;
-  raft.ports.logger.info({ term: raft.currentTerm }, 'stepping down, this member was removed');
+  raft.ports.logger.info({ term: raft.currentTerm }, 'stepping down, this member has no vote');
   for (const peer of raft.progress.keys()) sendHeartbeatTo(raft, peer);
   const successor = bestSuccessor(raft);
   if (successor !== null) sendTimeoutNow(raft, successor);

@@ -17,7 +17,10 @@ export type MemberId = bigint;
 export interface LogEntry {
   readonly index: LogIndex;
   readonly term: Term;
-  /** The command for the state machine. Empty for the no-op of a new leader (§8). */
+  /**
+   * The command for the state machine. Empty for the no-op of a new leader (§8), and for the end of
+   * a joint change.
+   */
   readonly payload: Buffer;
   /**
    * The members from this entry on, committed or not (thesis 4.1). Null unless it is a membership
@@ -33,12 +36,18 @@ export interface HardState {
   readonly votedFor: MemberId | null;
 }
 
-/** The members. Both lists are sorted, and no id is in both. */
+/** The members. The lists are sorted, and no id is both in `voters` and in `learners`. */
 export interface Configuration {
   /** Empty only on a member that has joined and has not received its first snapshot. */
   readonly voters: readonly MemberId[];
   /** Receive the log, but do not count for any majority (thesis 4.2.1). */
   readonly learners: readonly MemberId[];
+  /**
+   * Present only during a joint change (§6): the voters before it. Each decision then needs a
+   * majority of them too. Each of them is also in `voters` or in `learners`, which say what it is
+   * after the change.
+   */
+  readonly outgoingVoters?: readonly MemberId[];
 }
 
 /** Start of the log: the state machine has stored everything through `index` (§7). */

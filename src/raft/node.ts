@@ -31,7 +31,7 @@ import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeo
 import { RaftStatus } from './status.js';
 import type { ProposalOutcome } from './waiting-requests.js';
 
-export { majorityOf } from './configuration.js';
+export { hasQuorum, majorityOf } from './configuration.js';
 export { REMOVED_PEER_TIMEOUTS } from './leader-state.js';
 export { HEARTBEATS_BEFORE_ELECTION } from './raft.js';
 export type { ProposalOutcome };
@@ -147,7 +147,8 @@ export class RaftNode {
   }
 
   /**
-   * On the leader: appends a change of at most one voter. It is in force at once.
+   * On the leader: appends a change of at most one voter, or begins a joint change if `next` has
+   * `outgoingVoters`. It is in force at once. Consensus completes a joint change by itself.
    *
    * @param payload the command for the state machine
    */

@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
-import { isOneStep } from './configuration.js';
+import { mayFollow } from './configuration.js';
 import type { RaftLog } from './log.js';
 import type {
   AppendEntriesArgs,
@@ -51,9 +51,9 @@ export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): vo
       checkFirstNewEntry(receiver, args, entry);
       before = log.configurationAt(index - 1);
     }
-    if (configuration && !isOneStep(before, configuration)) {
+    if (configuration && !mayFollow(before, configuration)) {
       throw new MalformedMessageError(
-        `entry ${index} changes more than one voter, or has an invalid configuration`,
+        `entry ${index} has a configuration that is invalid, or cannot follow the one before it`,
       );
     }
     ports.stateMachine.checkEntry(entry, before);

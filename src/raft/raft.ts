@@ -1,6 +1,12 @@
 import { Condition } from '../lib/condition.js';
 import { formatId } from '../lib/ids.js';
-import { commitsAlone, committedAlone, hasQuorum, quorumReached } from './configuration.js';
+import {
+  commitsAlone,
+  committedAlone,
+  hasQuorum,
+  hasVote,
+  quorumReached,
+} from './configuration.js';
 import { RaftCounts } from './counts.js';
 import { makeEntry } from './entry-codec.js';
 import { EntryTimes } from './entry-times.js';
@@ -174,16 +180,18 @@ export class Raft {
   }
 
   get isVoter(): boolean {
-    return this.configuration.voters.includes(this.id);
+    return hasVote(this.configuration, this.id);
   }
 
   /**
-   * Voters may start an election. So may a member that is removed by an entry which is not
-   * committed yet: it may have the only complete log. Its own vote does not count then (thesis
-   * 4.2.2).
+   * Voters may start an election. So may a member that loses its vote by an entry which is not
+   * known to be committed: it may have the only complete log. Its own vote does not count then
+   * (thesis 4.2.2).
    */
   get mayCampaign(): boolean {
-    return this.isVoter || this.log.configurationAt(this.commitIndex).voters.includes(this.id);
+    if (this.isVoter) return true;
+    const change = this.log.configurationIndex;
+    return change > this.commitIndex && hasVote(this.log.configurationAt(change - 1), this.id);
   }
 
   /** The member has joined the cluster and has not received its first snapshot yet. */
@@ -218,9 +226,11 @@ export class Raft {
     return this.log.bytesBetween(this.lastApplied, this.commitIndex) >= this.options.maxLogBytes;
   }
 
-  /** The other voters. */
+  /** The other voters, of both sets during a joint change. */
   get peers(): MemberId[] {
-    return this.configuration.voters.filter((voter) => voter !== this.id);
+    const { voters, outgoingVoters } = this.configuration;
+    const all = outgoingVoters ? [...new Set([...voters, ...outgoingVoters])] : voters;
+    return all.filter((voter) => voter !== this.id);
   }
 
   // Rules for Servers, all servers.
@@ -296,7 +306,7 @@ export class Raft {
     if (commitsAlone(this)) return true;
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
-      this.configuration.voters,
+      this.configuration,
       (voter) => voter === this.id || (this.progress.get(voter)?.lastAckAt ?? -Infinity) >= oldest,
     );
   }
@@ -310,7 +320,7 @@ export class Raft {
     if (this.role !== 'leader' || !this.hasCommittedInTerm()) return false;
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
-      this.configuration.voters,
+      this.configuration,
       (voter) => voter === this.id || (this.progress.get(voter)?.acceptedAt ?? -Infinity) >= oldest,
     );
   }
@@ -380,7 +390,7 @@ export class Raft {
     if (this.role !== 'leader') return;
     const index = commitsAlone(this)
       ? Math.min(this.disk.savedIndex, this.log.configurationIndex)
-      : quorumReached(this.configuration.voters, (voter) => this.#matchIndexOf(voter));
+      : quorumReached(this.configuration, (voter) => this.#matchIndexOf(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
       // Reads may wait for the first commit of the term, and peers for this commit index.
@@ -541,9 +551,13 @@ export class Raft {
     if (this.role === 'leader') trackMembers(this, this.log.lastIndex, this.ports.clock.now());
     // A client may have asked any member for the change, and a new member may ask any about it.
     for (const progress of this.progress.values()) progress.awaitCommit(this.log.lastIndex);
-    const { voters, learners } = this.configuration;
+    const { voters, learners, outgoingVoters } = this.configuration;
     this.ports.logger.info(
-      { voters: voters.map(hexOrNull), learners: learners.map(hexOrNull) },
+      {
+        voters: voters.map(hexOrNull),
+        learners: learners.map(hexOrNull),
+        outgoingVoters: outgoingVoters?.map(hexOrNull),
+      },
       'configuration in force',
     );
     this.ports.onConfiguration?.();

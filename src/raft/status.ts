@@ -87,6 +87,7 @@ export class RaftStatus {
     return this.#raft.configuration;
   }
 
+  /** Like `otherVoters`, it covers both sets of voters during a joint change. */
   get isVoter(): boolean {
     return this.#raft.isVoter;
   }

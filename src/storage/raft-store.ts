@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
+import { configurationFrom } from '../raft/configuration.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
 import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
@@ -200,14 +201,7 @@ export class RaftStoreOnDisk implements RaftStore {
   /** Reads and verifies the entries. @throws DamageError */
   async load(): Promise<Loaded> {
     const path = this.disk.locationOf(this.name);
-    const {
-      currentTerm,
-      candidateId,
-      snapshotIndex: index,
-      snapshotTerm: term,
-      voters,
-      learners,
-    } = this.#state;
+    const { currentTerm, candidateId, snapshotIndex: index, snapshotTerm: term } = this.#state;
     const stored = await this.#chunks.load().catch((thrown: unknown) => {
       throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
     });
@@ -221,7 +215,11 @@ export class RaftStoreOnDisk implements RaftStore {
       );
     }
     const hardState = { currentTerm, votedFor: candidateId === 0n ? null : candidateId };
-    return { hardState, snapshot: { index, term, configuration: { voters, learners } }, entries };
+    return {
+      hardState,
+      snapshot: { index, term, configuration: configurationFrom(this.#state) },
+      entries,
+    };
   }
 
   /** See kvDatabase. */
@@ -502,7 +500,7 @@ export function decodeState(record: Buffer): LogState | null {
 }
 
 function fieldsOf({ index, term, configuration }: SnapshotMarker) {
-  return { snapshotIndex: index, snapshotTerm: term, ...configuration };
+  return { snapshotIndex: index, snapshotTerm: term, outgoingVoters: [], ...configuration };
 }
 
 function stateOperation(state: Partial<LogState>): BatchOperation {

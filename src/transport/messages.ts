@@ -1,9 +1,10 @@
 import { asError } from '../lib/errors.js';
-import { formatId } from '../lib/ids.js';
+import { configurationFrom, isWellFormed } from '../raft/configuration.js';
 import { decodeRecords, detachedRecords } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
 import {
   AppendEntriesArgs,
+  type InstallSnapshotArgs,
   PeerMessage,
   type PeerRequest,
   type PeerResponse,
@@ -132,9 +133,9 @@ function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
  * @throws MalformedMessageError when no member would send it
  */
 export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs[N]['args'] {
-  const args = (
-    name === 'appendEntries' ? withEntries(message as AppendEntriesArgs) : message
-  ) as Rpcs[N]['args'];
+  let args = message as Rpcs[N]['args'];
+  if (name === 'appendEntries') args = withEntries(message as AppendEntriesArgs);
+  if (name === 'installSnapshot') args = withConfiguration(message as InstallSnapshotArgs);
   // Terms begin at 1: no member sends a request in term 0.
   if ('term' in args && args.term === 0) {
     throw malformed('request from a peer has term 0, expected 1 or more');
@@ -203,32 +204,21 @@ function checkEntries(args: raft.AppendEntriesArgs): void {
   }
 }
 
-/**
- * There is at least one voter. Voters and learners are sorted without repetition, and nobody is in
- * both.
- */
-function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
+function withConfiguration({ snapshot, ...args }: InstallSnapshotArgs): raft.InstallSnapshotArgs {
   if (!snapshot?.configuration) throw malformed('snapshot has no configuration');
-  const { voters, learners } = snapshot.configuration;
+  const configuration = configurationFrom(snapshot.configuration);
+  return { ...args, snapshot: { ...snapshot, configuration } };
+}
+
+function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   if (snapshot.term > term) {
     throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
   }
   if (snapshot.index > MAX_SNAPSHOT_INDEX) {
     throw malformed(`snapshot has index ${snapshot.index}, expected at most ${MAX_SNAPSHOT_INDEX}`);
   }
-  if (voters.length === 0) throw malformed('snapshot has no voters, expected at least one');
-  checkAscending('voters', voters);
-  checkAscending('learners', learners);
-  const isVoter = new Set(voters);
-  const both = learners.find((learner) => isVoter.has(learner));
-  if (both !== undefined) throw malformed(`member ${formatId(both)} is both voter and learner`);
-}
-
-function checkAscending(what: string, ids: readonly raft.MemberId[]): void {
-  let previous = 0n;
-  for (const id of ids) {
-    if (id <= previous) throw malformed(`${what} are not ascending at ${formatId(id)}`);
-    previous = id;
+  if (!isWellFormed(snapshot.configuration)) {
+    throw malformed('snapshot has no voters, or lists of members that are unsorted or disagree');
   }
 }
 

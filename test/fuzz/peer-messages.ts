@@ -4,11 +4,7 @@ import {
   encodeAuthCommand,
   encodeCommand,
 } from '../../src/kv/commands.js';
-import {
-  encodeMemberChange,
-  type MemberChange,
-  memberChangeMessage,
-} from '../../src/kv/members.js';
+import { encodeMemberChange, type ChangeOfOne, memberChangeMessage } from '../../src/kv/members.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Configuration, LogEntry } from '../../src/raft/messages.js';
 import type { RaftStatus } from '../../src/raft/status.js';
@@ -127,7 +123,7 @@ function likelyPayload(random: SeededRandom): Buffer {
 }
 
 /** Never concerns the member itself, which stops when it is removed. */
-function likelyChange(random: SeededRandom): MemberChange {
+function likelyChange(random: SeededRandom): ChangeOfOne {
   const id = pick(random, [0n, 2n, 7n, 7n, 8n]);
   const peerURLs = pick(random, [[], [''], [`http://h${id}:1`]]);
   const kind = pick(random, ['add', 'add', 'promote', 'remove', 'update'] as const);

@@ -62,10 +62,11 @@ async function logOf(disk: Disk, clusterId: bigint) {
   const { hardState, snapshot, entries } = member.loaded;
   const log = new RaftLog(snapshot, entries);
   const changes = entries.slice(3).map(({ term, payload }) => {
+    if (payload.length === 0) return `${term} ends the joint change`;
     const { kind, request } = decodeCommand(payload);
     assert.equal(kind, CommandKind.changeMember);
     const change = decodeMemberChange(request);
-    return `${term} ${change.kind} ${change.id}`;
+    return `${term} ${change.kind} ${'id' in change ? change.id : ''}`;
   });
   return { hardState, configuration: log.configuration, changes };
 }
@@ -111,6 +112,20 @@ test('uses the last configuration in the log, committed or not, including learne
       );
     },
     { voters: [2n, 3n], learners: [1n] },
+  );
+});
+
+test('first ends a joint change that is under way', async () => {
+  await withMember(
+    async (disk) => {
+      await forceNewCluster(disk, ask());
+      const { configuration, changes } = await logOf(disk, NEW);
+      assert.deepEqual(
+        [configuration, changes],
+        [ALONE, ['7 ends the joint change', '7 promote 1', '7 remove 2', '7 remove 3']],
+      );
+    },
+    { voters: [2n], learners: [1n, 3n], outgoingVoters: [1n, 2n, 3n] },
   );
 });
 

@@ -197,6 +197,10 @@ const TO_FOLLOWER: Record<string, [Send, RegExp]> = {
     voters: [MEMBER],
     learners: [],
   }),
+  'a joint change to other voters than those of its command': thirdEntry(
+    changeCommand({ kind: 'moveVotes', voters: [HONEST] }),
+    { voters: VOTERS, learners: [], outgoingVoters: VOTERS },
+  ),
   'an entry that replaces a committed one': [
     (peer) => peer.ask('appendEntries', append(HOSTILE, 6, [makeEntry(1, 6, NO_OP)])),
     /is committed/,

@@ -49,6 +49,15 @@ test('decodes a configuration change with members and payload', () => {
   assert.equal(second?.payload.length, 0);
 });
 
+test('decodes a joint configuration', () => {
+  const configuration = { voters: [3n], learners: [1n, 2n], outgoingVoters: [1n, 2n, 3n] };
+  const [entry] = decodeRecords(makeEntry(7, 5, Buffer.from('move'), configuration).record);
+  assert.deepEqual(
+    [entry?.index, entry?.configuration, entry?.payload.toString()],
+    [7, configuration, 'move'],
+  );
+});
+
 test('rejects a truncated configuration', () => {
   const { record } = makeEntry(1, 1, Buffer.alloc(0), { voters: [1n], learners: [] });
   const cut = Buffer.concat([record.subarray(0, -4)]);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
-import { isOneStep } from '../../src/raft/configuration.js';
+import { mayFollow } from '../../src/raft/configuration.js';
 import { OverloadedError } from '../../src/raft/errors.js';
 import { MAX_READS_PER_ROUND, ReadRounds } from '../../src/raft/leader-state.js';
 import type { LogIndex } from '../../src/raft/messages.js';
@@ -69,9 +69,22 @@ test('fails reads beyond the limit at once', () => {
 test('rejects two changed voters, no voters, and a member in both lists', () => {
   const from = { voters: [1n, 2n, 3n], learners: [] };
   for (const voters of [[], [1n], [1n, 2n, 4n], [2n, 1n, 3n]]) {
-    assert.ok(!isOneStep(from, { voters, learners: [] }));
+    assert.ok(!mayFollow(from, { voters, learners: [] }));
   }
-  assert.ok(!isOneStep(from, { voters: [1n, 2n, 3n], learners: [3n] }));
-  assert.ok(isOneStep(from, { voters: [1n, 2n, 3n, 4n], learners: [] }));
-  assert.ok(isOneStep(from, { voters: [1n, 2n], learners: [3n] }));
+  assert.ok(!mayFollow(from, { voters: [1n, 2n, 3n], learners: [3n] }));
+  assert.ok(mayFollow(from, { voters: [1n, 2n, 3n, 4n], learners: [] }));
+  assert.ok(mayFollow(from, { voters: [1n, 2n], learners: [3n] }));
+});
+
+test('a joint change begins with the voters before it, and ends with its new voters', () => {
+  const from = { voters: [1n, 2n, 3n], learners: [4n, 5n] };
+  const to = { voters: [1n, 4n, 5n], learners: [2n, 3n] };
+  const joint = { ...to, outgoingVoters: from.voters };
+  assert.ok(mayFollow(from, joint) && mayFollow(joint, to));
+  assert.ok(!mayFollow(from, to));
+  assert.ok(!mayFollow(from, { ...joint, outgoingVoters: [1n, 2n] }));
+  assert.ok(!mayFollow(from, { ...joint, learners: [2n] }));
+  assert.ok(!mayFollow(joint, from));
+  assert.ok(!mayFollow(joint, { voters: [1n, 4n], learners: [2n, 3n, 5n] }));
+  assert.ok(!mayFollow(joint, { ...to, outgoingVoters: to.voters }));
 });

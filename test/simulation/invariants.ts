@@ -240,18 +240,21 @@ export class Invariants {
   }
 
   /**
-   * A leader changes one voter at a time, after it has committed the previous change and an entry
-   * of its own term.
+   * A leader changes one voter, or begins or ends a joint change, after it has committed the
+   * previous configuration and an entry of its own term.
    */
   #onChange(leader: Observed, { log, commitIndex, currentTerm }: Raft, change: Change): void {
     this.changes.push(change);
     const before = log.configurationAt(change.index - 1);
-    const { voters } = change.configuration;
-    const changed = [...before.voters, ...voters].filter(
-      (id) => before.voters.includes(id) !== voters.includes(id),
+    const { voters, outgoingVoters } = change.configuration;
+    const kept = outgoingVoters ?? voters;
+    const changed = [...before.voters, ...kept].filter(
+      (id) => before.voters.includes(id) !== kept.includes(id),
     );
+    const limit = (before.outgoingVoters ?? outgoingVoters) ? 0 : 1;
+    const isTooLarge = changed.length > limit || (before.outgoingVoters && outgoingVoters);
     const isEarly = log.configurationAt(Math.min(commitIndex, change.index - 1)) !== before;
-    if (changed.length > 1 || isEarly || log.termAt(commitIndex) !== currentTerm) {
+    if (isTooLarge || isEarly || log.termAt(commitIndex) !== currentTerm) {
       this.#violate(
         'configurations',
         leader,
@@ -307,7 +310,9 @@ export class Invariants {
     const { term } = log.at(commitIndex);
     const isSynced = disk.holds(commitIndex, term);
     // The rule of the lone voter: src/raft/README.md.
-    if (isDeepStrictEqual(log.configurationAt(commitIndex - 1).voters, [id])) return isSynced;
+    const before = log.configurationAt(commitIndex - 1);
+    const isJoint = before.outgoingVoters ?? log.configurationAt(commitIndex).outgoingVoters;
+    if (!isJoint && isDeepStrictEqual(before.voters, [id])) return isSynced;
     const hasEntry = (voter: MemberId): boolean =>
       voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
     // The same event may have appended the next change of the members.
@@ -370,9 +375,10 @@ export class Invariants {
   }
 }
 
+/** During a joint change: of both sets of voters. */
 export function isMajority(
-  { voters }: Configuration,
+  { voters, outgoingVoters = voters }: Configuration,
   agrees: (voter: MemberId) => boolean,
 ): boolean {
-  return 2 * voters.filter(agrees).length > voters.length;
+  return [voters, outgoingVoters].every((set) => 2 * set.filter(agrees).length > set.length);
 }

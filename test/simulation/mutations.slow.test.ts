@@ -51,7 +51,7 @@ const mutations: readonly Mutation[] = [
         raft.progress.get(id)?.matchIndex ?? raft.disk.savedIndex;
       raft.advanceCommitIndex = () => {
         if (raft.role === 'leader') {
-          raft.raiseCommitIndex(quorumReached(raft.configuration.voters, matched));
+          raft.raiseCommitIndex(quorumReached(raft.configuration, matched));
         }
       };
     },

@@ -1,4 +1,4 @@
-import type { MemberChange } from '../../src/member/api.js';
+import type { ChangeOfOne } from '../../src/kv/members.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { Host } from './cluster.js';
@@ -74,7 +74,7 @@ export class Operator {
     return cluster.hosts.find((host) => host.isRetired && cluster.isConfigured(host));
   }
 
-  #next(): MemberChange | null {
+  #next(): ChangeOfOne | null {
     const { cluster } = this.sim;
     const { voters, learners } = cluster.configuration;
     const { minVoters, maxVoters, lostDisks } = this.profile;
@@ -122,7 +122,7 @@ export class Operator {
     );
   }
 
-  async #request(change: MemberChange): Promise<void> {
+  async #request(change: ChangeOfOne): Promise<void> {
     const { sim } = this;
     const host = this.#random.pick(sim.cluster.hosts);
     sim.scheduler.note(`operator at ${host.name}: ${change.kind} ${change.id.toString(16)}`);

@@ -131,8 +131,11 @@ export function log(first: LogIndex, term: Term, count: number, payloadBytes = 2
   );
 }
 
+/** At every other index, a joint change is under way. */
 export function marker(index: LogIndex, term: Term): SnapshotMarker {
-  return { index, term, configuration: { voters: [7n, BigInt(index) + 100n], learners: [] } };
+  const configuration = { voters: [7n, BigInt(index) + 100n], learners: [] };
+  const joint = { ...configuration, outgoingVoters: [7n] };
+  return { index, term, configuration: index % 2 === 0 ? joint : configuration };
 }
 
 /** index@term of every entry. */

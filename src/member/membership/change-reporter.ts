@@ -43,12 +43,13 @@ export class ChangeReporter {
     this.#members = members();
     this.#reportVoterCount();
     if (command?.kind !== CommandKind.changeMember) return;
-    const { kind, id, reason } = decodeMemberChange(command.request);
-    if (reason === undefined || kind === 'update' || kind === 'announce') return;
-    const name = before.find((member) => member.id === id)?.name ?? '';
-    this.counts[kind]++;
-    logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
-    this.onChange?.({ kind, memberId: id, name, reason });
+    const { reason } = decodeMemberChange(command.request);
+    if (reason === undefined) return;
+    for (const [kind, { id, name }] of differences(before, this.#members)) {
+      this.counts[kind]++;
+      logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
+      this.onChange?.({ kind, memberId: id, name, reason });
+    }
   }
 
   /** Also after each start, because a member then publishes itself. */
@@ -60,5 +61,21 @@ export class ChangeReporter {
     const fields = { voters, option: selfManagement.voters };
     if (voters === fields.option) logger.info({ voters }, 'the cluster has a number of voters');
     else logger.warn(fields, 'the number of voters of the cluster differs from --voters');
+  }
+}
+
+function* differences(
+  before: readonly MemberRecord[],
+  after: readonly MemberRecord[],
+): Generator<[MembershipChange['kind'], MemberRecord]> {
+  for (const member of before) {
+    const changed = after.find(({ id }) => id === member.id);
+    if (!changed) yield ['remove', member];
+    else if (changed.isLearner && !member.isLearner) yield ['demote', member];
+  }
+  for (const member of after) {
+    const known = before.find(({ id }) => id === member.id);
+    if (!known) yield ['add', member];
+    else if (known.isLearner && !member.isLearner) yield ['promote', member];
   }
 }

@@ -1,6 +1,7 @@
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import { changedMembers, encodeMemberChange, type MemberChange } from '../../kv/members.js';
 import { type Logger, silentLogger } from '../../lib/logger.js';
+import { withoutOutgoing } from '../../raft/configuration.js';
 import { makeEntry } from '../../raft/entry-codec.js';
 import { RaftLog } from '../../raft/log.js';
 import type { LogEntry, MemberId } from '../../raft/messages.js';
@@ -116,11 +117,16 @@ async function removeOtherMembers(
     });
     const changes = others.map((id): MemberChange => ({ kind: 'remove', id }));
     if (learners.includes(memberId)) changes.unshift({ kind: 'promote', id: memberId });
-    if (changes.length === 0) return others;
+    if (changes.length === 0 && !log.configuration.outgoingVoters) return others;
     // A new term: this member has not voted for another candidate in it.
     const term = hardState.currentTerm + 1;
     const newEntries: LogEntry[] = [];
-    let configuration = log.configuration;
+    let configuration = withoutOutgoing(log.configuration);
+    const append = (payload: Buffer) =>
+      newEntries.push(
+        makeEntry(log.lastIndex + 1 + newEntries.length, term, payload, configuration),
+      );
+    if (log.configuration.outgoingVoters) append(Buffer.alloc(0)); // ends a joint change
     for (const [sequence, change] of changes.entries()) {
       configuration = configurationOf(changedMembers(membersOf(configuration), change));
       const payload = encodeCommand(
@@ -129,7 +135,7 @@ async function removeOtherMembers(
         sequence + 1,
         encodeMemberChange(change),
       );
-      newEntries.push(makeEntry(log.lastIndex + 1 + sequence, term, payload, configuration));
+      append(payload);
     }
     await store.raftStore.save({
       hardState: { currentTerm: term, votedFor: memberId },

@@ -55,6 +55,7 @@ export class PeerAddresses {
     const peers = new Map<bigint, PeerAddress>();
     for (const { id, peerURLs } of this.knownMembers.list()) peers.set(id, { id, peerURLs });
     for (const { payload } of consensus.log.changesAfter(lastApplied())) {
+      if (payload.length === 0) continue; // the end of a joint change
       const change = decodeMemberChange(decodeCommand(payload).request);
       // A member keeps its old URLs until the update is committed. Otherwise it could not receive
       // the entry.

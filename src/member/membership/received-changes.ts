@@ -1,17 +1,18 @@
+import { isDeepStrictEqual } from 'node:util';
 import { decodeCommand, isMemberChange } from '../../kv/commands.js';
 import { asKvError } from '../../kv/errors.js';
 import {
-  changedMembers,
+  changeText,
   decodeMemberChange,
   type MemberChange,
   memberChangeOf,
   problemOf,
 } from '../../kv/members.js';
-import { formatId } from '../../lib/ids.js';
+import { withoutOutgoing } from '../../raft/configuration.js';
 import type { Configuration, LogEntry } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { type ChangeRequest, configurationOf, membersOf } from './reconfiguration.js';
+import { type ChangeRequest, configurationAfter, membersOf } from './reconfiguration.js';
 
 /*
  * Checks the membership changes that peers send. Other commands are ignored if they cannot be
@@ -34,17 +35,17 @@ export function readChangeRequest({
     );
   }
   if (!change) throw new MalformedMessageError('forwarded change: the request contains no change');
-  return {
-    bootId,
-    sequence,
-    isRepeated,
-    change: readChange('forwarded change', () => memberChangeOf(change)),
-  };
+  const read = readChange('forwarded change', () => memberChangeOf(change));
+  if (read.kind === 'moveVotes') {
+    throw new MalformedMessageError('forwarded change: only the leader itself chooses the voters');
+  }
+  return { bootId, sequence, isRepeated, change: read };
 }
 
 /**
  * An entry has a configuration if and only if its command is a membership change, and that change
- * leads from the configuration before it to its own.
+ * leads from the configuration before it to its own. The entry that ends a joint change has no
+ * command.
  *
  * @param removed members whose removal is applied here
  * @throws MalformedMessageError
@@ -55,6 +56,10 @@ export function checkChangeEntry(
   removed: ReadonlySet<bigint>,
 ): void {
   const { index, payload, configuration } = entry;
+  if (configuration && before.outgoingVoters) {
+    if (payload.length === 0 && isDeepStrictEqual(configuration, withoutOutgoing(before))) return;
+    throw new MalformedMessageError(`entry ${index} does not end the joint change before it`);
+  }
   if (isMemberChange(payload) !== (configuration !== null)) {
     throw new MalformedMessageError(
       `entry ${index} has only one of membership change and configuration`,
@@ -66,15 +71,9 @@ export function checkChangeEntry(
   );
   const members = membersOf(before);
   const isPossible = problemOf(change, { members, removed }, Infinity) === null;
-  if (
-    isPossible &&
-    textOf(configurationOf(changedMembers(members, change))) === textOf(configuration)
-  ) {
-    return;
-  }
-  const what = `${change.kind} ${formatId(change.id)}`;
+  if (isPossible && isDeepStrictEqual(configurationAfter(members, change), configuration)) return;
   throw new MalformedMessageError(
-    `entry ${index}: the change "${what}" does not lead to its configuration`,
+    `entry ${index}: the change "${changeText(change)}" does not lead to its configuration`,
   );
 }
 
@@ -90,8 +89,4 @@ function readChange(source: string, decode: () => MemberChange): MemberChange {
     throw new MalformedMessageError(`${source}: no member has id 0`);
   }
   return change;
-}
-
-function textOf({ voters, learners }: Configuration): string {
-  return `${voters.join()} ${learners.join()}`;
 }

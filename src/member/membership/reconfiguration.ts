@@ -151,7 +151,7 @@ export class ReconfigurationQueue {
     const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : this.context.maxLearners;
     const problem = problemOf(change, membership, maxLearners);
     if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
-    const next = configurationOf(changedMembers(membership.members, change));
+    const next = configurationAfter(membership.members, change);
     // Without a voter nothing could be committed.
     if (next.voters.length === 0) return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
     const payload = encodeCommand(
@@ -227,6 +227,7 @@ export function checkReconfiguration(
     case 'demote':
     case 'remove':
       return checkRemoval(change.id, voters, view);
+    case 'moveVotes':
     case 'update':
     case 'announce':
       return null;
@@ -313,6 +314,16 @@ export function configurationOf(members: readonly MemberRecord[]): Configuration
   return { voters: idsOf(false), learners: idsOf(true) };
 }
 
+/** The configuration of the entry that makes `change`. `moveVotes` is a joint change. */
+export function configurationAfter(
+  members: readonly MemberRecord[],
+  change: MemberChange,
+): Configuration {
+  const next = configurationOf(changedMembers(members, change));
+  if (change.kind !== 'moveVotes') return next;
+  return { ...next, outgoingVoters: configurationOf(members).voters };
+}
+
 /** The inverse of `configurationOf`, without names and URLs. */
 export function membersOf({ voters, learners }: Configuration): MemberRecord[] {
   return [...voters, ...learners].map((id) => ({
@@ -326,6 +337,7 @@ export function membersOf({ voters, learners }: Configuration): MemberRecord[] {
 
 /** Whether an earlier attempt has already made this change. No id is used twice. */
 function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList): boolean {
+  if (change.kind === 'moveVotes') return false; // it is never repeated
   const known = members.find(({ id }) => id === change.id);
   if (change.kind === 'remove') return removed.has(change.id);
   if (known === undefined) return false;

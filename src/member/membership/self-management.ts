@@ -1,7 +1,7 @@
 import { type MemberRecord, membersText } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
-import { majorityOf, type RaftNode } from '../../raft/node.js';
+import { hasQuorum, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
 import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
@@ -149,9 +149,9 @@ export class SelfManagement {
 
   async #isMajorityDown(): Promise<boolean> {
     const { consensus } = this.context;
-    const areDown = await Promise.all(consensus.otherVoters.map((id) => this.transport.isDown(id)));
-    const { length } = consensus.configuration.voters;
-    return length - areDown.filter(Boolean).length < majorityOf(length);
+    const { configuration, otherVoters } = consensus;
+    const areDown = await Promise.all(otherVoters.map((id) => this.transport.isDown(id)));
+    return !hasQuorum(configuration, (id) => areDown[otherVoters.indexOf(id)] !== true);
   }
 
   /**

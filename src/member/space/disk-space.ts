@@ -1,7 +1,7 @@
 import { asError } from '../../lib/errors.js';
 import { STOP_PART } from '../../lib/limits.js';
 import type { MemberId } from '../../raft/messages.js';
-import { majorityOf, type RaftNode } from '../../raft/node.js';
+import { hasQuorum, type RaftNode } from '../../raft/node.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { DiskSpaceStatus } from '../api.js';
 import type { MemberContext } from '../context.js';
@@ -73,15 +73,17 @@ export class DiskSpace implements DiskSpaceStatus {
       consensus.otherVoters.map(async (voter) => ({ voter, hasSpace: await this.#ask(voter) })),
     );
     const withSpace = answers.filter(({ hasSpace }) => hasSpace === true).map(({ voter }) => voter);
-    const majority = majorityOf(consensus.configuration.voters.length);
+    const { configuration } = consensus;
+    const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
     // Without a leader, this member may be partitioned itself.
-    const isSilent = isExhausted && withSpace.length < majority && consensus.hasActiveLeader();
+    const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
     const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
-    this.#lacksMajority =
-      areDown || answers.filter(({ hasSpace }) => hasSpace !== false).length < majority;
-    if (!isExhausted || withSpace.length < majority || consensus.isStopped) return;
+    const mayHaveSpace = (id: bigint) =>
+      answers.some(({ voter, hasSpace }) => voter === id && hasSpace !== false);
+    this.#lacksMajority = areDown || !hasQuorum(configuration, mayHaveSpace);
+    if (!isExhausted || !canLeave || consensus.isStopped) return;
     // Otherwise its alarm would stop all puts until the leader counts this member as down.
     await this.updateAlarm();
     if (this.context.consensus.isStopped) return;

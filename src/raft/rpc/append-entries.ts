@@ -290,7 +290,7 @@ function confirmRound(raft: Raft, progress: Progress, round: number): void {
 
 /** The latest round that a majority has replied to. The leader counts itself. */
 export function confirmedRound(raft: Raft): number {
-  return quorumReached(raft.configuration.voters, (voter) =>
+  return quorumReached(raft.configuration, (voter) =>
     voter === raft.id ? raft.readRounds.current : (raft.progress.get(voter)?.ackedRound ?? 0),
   );
 }

@@ -103,7 +103,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
   return (
     raft.hasCommittedInTerm() &&
-    hasQuorum(raft.configuration.voters, (voter) => voter === raft.id || voter === origin)
+    hasQuorum(raft.configuration, (voter) => voter === raft.id || voter === origin)
   );
 }
 

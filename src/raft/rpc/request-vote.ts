@@ -77,7 +77,7 @@ export function onRequestVoteReply(
 /** A repeated reply counts as one vote. */
 function countVote(raft: Raft, voter: MemberId): void {
   raft.votes.add(voter);
-  if (!hasQuorum(raft.configuration.voters, (member) => raft.votes.has(member))) return;
+  if (!hasQuorum(raft.configuration, (member) => raft.votes.has(member))) return;
   if (raft.role === 'preCandidate') campaign(raft, false);
   else raft.becomeLeader();
 }

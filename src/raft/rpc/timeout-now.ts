@@ -35,7 +35,7 @@ export function transferLeadership(
 
 /**
  * The voter that has most of the log, and among equals the one that replied last. Null without
- * another voter, or when this member is not the leader.
+ * another voter, or when this member is not the leader. Never one that is about to lose its vote.
  *
  * @param isCandidate which voters to consider
  */
@@ -44,7 +44,7 @@ export function bestSuccessor(
   isCandidate: (voter: MemberId) => boolean = () => true,
 ): MemberId | null {
   let best: [MemberId, Progress] | null = null;
-  for (const peer of raft.peers.filter(isCandidate)) {
+  for (const peer of raft.configuration.voters.filter(isCandidate)) {
     const progress = raft.progress.get(peer);
     if (!progress || progress.needsSnapshot) continue;
     if (!best || isBetter(progress, best[1])) best = [peer, progress];

@@ -189,16 +189,13 @@ export class Cluster {
   }
 
   /**
-   * The leader, if there is exactly one and it has committed the first entry of its term; otherwise
-   * null.
+   * The leader, if there is exactly one and it has committed the first entry of its term and all
+   * changes; otherwise null.
    */
   soleLeader(): Member | null {
     const [leader, ...others] = this.all.filter(({ raft }) => raft?.role === 'leader');
     if (!leader?.raft || others.length > 0) return null;
-    const { log, commitIndex } = leader.raft;
-    return leader.raft.hasCommittedInTerm() && log.configurationIndex <= commitIndex
-      ? leader
-      : null;
+    return leader.up.status.canChangeConfiguration ? leader : null;
   }
 
   /** Advances the clock of `member` alone until it starts an election. */

@@ -258,6 +258,12 @@ const membership: { readonly [name: string]: Command } = {
   async change({ cluster, words, see }) {
     await change(cluster, words, see);
   },
+  async voters({ cluster, words, see }) {
+    const [name = '', ...names] = words;
+    const outcome = requestVoters(cluster.raft(name), membersOf(cluster, names));
+    if (typeof outcome === 'string') see(`${name}: does not change the voters, ${outcome}`);
+    await cluster.drain();
+  },
 };
 
 const looks: { readonly [name: string]: Command } = {
@@ -367,10 +373,28 @@ export function requestChange(
   );
 }
 
+/** Begins a joint change. The other members of the configuration become learners. */
+export function requestVoters(
+  raft: Raft,
+  members: readonly Member[],
+): ReturnType<typeof changeConfiguration> {
+  const { voters: outgoingVoters, learners } = raft.configuration;
+  const voters = members.map(({ id }) => id).sort(ascending);
+  const others = [...outgoingVoters, ...learners].filter((id) => !voters.includes(id));
+  return changeConfiguration(
+    raft,
+    { voters, learners: others.sort(ascending), outgoingVoters },
+    Buffer.from(`voters:${members.map(({ name }) => name).join()}`),
+  );
+}
+
+function ascending(a: MemberId, b: MemberId): number {
+  return a < b ? -1 : 1;
+}
+
 function changed({ voters, learners }: Configuration, what: string, id: MemberId): Configuration {
   const others = (ids: readonly MemberId[]): MemberId[] => ids.filter((each) => each !== id);
-  const one = (ids: readonly MemberId[]): MemberId[] =>
-    [...others(ids), id].sort((a, b) => (a < b ? -1 : 1));
+  const one = (ids: readonly MemberId[]): MemberId[] => [...others(ids), id].sort(ascending);
   if (what === 'add' || what === 'promote') {
     return { voters: one(voters), learners: others(learners) };
   }

@@ -131,10 +131,12 @@ export function describeMember(cluster: Cluster, member: Member, words: readonly
       case 'timeout':
         return `timeout=${raft.randomizedElectionTimeoutMs}`;
       case 'members': {
-        const { voters, learners } = raft.configuration;
-        const names = voters.map((id) => cluster.nameOf(id)).join(',') || 'unknown';
+        const { voters, learners, outgoingVoters = [] } = raft.configuration;
+        const namesOf = (ids: readonly bigint[]) => ids.map((id) => cluster.nameOf(id));
+        const outgoing = outgoingVoters.length > 0 ? `${namesOf(outgoingVoters).join()}>` : '';
+        const names = [namesOf(voters).join() || 'unknown', ...namesOf(learners)].join('+');
         const isCommitted = raft.log.configurationIndex <= raft.commitIndex;
-        return `members=${names}${learners.map((id) => `+${cluster.nameOf(id)}`).join('')}${isCommitted ? '' : '?'}`;
+        return `members=${outgoing}${names}${isCommitted ? '' : '?'}`;
       }
       case 'silence':
         return `silence=${raft.ports.clock.now() - raft.lastHeardFromLeader}`;

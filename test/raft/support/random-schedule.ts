@@ -2,7 +2,7 @@ import { RaftNode } from '../../../src/raft/node.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ProposalClient, ReadClient } from './clients.js';
 import { Cluster } from './cluster.js';
-import { requestChange } from './commands.js';
+import { requestChange, requestVoters } from './commands.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
 
@@ -68,7 +68,7 @@ class Schedule {
     this.#often(50, 'deliver', () => this.#deliver());
     this.#often(8, 'time', () => cluster.advance(random.pick([10, 50, 100])));
     this.#often(12, 'propose', () => this.#propose());
-    this.#often(2, 'read', () => this.#read());
+    this.#often(2, 'read', () => this.#read(member()));
     // Each kind of fault is active in half of all seeds, because some bugs appear only without
     // certain other faults.
     this.#perhaps(4, 'skew', () => cluster.advance(random.pick([100, 500, 1000]), [member()]));
@@ -87,6 +87,7 @@ class Schedule {
     this.#perhaps(1, 'pause', () => cluster.pause(member(), random.pick([600, 3000])));
     this.#perhaps(1, 'transfer', () => this.#transfer(member()));
     this.#perhaps(2, 'change', () => this.#change(member()));
+    this.#perhaps(3, 'joint change', () => this.#changeVoters());
   }
 
   async next(): Promise<void> {
@@ -167,9 +168,8 @@ class Schedule {
     }
   }
 
-  #read(): void {
+  #read(member: Member): void {
     const { cluster } = this;
-    const member = this.random.pick(cluster.all);
     const { highestCommit } = cluster.invariants;
     if (member.node) {
       new ReadClient('r', member, 5000, (index) =>
@@ -197,6 +197,54 @@ class Schedule {
           : ['add', 'learn'];
       if (isVoter && voters.length === 1) continue;
       requestChange(raft, this.random.pick(words), member);
+    }
+  }
+
+  /** Asks the leader to give the votes to any of its members. */
+  async #changeVoters(): Promise<void> {
+    const { cluster, random } = this;
+    const leader = cluster.soleLeader();
+    if (!leader?.raft) return;
+    const { voters, learners } = leader.raft.configuration;
+    const members = cluster.all.filter(({ id }) => voters.includes(id) || learners.includes(id));
+    const wanted = random.shuffle(members).slice(0, random.between(1, members.length));
+    requestVoters(leader.raft, wanted);
+    await cluster.drain();
+    // Random events seldom strike while a change is under way.
+    if (random.chance(0.3)) await this.#splitAfterSomeMessages(leader, wanted);
+    else if (random.chance(0.4)) await this.#restartFromSnapshot();
+  }
+
+  /** Each side gets the time to elect a leader and to write. Then the first leader reads. */
+  async #splitAfterSomeMessages(leader: Member, wanted: readonly Member[]): Promise<void> {
+    const { cluster, random } = this;
+    for (let count = random.pick([0, 0, 4, 12]); count > 0; count--) await this.#deliverAny();
+    const side = [leader, ...wanted.filter(() => random.chance(0.8))];
+    const others = cluster.all.filter((member) => !side.includes(member));
+    for (const one of side) for (const other of others) cluster.cut(one, other).cut(other, one);
+    // The clock of the leader stands still, so it does not step down.
+    for (let round = 0; round < 2; round++) {
+      for (const member of others) await cluster.pause(member, 1000);
+      await cluster.advance(100, others);
+      await cluster.deliverAll();
+    }
+    this.#read(leader);
+    await cluster.drain();
+    await cluster.deliverAll();
+    cluster.heal();
+  }
+
+  /** Members that have just applied the joint configuration compact their log, and may restart. */
+  async #restartFromSnapshot(): Promise<void> {
+    const { cluster, random } = this;
+    const isJoint = ({ raft }: Member) =>
+      raft?.log.configurationAt(raft.lastApplied).outgoingVoters !== undefined;
+    for (let count = 0; count < 50 && !cluster.all.some(isJoint); count++) await this.#deliver();
+    for (const member of cluster.all.filter(isJoint)) {
+      await cluster.compact(member);
+      if (random.chance(0.5)) continue;
+      cluster.crash(member);
+      await cluster.start(member);
     }
   }
 
