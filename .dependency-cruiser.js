@@ -88,7 +88,7 @@ const PACKAGE_USERS = {
 };
 
 /** The part of src/backup that a running member uses. */
-const BACKUP_CORE = '^src/backup/(format/|restore/(offers|new-member)\\.ts$)';
+const BACKUP_CORE = '^src/backup/format/';
 
 const inFolders = (folders) => `^src/(${folders.join('|')})/`;
 

@@ -28,6 +28,13 @@ groups:
           summary: 'the cluster that {{ $labels.instance }} leads stops if one more voter fails'
           runbook: docs/reference/alerts.md#raftkvnofailuretolerance
 
+      - alert: RaftkvSecondCluster
+        expr: raftkv_second_cluster{job="raftkv"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'discovery shows a second cluster to {{ $labels.instance }}'
+          runbook: docs/reference/alerts.md#raftkvsecondcluster
+
       - alert: RaftkvMetricsMissing
         expr: absent(up{job="raftkv"})
         for: 10m

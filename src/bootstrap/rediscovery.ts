@@ -15,7 +15,8 @@ import { MemberError } from '../member/errors.js';
 import {
   type Discovery,
   isSameCluster,
-  type ReplicaAnswer,
+  NO_ANSWER,
+  type Answer,
   type Survey,
   survey,
 } from './survey.js';
@@ -44,15 +45,13 @@ export interface ReplicaMember {
 export function describeMember(member: ReplicaMember, peerURLs: readonly string[]): Replica {
   const isNew = member.status().lastApplied === 0 && member.members().length > 0;
   return {
+    ...NO_ANSWER,
     id: member.memberId,
     peerURLs,
     cluster: clusterOf(member),
     leaderId: member.consensus.leaderId ?? 0n,
     firstRevision: isNew ? member.revision : 0,
-    proposal: [],
-    bootstrapperId: 0n,
-    restore: undefined,
-    zone: '',
+    incarnationId: member.incarnations.own.id,
   };
 }
 
@@ -118,11 +117,19 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
       onFound([]);
       continue;
     }
-    if (consensus.leaderId !== null && (await recordAddress(parts, log))) continue;
 
     const listed = member.peersAndSelf().flatMap((record) => record.peerURLs);
     const result = await survey(discovery, memberId, listed);
     if (consensus.isStopped) return;
+    // Of two processes with one id, that with a leader stays, and else that at the listed URL.
+    const original = findDuplicate(member, result);
+    const isListed = hasMoved && original?.peerURLs.join() === own.peerURLs.join();
+    if (original && (consensus.leaderId === null || isListed)) {
+      const text =
+        `member ${formatId(memberId)} already runs at ${original.url}: ` +
+        'one of the two data directories is a copy';
+      return member.leave(new MemberError('MEMBER_DATA_COPIED', text));
+    }
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved =
@@ -131,49 +138,32 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
     }
     onFound([...found.values()]);
-    if (consensus.leaderId !== null) continue;
-    const copyError = findCopyError(parts, result);
-    if (copyError) member.leave(copyError);
-    else checkCluster(parts, result, log);
+    if (consensus.leaderId === null) checkCluster(parts, result, log);
+    else if (hasMoved) await recordAddress(parts, log);
   }
 }
 
-/**
- * For a member without a leader. Two processes with the same id take each other's connections, so
- * the cluster may never learn of the later incarnation. The one that has a leader stays.
- */
-function findCopyError(
-  { member, peerURLs }: RediscoveryParts,
-  { withOwnId }: Survey,
-): MemberError | null {
-  const duplicate = withOwnId.find(
-    (other) =>
-      other.peerURLs.join() !== peerURLs.join() &&
-      other.leaderId !== 0n &&
-      other.cluster !== undefined &&
-      isSameCluster(other.cluster, clusterOf(member)),
-  );
-  if (duplicate === undefined) return null;
-  return new MemberError(
-    'MEMBER_DATA_COPIED',
-    `member ${formatId(member.memberId)} already runs at ${duplicate.url}: ` +
-      'one of the two data directories is a copy',
+/** Another process that runs as this member, and has a leader. */
+export function findDuplicate(member: ReplicaMember, { withOwnId }: Survey): Answer | undefined {
+  return withOwnId.find(
+    ({ incarnationId, leaderId, cluster }) =>
+      incarnationId !== member.incarnations.own.id &&
+      leaderId !== 0n &&
+      cluster !== undefined &&
+      isSameCluster(cluster, clusterOf(member)),
   );
 }
 
-/** Resolves to whether the list of members has the present URLs now. */
 async function recordAddress(
   { member, peerURLs, logger }: RediscoveryParts,
   log: LimitedLog,
-): Promise<boolean> {
+): Promise<void> {
   try {
     await member.membership.change({ kind: 'update', id: member.memberId, peerURLs });
     logger.info({ peerURLs }, 'changed the peer URLs of this member');
-    return true;
   } catch (thrown) {
     const fields = { peerURLs, reason: asError(thrown).message };
     log.warn('update', fields, 'failed to change the peer URLs of this member');
-    return false;
   }
 }
 
@@ -189,8 +179,7 @@ function checkCluster(
 ): void {
   const voters = member.peersAndSelf().filter(({ isLearner }) => !isLearner);
   // A member keeps its id when it becomes a new cluster by force, or is restored.
-  const isForeign = ({ cluster }: ReplicaAnswer) =>
-    cluster && !isSameCluster(cluster, clusterOf(member));
+  const isForeign = ({ cluster }: Answer) => cluster && !isSameCluster(cluster, clusterOf(member));
   const present = answers.filter((answer) => !isForeign(answer));
   const presentIds = new Set([member.memberId, ...present.map(({ id }) => id)]);
   const presentVoters = voters.filter(({ id }) => presentIds.has(id));

@@ -1,26 +1,38 @@
+import type { Candidate } from '../backup/restore/offers.js';
 import { asError } from '../lib/errors.js';
 import { areDifferent, type Timeline } from '../raft/timeline.js';
-import type { Replica } from '../rpc/generated/raftkv.join.js';
+import { Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 
-/** How a replica of a self-managed cluster finds the others. All calls have a time limit. */
+/** How a process finds the others. All calls have a time limit. */
 export interface Discovery {
-  /** The peer URLs of the replicas, with or without this one. May be late or incomplete. */
+  /** Their peer URLs, with or without its own. May be late or incomplete. */
   discover(): Promise<readonly string[]>;
   /** Rejects with the reason if there is no answer. */
   describe(url: string): Promise<Replica>;
 }
 
-/** A replica, and the URL at which it has answered. */
-export interface ReplicaAnswer extends Replica {
+/** The discovery of a static cluster. */
+export function listOf(urls: readonly string[], describe: Discovery['describe']): Discovery {
+  return { discover: () => Promise.resolve(urls), describe };
+}
+
+/** The values of the fields that a process does not set. */
+export const NO_ANSWER = Replica.decode(Replica.encode({}));
+
+/** A process, and the URL at which it has answered. */
+export interface Answer extends Replica {
   readonly url: string;
 }
 
-/** The result of asking all replicas once. */
+export type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
+
+/** The result of asking all addresses once. */
 export interface Survey {
-  /** One for each other replica, also if it has several addresses. Sorted by `url`. */
-  readonly answers: readonly ReplicaAnswer[];
-  /** The answers with the id of this replica: its own, and those from copies of its data. */
-  readonly withOwnId: readonly ReplicaAnswer[];
+  /** One for each other id, also if it answers at several addresses. Sorted by `url`. */
+  readonly answers: readonly Answer[];
+  /** The answers with the id of this process: its own, and those from copies of its data. */
+  readonly withOwnId: readonly Answer[];
   /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
   readonly gaps: readonly string[];
 }
@@ -33,7 +45,7 @@ export interface Survey {
 export async function survey(
   discovery: Discovery,
   ownId: bigint,
-  known: readonly string[],
+  known: readonly string[] = [],
 ): Promise<Survey> {
   const gaps: string[] = [];
   let discovered: readonly string[] = [];
@@ -43,23 +55,45 @@ export async function survey(
   } catch (thrown) {
     gaps.push(`discovery has failed: ${asError(thrown).message}`);
   }
-  const answers = new Map<bigint, ReplicaAnswer>();
-  const withOwnId: ReplicaAnswer[] = [];
-  const ask = async (url: string): Promise<void> => {
-    try {
-      const replica = await discovery.describe(url);
-      const answer = { ...replica, url };
-      // Anybody can forward a call, so an address that the replica names itself comes first.
-      const isPreferred = replica.peerURLs.includes(url) || !answers.has(replica.id);
-      if (replica.id === ownId) withOwnId.push(answer);
-      else if (isPreferred) answers.set(replica.id, answer);
-    } catch (thrown) {
-      if (discovered.includes(url)) gaps.push(`no answer from ${url}: ${asError(thrown).message}`);
-    }
-  };
-  await Promise.all([...new Set([...discovered, ...known])].map(ask));
-  const sorted = [...answers.values()].sort((a, b) => (a.url < b.url ? -1 : 1));
-  return { answers: sorted, withOwnId, gaps: gaps.sort() };
+  const ask = (url: string): Promise<Answer[]> =>
+    discovery.describe(url).then(
+      (replica) => [{ ...replica, url }],
+      (thrown: unknown) => {
+        const gap = `no answer from ${url}: ${asError(thrown).message}`;
+        if (discovered.includes(url)) gaps.push(gap);
+        return [];
+      },
+    );
+  const all = (await Promise.all([...new Set([...known, ...discovered])].map(ask))).flat();
+  // Anybody can forward a call, and a copy of a member answers at another address than the known.
+  const preferred = [...all.filter(isDirect), ...all];
+  const answers = preferred
+    .filter((answer, place) => place === preferred.findIndex(({ id }) => id === answer.id))
+    .filter(({ id }) => id !== ownId)
+    .sort((a, b) => (a.url < b.url ? -1 : 1));
+  return { answers, withOwnId: all.filter(({ id }) => id === ownId), gaps: gaps.sort() };
+}
+
+/** Whether the process has answered at a URL that it advertises. */
+export function isDirect({ url, peerURLs }: Answer): boolean {
+  return peerURLs.includes(url);
+}
+
+export function hasCluster(answer: Answer): answer is MemberAnswer {
+  return answer.cluster !== undefined;
+}
+
+/** The cluster has committed an entry. Until then it admits nobody, and has nothing to lose. */
+export function isEstablished({ members, timeline }: ClusterDescription): boolean {
+  return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
+}
+
+export function urlOf({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
+  return peerURLs.toSorted()[0] ?? '';
+}
+
+export function candidateOf(replica: Replica): Candidate {
+  return { url: urlOf(replica), restore: replica.restore };
 }
 
 interface ClusterIdentity {

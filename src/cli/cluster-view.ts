@@ -15,6 +15,7 @@ import { EtcdError } from '../rpc/status.js';
 import type { Globals } from './command.js';
 import { withClient, withEndpoint } from './connect.js';
 import { ExitCode, Failure } from './failure.js';
+import { askWhyWaiting, lacksGrpc, WaitingError } from './waiting.js';
 
 /** The status of a member, or why it is unknown. */
 export interface MemberView {
@@ -25,6 +26,8 @@ export interface MemberView {
   readonly error: string;
   /** See `DescribedMember.phase` in proto/status.proto. */
   readonly phase: string;
+  /** See `MemberStatus.second_cluster_url` there. */
+  readonly secondClusterUrl?: string;
 }
 
 export interface ClusterReport {
@@ -48,7 +51,8 @@ const REMEDY =
 export async function viewCluster(globals: Globals): Promise<ClusterReport> {
   const { clusterId, known, remedy } = await withClient(globals, askOneMember).catch(
     async (thrown: unknown) => {
-      throw hasReason(thrown, 'NO_LEADER') ? await loginFailure(globals) : thrown;
+      if (hasReason(thrown, 'NO_LEADER')) throw await loginFailure(globals);
+      throw (lacksGrpc(thrown) && (await waitingFailure(globals))) || thrown;
     },
   );
   const unknown = known.filter(({ status }) => status === null);
@@ -95,7 +99,8 @@ function viewOf(described: DescribedMember): MemberView {
     raftkvVersion: version,
     errors: leaderId === 0n ? [EtcdError.noLeader, ...errors] : errors,
   };
-  return { ...view, status: StatusResponse.decode(StatusResponse.encode(fields)), error: '' };
+  const status = StatusResponse.decode(StatusResponse.encode(fields));
+  return { ...view, status, error: '', secondClusterUrl: described.status.secondClusterUrl };
 }
 
 /** For each endpoint, the status of the member that answers there, or the error. */
@@ -108,7 +113,9 @@ export async function askEndpoints(
   const answers = [...new Set(endpoints)].map(async (endpoint) => {
     const answer = await withEndpoint(globals, endpoint, (client) =>
       client.call(MaintenanceService.Status, {}),
-    ).catch(asError);
+    ).catch(async (thrown: unknown) => {
+      return (lacksGrpc(thrown) && (await askWhyWaiting(globals, endpoint))) || asError(thrown);
+    });
     return [endpoint, answer] as const;
   });
   return new Map(await Promise.all(answers));
@@ -129,6 +136,14 @@ function withAnswer(view: MemberView, clusterId: bigint, answers: Answers): Memb
   // For example a member that was started with an empty data directory.
   const isOther = answer.header.clusterId !== clusterId;
   return isOther ? { ...view, error: 'a member of another cluster answers' } : view;
+}
+
+/** The reasons of the endpoints that wait to join a cluster. Null if none does. */
+async function waitingFailure(globals: Globals): Promise<Failure | null> {
+  const lines = [...(await askEndpoints(globals, globals.endpoints))].flatMap(([url, answer]) =>
+    answer instanceof WaitingError ? `${url} is ${answer.message}` : [],
+  );
+  return lines.length === 0 ? null : new Failure(ExitCode.unhealthy, lines.join('\n'));
 }
 
 /** A login needs a leader. MissingVoters needs no login, so the error can name the voters. */
@@ -197,7 +212,13 @@ export function alarmsOf(views: readonly MemberView[]): Problem[] {
 
 /** What members report about themselves, except that they have no leader. */
 export function troublesOf(views: readonly MemberView[]): Problem[] {
-  return views.flatMap(({ member, status }) =>
+  const secondClusters = views
+    .filter(({ secondClusterUrl }) => secondClusterUrl)
+    .map(({ secondClusterUrl }) => ({
+      found: `alarm: a second cluster answers at ${secondClusterUrl}`,
+      advice: 'see docs/how-to/self-managed.md, "A second cluster"',
+    }));
+  const ofMembers = views.flatMap(({ member, status }) =>
     (status?.errors ?? [])
       .filter((text) => !ALARM.test(text) && text !== EtcdError.noLeader)
       .map((text) => ({
@@ -207,6 +228,7 @@ export function troublesOf(views: readonly MemberView[]): Problem[] {
           : 'see docs/how-to/runbooks.md, "Writes fail for lack of space"',
       })),
   );
+  return [...secondClusters, ...ofMembers];
 }
 
 export interface Verdict {

@@ -38,6 +38,7 @@ import {
 } from './installation.js';
 import { humanBytes } from './print.js';
 import { requireFreePort } from './processes.js';
+import { WaitingError } from './waiting.js';
 import { sendRequest } from '../lib/http.js';
 import { lookupUntil } from '../lib/names.js';
 
@@ -107,7 +108,7 @@ async function checkMember({ config, memberId }: Found, globals: Globals): Promi
   // call, and without a leader the login.
   const isRunning =
     answer instanceof Error
-      ? isRejection(answer) || hasReason(answer, 'NO_LEADER')
+      ? isRejection(answer) || hasReason(answer, 'NO_LEADER') || answer instanceof WaitingError
       : answer?.header.memberId === memberId;
   const cluster = isDefault ? { ...own, endpoints: [endpoint] } : own;
   const lacksUser = globals.auth === undefined && globals.tls === null && isRejection(answer);

@@ -279,7 +279,7 @@ function explain(text: string): string {
   // Node's error when the first bytes are not HTTP/2, or that of a TLS handshake without it.
   if (text.startsWith('Protocol error') || text.includes('the peer answers in HTTP/1.1')) {
     return (
-      'no gRPC is spoken there; is it a replica that waits to join (see its /readyz), ' +
+      'no gRPC is spoken there; is it a replica that waits to join (see `raftkv status`), ' +
       'a proxy that speaks only HTTP/1.1, ' +
       `a port for metrics, or of another program? ${CLIENT_PORT_HINT}`
     );

@@ -1,5 +1,6 @@
 import { type IncomingMessage, request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
+import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
 export interface HttpRequest {
@@ -7,6 +8,9 @@ export interface HttpRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Buffer | undefined;
+  /** For https. Default: the authorities of the system, and no certificate. */
+  readonly secureContext?: SecureContext;
+  readonly rejectUnauthorized?: boolean;
   /** Ends the request, also while the caller reads the response. */
   readonly signal: AbortSignal;
 }

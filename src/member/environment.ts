@@ -15,7 +15,7 @@ export interface Environment {
    * Called at each start of a member that may bootstrap a cluster. It neither votes nor campaigns
    * until this resolves, and fails if it rejects.
    */
-  readonly beforeBootstrap?: (isStopped: () => boolean) => Promise<void>;
+  readonly beforeBootstrap?: () => Promise<void>;
   /** Called with the addresses of the peers at the start and after each change. */
   readonly onPeers?: (peers: readonly PeerAddress[]) => void;
   /** Called when this member has applied a change that a self-managed cluster made by itself. */

@@ -229,6 +229,11 @@ export class Member implements MemberApi {
     return this.#parts.reporter.describeMembers();
   }
 
+  /** Shows in the status and the metrics that another cluster answers at `url`. Empty: none. */
+  reportSecondCluster(url: string): void {
+    this.#parts.reporter.secondClusterUrl = url;
+  }
+
   /** Counters since the start of the member, for metrics. */
   meters(): MemberMeters {
     return this.#parts.meters();
@@ -348,6 +353,11 @@ export class Member implements MemberApi {
    */
   handOver(staysMember = false): Promise<void> {
     return (this.#handedOver ??= this.#parts.selfManagement.handOver(staysMember));
+  }
+
+  /** See `RaftNode.compactLog`. */
+  compactLog(): void {
+    this.#parts.node.compactLog();
   }
 
   /** For `beforeStart`. Rejects with InconsistentError if a peer has other data. */

@@ -187,6 +187,7 @@ export function wire(
       maintenanceMeters,
       membership,
       changes,
+      reporter,
     });
 
   // Events, and the parts that they concern

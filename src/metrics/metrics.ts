@@ -184,6 +184,11 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
       meters.failureTolerance,
     );
   }
+  out.gauge(
+    'raftkv_second_cluster',
+    'Whether discovery shows another cluster to this leader.',
+    meters.seesSecondCluster,
+  );
   out.counter(
     'raftkv_automatic_member_changes_total',
     'Changes of its members that a self-managed cluster has made by itself.',

@@ -1,3 +1,4 @@
+import { compactApplied } from './compaction.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
@@ -99,6 +100,11 @@ export class RaftNode {
     this.#raft.isParticipating = false;
     await task();
     this.#raft.participate();
+  }
+
+  /** Removes the applied entries from the disk. After a restart, peers get a snapshot instead. */
+  compactLog(): void {
+    compactApplied(this.#raft);
   }
 
   /**

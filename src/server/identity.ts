@@ -1,26 +1,20 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterMember } from '../backup/restore/new-member.js';
-import type { Restorer } from '../backup/restore/offers.js';
 import { removeDownload, RestoreSource } from '../backup/restore/source.js';
+import type { Policy } from '../bootstrap/decision.js';
+import { JoiningMember, type NewIdentity } from '../bootstrap/joining-member.js';
+import { type Discovery, listOf } from '../bootstrap/survey.js';
 import { ConfigError } from '../config/errors.js';
-import {
-  initialClusterText,
-  type InitialMember,
-  initialMemberRecords,
-  memberIdOf,
-} from '../config/initial-cluster.js';
+import { initialClusterText, type InitialMember, memberIdOf } from '../config/initial-cluster.js';
 import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { hasSameUrls, urlsOf } from '../config/urls.js';
-import { formatPaddedId } from '../lib/ids.js';
+import { SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
+import { SystemRandom } from '../lib/random.js';
 import type { Member } from '../member/member.js';
-import type { NewIdentity } from '../bootstrap/joining-member.js';
 import type { Disk } from '../storage/disk.js';
-import { OtherMemberError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
-import type { PeerSecurity } from '../transport/dial.js';
-import { findOtherCluster, joinCluster, requireNewCluster } from './join-cluster.js';
-import { awaitBootstrap, type BootstrapParts } from './restore-cluster.js';
+import { describeStaticMember, requestAdmission } from '../transport/join.js';
+import type { Replica } from './replica.js';
+import type { Ports, Waiting } from './waiting.js';
 
 /** The identity with which a member starts. */
 export interface OwnIdentity extends NewIdentity {
@@ -28,45 +22,85 @@ export interface OwnIdentity extends NewIdentity {
   readonly hasData: boolean;
 }
 
-export interface IdentityParts extends Omit<BootstrapParts, 'restorer'> {
+export interface IdentityParts extends Ports {
   readonly disk: Disk;
-  /** In a self-managed cluster: joins or bootstraps it. */
-  readonly join: ((restorer: Restorer | null) => Promise<NewIdentity>) | undefined;
+  readonly waiting: Waiting;
+  readonly replica?: Replica;
+  /** See ServerHooks. */
+  readonly firstRevision?: () => number;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
  * Reads the identity from the data directory. A member without data bootstraps a new cluster,
  * perhaps from the backup of --restore-from, or joins an existing one.
- * @throws DamageError, ConfigError, and the errors of joinCluster and requireNewCluster
+ * @throws DamageError, ConfigError, and the errors of JoiningMember.run
  */
 export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {
-  const { config, disk, security, logger, join } = parts;
-  const { restoreFrom } = config;
+  const { config, disk, logger } = parts;
   await removeDownload(config.dataDir);
   const marker = await readMemberMarker(disk);
-  if (marker?.created) {
-    if (restoreFrom !== null) logger.info({}, 'restoring no backup, because the member has data');
-    const { memberId, clusterId } = marker;
-    return { memberId, clusterId, initialMembers: [], joinedMembers: [], hasData: true };
+  if (!marker?.created) {
+    await assertNoData(disk);
+    return { ...(await findCluster(parts)), hasData: false };
   }
-  await assertNoData(disk);
-  const restorer = restoreFrom === null ? null : new RestoreSource(restoreFrom, parts);
-  if (join) return { ...(await join(restorer)), hasData: false };
-  const isExisting = config.initialClusterState === 'existing';
-  const joinExisting = async () => identityOf(await joinCluster(config, security, logger));
-  // A member that was once replaced still has that state when all members have lost their data.
-  if (isExisting && restorer === null) return joinExisting();
-  const outcome = await awaitBootstrap({ ...parts, restorer });
-  if (outcome.kind === 'restored') return identityOf(outcome.joined);
-  if (isExisting) return joinExisting();
-  requireNewCluster(config, outcome.answers);
-  const { members, memberId, clusterId } = requireBootstrap(config);
-  const initialMembers = initialMemberRecords(members);
-  return { memberId, clusterId, initialMembers, joinedMembers: [], hasData: false };
+  if (config.restoreFrom !== null) {
+    logger.info({}, 'restoring no backup, because the member has data');
+  }
+  const { memberId, clusterId } = marker;
+  return { memberId, clusterId, initialMembers: [], joinedMembers: [], hasData: true };
 }
 
-function identityOf({ memberId, clusterId, members }: ClusterMember): OwnIdentity {
-  return { memberId, clusterId, joinedMembers: members, initialMembers: [], hasData: false };
+/** Connects src/bootstrap to the machine. */
+async function findCluster(parts: IdentityParts): Promise<NewIdentity> {
+  const { config, waiting, replica, signal = new AbortController().signal } = parts;
+  const { restoreFrom } = config;
+  const openPorts = async (): Promise<void> => {
+    await waiting.openProbes();
+    await waiting.openPeerPort(() => joining.describe());
+  };
+  const joining = new JoiningMember({
+    ...parts,
+    policy: policyOf(config),
+    peerURLs: urlsOf(config.initialAdvertisePeerUrls).sort(),
+    zone: config.zone,
+    clock: new SystemClock(),
+    firstRevision: parts.firstRevision ?? (() => 1),
+    random: new SystemRandom(),
+    discovery: discoveryOf(parts, signal),
+    admit: (url, args) => requestAdmission(url, replica?.securityFor(url) ?? {}, args, signal),
+    restorer: restoreFrom === null ? null : new RestoreSource(restoreFrom, { ...parts, signal }),
+    onWait: (reason) => openPorts().then(() => waiting.report(reason)),
+  });
+  try {
+    // Other static members usually start at once, and clients would find a port without gRPC.
+    if (replica || restoreFrom !== null) await openPorts();
+    return await joining.run(signal);
+  } finally {
+    await waiting.closePeerPort();
+  }
+}
+
+function policyOf(config: ServerConfig): Policy {
+  const { selfManagement, initialClusterState: state } = config;
+  if (selfManagement) return { ...selfManagement, kind: 'selfManaged' };
+  return { ...requireBootstrap(config), kind: 'static', state };
+}
+
+function discoveryOf(parts: IdentityParts, signal: AbortSignal): Discovery {
+  const { config, replica, peerTls, secret } = parts;
+  if (replica === undefined) {
+    const security = { tls: peerTls?.client, secret };
+    return listOf(otherPeerUrls(config), (url) => describeStaticMember(url, security, signal));
+  }
+  const discovery = replica.discovery(signal);
+  const describe: Discovery['describe'] = async (url) => {
+    const answer = await discovery.describe(url);
+    // Do not wait for the log to learn that the cluster has no members of 0.2.0.
+    secret?.upgrade.follow(() => answer.cluster?.commandVersion ?? 0);
+    return answer;
+  };
+  return { ...discovery, describe };
 }
 
 /**
@@ -111,37 +145,10 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   );
 }
 
-/** Without a leader for this many election timeouts, a member asks its peers for their cluster. */
-const LEADERLESS_TIMEOUTS = 5;
-
-/**
- * Resolves to null when the member has a leader or stops. Resolves to an error when its peers
- * belong to another cluster, so that it can never have a majority: the member was started with the
- * wrong data directory.
- */
-export async function otherClusterError(
-  { dataDir, electionTimeoutMs }: Pick<ServerConfig, 'dataDir' | 'electionTimeoutMs'>,
-  member: Pick<Member, 'isStopped' | 'status' | 'memberId' | 'clusterId' | 'members'>,
-  security: PeerSecurity,
-): Promise<OtherMemberError | null> {
-  for (;;) {
-    await sleep(LEADERLESS_TIMEOUTS * electionTimeoutMs, undefined, { ref: false });
-    if (member.isStopped || member.status().leaderId !== null) return null;
-    const { memberId, clusterId } = member;
-    const other = await findOtherCluster(
-      { memberId, clusterId, members: member.members() },
-      security,
-    );
-    if (other === null) continue;
-    // A leader may have connected from another address in the meantime.
-    if (member.isStopped || member.status().leaderId !== null) return null;
-    const otherId = formatPaddedId(other.description.clusterId);
-    return new OtherMemberError(
-      `data directory ${dataDir} belongs to member ${formatPaddedId(memberId)} of cluster ` +
-        `${formatPaddedId(clusterId)}, but the other members' ` +
-        `addresses, such as ${other.url}, belong to cluster ${otherId}; ` +
-        `start this member with its data directory of cluster ${otherId}, ` +
-        'or add a new member with `raftkv member add` and start it with an empty data directory',
-    );
-  }
+/** The peer URLs of the other members in --initial-cluster. Empty when the flag is invalid. */
+export function otherPeerUrls({ bootstrap, name }: ServerConfig): string[] {
+  if (bootstrap instanceof ConfigError) return [];
+  return bootstrap.members
+    .filter((member) => member.name !== name)
+    .flatMap(({ peerURLs }) => peerURLs);
 }

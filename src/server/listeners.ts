@@ -1,6 +1,6 @@
 import type { HttpAccess } from '../api/http/access.js';
-import { listenForClients, listenForHttp, type OpenListener } from '../api/http/listen.js';
-import { httpRoutes, metricsRoutes, servedElsewhere, waitingRoutes } from '../api/http/routes.js';
+import { listenForClients, listenForHttp } from '../api/http/listen.js';
+import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
@@ -19,11 +19,8 @@ import {
 import { assertCanListen } from '../net/listener.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
-import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ServiceTable } from '../rpc/handlers.js';
-import type { PeerSecret } from '../tls/peer-secret.js';
-import type { PortTls, ServerTls } from '../tls/port-tls.js';
-import { startJoiningMemberServer } from '../transport/server.js';
+import type { ServerTls } from '../tls/port-tls.js';
 
 /** What the listeners serve. */
 export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
@@ -130,52 +127,7 @@ export async function openClientListeners(
   };
 }
 
-/** What a member needs to open its ports. */
-export interface Ports {
-  readonly config: ServerConfig;
-  readonly logger: Logger;
-  readonly clientTls: PortTls | null;
-  readonly peerTls: PortTls | null;
-  readonly secret: PeerSecret | null;
-}
-
-/** Answers other replicas while this one is no member yet. @throws ListenError */
-export function openWaitingPeerPort(
-  { config, logger, peerTls, secret }: Ports,
-  describe: () => Replica,
-) {
-  return startJoiningMemberServer(
-    { logger, secret },
-    {
-      listenUrls: urlsOf(config.listenPeerUrls),
-      tls: peerTls?.server ?? null,
-      maxConnections: connectionLimitsOfProcess().peers,
-      join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },
-    },
-  );
-}
-
-/**
- * Answers probes on the ports for clients while a replica is no member yet.
- *
- * @param reason what it is waiting for
- * @throws ListenError
- */
-export function openWaitingListeners(
-  { config, clientTls, logger }: Ports,
-  limits: ConnectionLimits,
-  reason: () => string,
-): Promise<OpenListener> {
-  return listenForHttp({
-    listenUrls: urlsOf(clientSideUrls(config)),
-    http: waitingRoutes({ logger, version: VERSION, access: httpAccess(config) }, reason),
-    tls: clientTls?.server ?? null,
-    connections: new ConnectionBudget(limits.clients),
-    logger,
-  });
-}
-
-function httpAccess(config: ServerConfig): HttpAccess {
+export function httpAccess(config: ServerConfig): HttpAccess {
   const ownUrls = [...config.advertiseClientUrls, ...clientSideUrls(config)];
   return {
     origins: new Set(config.cors),

@@ -1,3 +1,4 @@
+import { type Discovery, isSameCluster, listOf, survey } from '../bootstrap/survey.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
@@ -9,14 +10,13 @@ import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import { canBelieve } from '../raft/timeline.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
-import type { PeerSecurity } from '../transport/dial.js';
-import type { JoinHandler } from '../transport/join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import { describeMemberAt, type JoinHandler } from '../transport/join.js';
 import { PeerMeters } from '../transport/peer-meters.js';
 import { type PeerUrls, urlsById } from '../transport/peer-urls.js';
 import { startPeerServer } from '../transport/server.js';
 import { GrpcTransport } from '../transport/transport.js';
-import type { OwnIdentity } from './identity.js';
-import { latestDescription, otherPeerUrls } from './join-cluster.js';
+import { otherPeerUrls, type OwnIdentity } from './identity.js';
 import { openPeerTls } from './tls.js';
 
 /** The connections of a member to its peers, in both directions. */
@@ -67,10 +67,8 @@ export class PeerNetwork {
     });
   }
 
-  /** For connections to peers. */
-  get security(): PeerSecurity {
-    return { tls: this.#tls?.client ?? null, secret: this.secret };
-  }
+  readonly describe: Discovery['describe'] = (url) =>
+    describeMemberAt(url, { tls: this.#tls?.client, secret: this.secret });
 
   /**
    * Connects to the peers of a member whose data has been loaded. Its data, not the configuration,
@@ -115,8 +113,15 @@ export class PeerNetwork {
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
     const { timeline } = this.#incarnations;
-    const found = await latestDescription(this.#urls, { clusterId, timeline }, this.security);
-    if (found === null) return null;
+    const { answers } = await survey(listOf(this.#urls, this.describe), memberId);
+    // Each membership change adds a member or a removed id.
+    const changes = ({ members, removedIds }: ClusterDescription) =>
+      members.length + 2 * removedIds.length;
+    const [found] = answers
+      .flatMap(({ cluster }) => cluster ?? [])
+      .filter((cluster) => isSameCluster(cluster, { clusterId, timeline }))
+      .sort((a, b) => changes(b) - changes(a));
+    if (found === undefined) return null;
     const isRemoved = found.removedIds.includes(memberId);
     if (isRemoved && found.timeline && canBelieve(timeline, found.timeline)) this.onRemoved();
     return found.members;

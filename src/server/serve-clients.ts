@@ -33,6 +33,7 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
+  void caughtUp.then(() => compactForLateMembers(running));
   const ready = caughtUp.then(() => until(member, () => !member.isAwaitingVote));
   const parts = {
     ...services,
@@ -46,7 +47,7 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     logger: logger.child(API),
     budget,
   };
-  await startup.replica?.closeProbes();
+  await startup.waiting.closeProbes();
   const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
     resources.add(close),
   );
@@ -59,6 +60,16 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     );
   });
   return { services, ready, urls };
+}
+
+/**
+ * An initial member that is still missing may start with 0.2.0, after this one was rolled back. It
+ * must then get a snapshot: it would apply the beginning of the log with command version 1.
+ */
+function compactForLateMembers({ member, peers }: Running): void {
+  const isLate = (id: bigint) =>
+    member.incarnations.isBootstrapping(id) && !peers.meters.of(id).isActive;
+  if (member.members().some(({ id }) => isLate(id))) member.compactLog();
 }
 
 /** The services for clients. */

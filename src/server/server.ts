@@ -1,6 +1,9 @@
 import { join } from 'node:path';
 import { checkBackupLocation } from '../backup/stores/location.js';
 import type { ServerConfig } from '../config/server-config.js';
+import { recordSeenCluster } from '../bootstrap/joining-member.js';
+import { replaceFile } from '../lib/files.js';
+import { storedIdentity } from '../storage/data-directory.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
@@ -9,7 +12,7 @@ import type { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
-import { otherPeerUrls } from './join-cluster.js';
+import { otherPeerUrls } from './identity.js';
 import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
 import { serveClients } from './serve-clients.js';
 import { startMember } from './start-member.js';
@@ -24,6 +27,7 @@ import {
   withReplica,
 } from './startup.js';
 import { openClientTls, openPeerTls } from './tls.js';
+import { Waiting } from './waiting.js';
 
 /** A running member with its listeners. The daemon and embedded members use the same. */
 export interface Server {
@@ -72,6 +76,10 @@ export async function startServer(
       logger,
       start: (onFailure, signal) => startOnce({ ...parts, onFailure, signal }),
       setAside: async (isKept) => {
+        const former = isKept ? await storedIdentity(config.dataDir) : null;
+        const writeFile = (name: string, content: Buffer) =>
+          replaceFile(join(config.dataDir, name), (file) => file.writeFile(content));
+        if (former) await recordSeenCluster({ writeFile }, former.clusterId);
         await setAside(config, isKept);
         if (isKept) logger.info({ path: join(config.dataDir, SET_ASIDE) }, 'set the data aside');
       },
@@ -101,7 +109,7 @@ export async function startServer(
 }
 
 async function startOnce(
-  parts: Omit<Startup, 'clientTls' | 'peerTls' | 'resources'>,
+  parts: Omit<Startup, 'clientTls' | 'peerTls' | 'resources' | 'waiting'>,
 ): Promise<Server> {
   const { config, logger } = parts;
   const resources = new Resources();
@@ -110,7 +118,9 @@ async function startOnce(
     const clientTls = await openClientTls(config, logger.child(API));
     const peerTls = await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT));
     parts.onKeysRead?.();
-    return await start({ ...parts, clientTls, peerTls, resources });
+    const waiting = new Waiting({ ...parts, clientTls, peerTls });
+    resources.add(() => waiting.closeProbes());
+    return await start({ ...parts, clientTls, peerTls, resources, waiting });
   } catch (thrown) {
     await resources.close().catch((error: unknown) => {
       logger.error({ err: asError(error) }, 'failed to clean up after a failed start');

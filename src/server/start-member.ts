@@ -1,3 +1,5 @@
+import { StaticMember } from '../bootstrap/static-member.js';
+import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
@@ -12,8 +14,7 @@ import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
-import { logIgnoredOptions, otherClusterError } from './identity.js';
-import { awaitInitialMembers, requireNoSecondCluster } from './join-cluster.js';
+import { logIgnoredOptions } from './identity.js';
 import { PeerNetwork } from './peers.js';
 import { API, type Data, type Startup, TRANSPORT } from './startup.js';
 
@@ -51,8 +52,10 @@ export async function startMember(
   );
   const { transport } = peers;
   resources.add(() => transport.close());
+  const clock = new TickClock();
+  let checks: StaticMember | undefined;
   const starting = Member.start(memberOptions(config, identity), {
-    clock: new TickClock(),
+    clock,
     random: new SystemRandom(),
     disk: directory.disk,
     transport,
@@ -64,11 +67,12 @@ export async function startMember(
       failed.abort();
       startup.onFailure(error);
     },
-    beforeBootstrap: (isStopped) =>
-      awaitInitialMembers(config, identity.clusterId, peers.security, isStopped),
+    beforeBootstrap: async () => checks?.awaitInitialMembers(),
     beforeStart: async (loaded) => {
       await peers.connect(loaded);
-      await requireNoSecondCluster(config, loaded.clusterId, loaded.members(), peers.security);
+      if (!replica) checks = new StaticMember(loaded, peers.describe, clock);
+      const { bootstrap } = config;
+      if (!(bootstrap instanceof ConfigError)) await checks?.requireNoSecondCluster(bootstrap);
       if (config.initialCorruptCheck && !loaded.isDamaged) {
         await loaded.compareWithPeers();
       }
@@ -77,11 +81,11 @@ export async function startMember(
   const member = await starting;
   resources.add(() => member.stop());
   signal?.throwIfAborted();
-  if (identity.hasData && !replica) {
+  if (identity.hasData && checks) {
     logIgnoredOptions(config, member, logger);
-    void otherClusterError(config, member, peers.security).then(
-      (error) => error && member.leave(error),
-    );
+    const stopping = new AbortController();
+    resources.add(() => stopping.abort());
+    void checks.requireOwnCluster(config.dataDir, stopping.signal);
   }
   const budget = clientBudget(config, member, logger.child(API));
   const peerServer = await peers.listen(

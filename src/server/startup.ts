@@ -13,8 +13,8 @@ import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import type { PortTls } from '../tls/port-tls.js';
 import { applyForceNewCluster } from './force-new-cluster.js';
 import { ownIdentity } from './identity.js';
-import { connectionLimits } from './listeners.js';
 import { Replica } from './replica.js';
+import type { Waiting } from './waiting.js';
 
 export const API = { component: 'api' };
 export const TRANSPORT = { component: 'transport' };
@@ -71,6 +71,7 @@ export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readSecr
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly resources: Resources;
+  readonly waiting: Waiting;
   /** Only in a self-managed cluster. */
   readonly replica?: Replica;
 }
@@ -89,25 +90,20 @@ export async function readSecrets(config: ServerConfig, logger: Logger) {
 export async function withReplica(startup: Startup): Promise<Startup> {
   const { config, resources } = startup;
   if (config.selfManagement === null) return startup;
+  await startup.waiting.openProbes();
   const replica = new Replica({ ...startup, ...config.selfManagement });
   resources.add(() => replica.close());
-  return { ...startup, replica, config: await replica.open(connectionLimits()) };
+  return { ...startup, replica, config: await replica.advertise() };
 }
 
 /** Opens the data directory and the audit log, and finds out which member this is. */
 export async function openData(startup: Startup) {
-  const { config, logger, resources, signal, replica } = startup;
+  const { config, logger, resources, signal } = startup;
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
   await applyForceNewCluster(config, directory.disk, logger);
-  const identity = await ownIdentity({
-    ...startup,
-    disk: directory.disk,
-    security: { tls: startup.peerTls?.client ?? null, secret: startup.secret },
-    signal: signal ?? new AbortController().signal,
-    join: replica?.join,
-  });
+  const identity = await ownIdentity({ ...startup, disk: directory.disk });
   const ids = {
     memberId: formatId(identity.memberId),
     clusterId: formatId(identity.clusterId),

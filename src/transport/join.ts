@@ -1,16 +1,18 @@
 import { asError } from '../lib/errors.js';
-import { type AdmitArgs, JoinService, type Replica } from '../rpc/generated/raftkv.join.js';
+import { type AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { CallContext, CallStatus, UnaryHandler } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import type { PeerSecurity } from './dial.js';
-import { callOnce } from './transport.js';
+import { callOnce, describeCluster } from './transport.js';
 
 /* Both ends of the service in proto/join.proto. */
 
 export const DESCRIBE_TIMEOUT_MS = 2_000;
 /** Longer than a membership change takes with the default timeouts. */
 export const ADMIT_TIMEOUT_MS = 10_000;
+/** The answer to DescribeCluster of a process without data. 0.2.0 sends the same text. */
+export const NO_CLUSTER_YET = 'this member does not know its cluster yet';
 
 /** How a replica answers. */
 export interface JoinHandler {
@@ -57,6 +59,26 @@ export async function describeReplica(
     throw new Error('the response has no id or no peer URL');
   }
   return replica;
+}
+
+/** The answer of a member that has data, also one without the service Join. Rejects otherwise. */
+export async function describeMemberAt(url: string, security: PeerSecurity): Promise<Replica> {
+  const cluster = await describeCluster(url, security, DESCRIBE_TIMEOUT_MS);
+  const own = cluster.members.find(({ id }) => id === cluster.memberId);
+  if (own === undefined) throw new Error('it does not belong to the cluster that it describes');
+  return Replica.decode(Replica.encode({ id: own.id, peerURLs: own.peerURLs, cluster }));
+}
+
+/** A member of a static cluster has the service Join only while it waits without data. */
+export function describeStaticMember(
+  url: string,
+  security: PeerSecurity,
+  signal: AbortSignal,
+): Promise<Replica> {
+  return describeMemberAt(url, security).catch((thrown: unknown) => {
+    if (asError(thrown).message !== NO_CLUSTER_YET) throw thrown;
+    return describeReplica(url, security, signal).catch(() => Promise.reject(asError(thrown)));
+  });
 }
 
 /** Rejects with the reason if the member at `url` has not added the replica. */

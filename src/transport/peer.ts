@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
 import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
@@ -7,7 +8,7 @@ import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
-import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
+import type { Incarnation, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -87,6 +88,8 @@ export class Peer {
   readonly #changed = new Condition();
   /** The URLs at which nothing listens. */
   readonly #closedUrls = new Set<string>();
+  /** The process at the other end of each connection. */
+  readonly #incarnationIds = new WeakMap<PeerStream, bigint | undefined>();
   readonly #logger: Logger;
   readonly #limitedLog: LimitedLog;
 
@@ -149,8 +152,24 @@ export class Peer {
     this.#begin(stream, introduction);
   }
 
+  /**
+   * Resolves to the published incarnation of this peer if `caller` is another one, and the
+   * published one still answers on its connection. The caller then runs on a copy of its data.
+   */
+  async findOriginal(caller: Incarnation | undefined): Promise<Incarnation | undefined> {
+    const { memberId: originId, incarnations } = this.options;
+    const { stream } = this.#messages;
+    const published = incarnations.latestOf(this.id);
+    if (!stream || !published || published.id === caller?.id) return undefined;
+    if (this.#incarnationIds.get(stream) !== published.id) return undefined;
+    const reply = stream.call('callPeer', { originId, request: { case: 'status', value: {} } });
+    const isAlive = await Promise.race([reply, sleep(KEEPALIVE_MS, null, { ref: false })]);
+    return isAlive ? published : undefined;
+  }
+
   /** Both ends have introduced themselves. */
-  #begin(stream: PeerStream, { version }: Introduction): void {
+  #begin(stream: PeerStream, { version, incarnation }: Introduction): void {
+    this.#incarnationIds.set(stream, incarnation?.id);
     stream.begin(this);
     // Members run different versions during an upgrade, and should not for long.
     if (version !== this.meter.version && version !== VERSION) {

@@ -22,7 +22,7 @@ import { peerCertificateOf } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import { introductionTo, mismatchOf, staleIncarnationOf } from './introduction.js';
-import { type JoinHandler, joinMethods } from './join.js';
+import { type JoinHandler, joinMethods, NO_CLUSTER_YET } from './join.js';
 import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
 import { PeerStream } from './stream.js';
@@ -75,6 +75,11 @@ const QUIET_MS = 600_000;
 const ASK_INTERVAL_MS = 1_000;
 
 const REMOVED_IN_SOME_TIMELINE = 'the member was removed, but perhaps in another timeline';
+
+const ALREADY_RUNS: CallStatus = {
+  code: Status.PERMISSION_DENIED,
+  message: 'the member already runs in another process, and the caller has a copy of its data',
+};
 
 const CERTIFICATE_REMEDY =
   'give it a server certificate for the host of its peer URL, ' +
@@ -195,12 +200,19 @@ function streamHandler(
   return (call, context) => {
     const { peerAddress, peerCertificate = null } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
-      const { fromId, isForEntries, timeline } = introduction;
+      const { fromId, isForEntries, timeline, incarnation } = introduction;
       const refusal =
         mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
+      const original = refusal ? undefined : await transport.findOriginal(fromId, incarnation);
       if (stream.isOver) return;
       // Contains the known start of the caller, which the next line may change.
       const own = introductionTo(fromId, isForEntries, transport.options);
+      if (original && incarnation) {
+        // A caller stops when a peer knows another incarnation of it with the same number.
+        stream.introduce({ ...own, knownIncarnation: { ...incarnation, id: original.id } });
+        onRejected(peerAddress, ALREADY_RUNS.message);
+        return stream.close(ALREADY_RUNS);
+      }
       const rejection = refusal ?? staleIncarnationOf(introduction, transport.options);
       if (!refusal) stream.introduce(own);
       if (!rejection) {
@@ -247,7 +259,7 @@ function describeService(
   const describe: UnaryHandler = (_request, _call, reply) => {
     const description = describeCluster?.() ?? null;
     if (description) reply(null, response.encode(description));
-    else reply({ code: Status.UNAVAILABLE, message: 'this member does not know its cluster yet' });
+    else reply({ code: Status.UNAVAILABLE, message: NO_CLUSTER_YET });
   };
   const methods = [[path, describe] as const, ...(join ? joinMethods(join, check) : [])];
   return new Map(methods.map(([name, handler]) => [name, checked(handler)]));

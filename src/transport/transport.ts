@@ -3,7 +3,7 @@ import { GrpcClient } from '../http2/client.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { MemberId } from '../raft/messages.js';
-import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
+import type { Incarnation, PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { dial, type PeerSecurity } from './dial.js';
 import type { RpcName, Rpcs } from './messages.js';
@@ -56,6 +56,11 @@ export class GrpcTransport implements Transport, PeerClient {
   /** A member that has connected. This member may not know its URLs yet. */
   peerOf(id: MemberId): Peer {
     return this.#peers.get(id) ?? this.#setPeer(id, []);
+  }
+
+  /** See `Peer.findOriginal`. */
+  async findOriginal(id: MemberId, caller?: Incarnation): Promise<Incarnation | undefined> {
+    return this.#peers.get(id)?.findOriginal(caller);
   }
 
   #setPeer(id: MemberId, urls: readonly string[]): Peer {

@@ -2,13 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { survey } from '../../src/bootstrap/survey.js';
+import { NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
 import { JoiningMember, type NewIdentity } from '../../src/bootstrap/joining-member.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
-
-const NO_PROPOSAL = { proposal: [], bootstrapperId: 0n, restore: undefined, zone: '' };
 
 /** Replicas whose URLs are single letters. */
 class Replicas {
@@ -20,6 +19,9 @@ class Replicas {
   /** The answers of members that the test has made up. */
   readonly members = new Map<string, Replica>();
   readonly restorers = new Map<string, Restorer>();
+  /** The file of each replica that has seen a cluster. */
+  readonly files = new Map<string, Buffer>();
+  readonly #reasons = new Map<string, string>();
   readonly silent = new Set<string>();
   /** A replica that has its identity is silent from then on, as if it had crashed. */
   crashesAtStart = '';
@@ -30,12 +32,17 @@ class Replicas {
       this.views.set(url, view);
       const joining = new JoiningMember({
         peerURLs: [url],
-        voters: 3,
-        allowsBootstrap,
+        policy: { kind: 'selfManaged', voters: 3, allowsBootstrap },
         clock: this.clock,
         firstRevision: () => 1_700_000_000_000_000,
         random: this.#random,
         logger: silentLogger,
+        disk: {
+          path: 'data',
+          readFile: async () => this.files.get(url) ?? null,
+          writeFile: async (_name, content) => void this.files.set(url, content),
+        },
+        onWait: async (reason) => void this.#reasons.set(url, reason),
         discovery: {
           discover: async () => [...(this.views.get(url) as string)],
           describe: async (other) => this.#describe(other),
@@ -52,7 +59,7 @@ class Replicas {
   }
 
   reasonOf(url: string): string {
-    return this.joiningMembers.get(url)?.reason ?? '';
+    return this.#reasons.get(url) ?? '';
   }
 
   /** The replicas that have started a member. */
@@ -70,7 +77,7 @@ class Replicas {
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
     const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
     const cluster = { ...described, timeline: undefined };
-    return { ...NO_PROPOSAL, id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision };
+    return { ...NO_ANSWER, id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision };
   }
 }
 
@@ -100,7 +107,7 @@ test('replicas wait for a discovered address, however long it is silent', async 
 });
 
 test('a replica prefers the address of a member to one that forwards to it', async () => {
-  const member = { ...NO_PROPOSAL, id: 1n, peerURLs: ['m'], cluster: undefined };
+  const member = { ...NO_ANSWER, id: 1n, peerURLs: ['m'], cluster: undefined };
   const describe = async () => ({ ...member, leaderId: 0n, firstRevision: 0 });
   const { answers } = await survey({ discover: async () => [...'amz'], describe }, 2n, []);
   assert.deepEqual(
@@ -156,7 +163,7 @@ test('a replica joins neither of two clusters, also if only their timelines diff
     const timeline = { id: timelineId, origin: 0n, isOpen: false, ancestors: [] };
     const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
     const cluster = { clusterId, timeline, ...rest };
-    const answer = { id, peerURLs: [url], cluster, leaderId: id, firstRevision: 0, ...NO_PROPOSAL };
+    const answer = { ...NO_ANSWER, id, peerURLs: [url], cluster, leaderId: id };
     replicas.members.set(url, answer);
   };
   lead('a', 1n, 7n, 70n);
@@ -169,6 +176,27 @@ test('a replica joins neither of two clusters, also if only their timelines diff
   await replicas.clock.run(100);
   assert.match(replicas.reasonOf('x'), /admission is refused/);
   for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
+});
+
+test('replicas that have seen a cluster bootstrap none until their files are deleted', async () => {
+  const replicas = new Replicas();
+  const timeline = { id: 70n, origin: 0n, isOpen: false };
+  const cluster = ClusterDescription.decode(ClusterDescription.encode({ clusterId: 7n, timeline }));
+  replicas.members.set('m', { ...NO_ANSWER, id: 1n, peerURLs: ['m'], cluster });
+  replicas.start('ab', 'abm');
+  await replicas.clock.run(100);
+
+  replicas.members.clear();
+  for (const url of 'ab') replicas.views.set(url, 'abcde');
+  replicas.start('cde', 'abcde');
+  await replicas.clock.run(3_000);
+  assert.match(replicas.reasonOf('a'), /has seen cluster 7, .* delete data\/seen-cluster/);
+  replicas.files.delete('a');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, '');
+  replicas.files.delete('b');
+  await replicas.clock.run(3_000);
+  assert.equal(replicas.started, 'abc');
 });
 
 test('a new bootstrapper at the address of a crashed one gets other ids', async () => {

@@ -3,20 +3,12 @@ import { test } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type ReplicaMember, runRediscovery } from '../../src/bootstrap/rediscovery.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { NO_ANSWER } from '../../src/bootstrap/survey.js';
 import { ManualClock } from '../manual-clock.js';
 
-const empty = (id: bigint, url: string): Replica => ({
-  id,
-  peerURLs: [url],
-  cluster: undefined,
-  leaderId: 0n,
-  firstRevision: 0,
-  proposal: [],
-  bootstrapperId: 0n,
-  zone: '',
-  restore: undefined,
-});
+const empty = (id: bigint, url: string): Replica => ({ ...NO_ANSWER, id, peerURLs: [url] });
 
+const OWN = { number: 1, id: 4n };
 const TIMELINE = { id: 5n, origin: 0n, isOpen: false, ancestors: [] };
 
 function leader(id: bigint, url: string, clusterId: bigint, timeline = TIMELINE): Replica {
@@ -41,7 +33,7 @@ async function endOf(
   const member = {
     memberId: 1n,
     clusterId: 7n,
-    incarnations: { timeline: TIMELINE },
+    incarnations: { timeline: TIMELINE, own: OWN },
     consensus,
     removedIds: new Set(),
     status: () => ({ lastApplied: 0 }),
@@ -65,7 +57,7 @@ async function endOf(
     onFound: () => undefined,
   });
   await clock.run(2_000);
-  consensus.isStopped = true;
+  member.consensus.isStopped = true;
   await clock.run(1_000);
   await running;
   return end;
@@ -93,7 +85,7 @@ test('a member with entries never gives up', async () => {
 
 test('an initial member that has only restored a backup gives up, unless an operator did it', async () => {
   const others = [empty(8n, 'b'), empty(9n, 'c')];
-  const incarnations = { timeline: { id: 0n, origin: 3n, isOpen: false, ancestors: [] } };
+  const incarnations = { own: OWN, timeline: { id: 0n, origin: 3n, isOpen: false, ancestors: [] } };
   const members = () => [{ id: 1n, peerURLs: ['a'], management: {} }];
   assert.equal(await endOf(1, others, { incarnations, members }), 'MEMBER_CANNOT_JOIN');
   assert.equal(await endOf(2, others, { incarnations, members }), null);
@@ -102,7 +94,7 @@ test('an initial member that has only restored a backup gives up, unless an oper
 
 test('initial members without data give up when the one with the backup has lost it', async () => {
   const timeline = { id: 0n, origin: 0n, isOpen: true, ancestors: [] };
-  const own = { incarnations: { timeline }, members: () => [] };
+  const own = { incarnations: { timeline, own: OWN }, members: () => [] };
   const waiting = { ...leader(2n, 'b', 7n, timeline), leaderId: 0n };
   const restored = {
     ...leader(3n, 'c', 7n, { id: 0n, origin: 3n, isOpen: false, ancestors: [] }),
@@ -128,5 +120,12 @@ test('a copy of a data directory gives way to the member that runs in the cluste
   assert.equal(await endOf(1, [{ ...leader(1n, 'b', 7n), leaderId: 0n }]), null);
   assert.equal(await endOf(1, [leader(1n, 'b', 6n)]), null);
   // Its own answer, from a moment at which it had a leader.
-  assert.equal(await endOf(1, [leader(1n, 'a', 7n)]), null);
+  assert.equal(await endOf(1, [{ ...leader(1n, 'a', 7n), incarnationId: OWN.id }]), null);
+});
+
+test('a copy that leads gives way only to the member at the listed URL', async () => {
+  const consensus = { isStopped: false, leaderId: 1n, log: { lastIndex: 1 } };
+  const listedAt = (url: string) => ({ consensus, members: () => [{ id: 1n, peerURLs: [url] }] });
+  assert.equal(await endOf(1, [leader(1n, 'b', 7n)], listedAt('b')), 'MEMBER_DATA_COPIED');
+  assert.equal(await endOf(1, [leader(1n, 'b', 7n)], listedAt('c')), null);
 });

@@ -72,7 +72,10 @@ test('a cluster with TLS and users from the printed settings', options, async ()
 
   const waiting = start(['server', '--config-file', first.file]);
   await waiting.said(/waiting to join a cluster/);
-  assert.match((await command(as('root', 'status'))).stderr, /is it a replica that waits to join/);
+  assert.match(
+    (await command(as('root', 'status'))).stderr,
+    /waiting to join a cluster: no answer/,
+  );
   const running = [waiting, start(['server', '--config-file', second.file])];
   for (const member of running) await member.said(/ready to serve client requests/);
 

@@ -68,6 +68,19 @@ test('a copy of a data directory that is in use stops without voting', options, 
   await assertMembersEqual(cluster);
 });
 
+test('a copy of a member that runs does not displace it', options, async () => {
+  cluster = await Cluster.start({ program: 'raftkv', members: 3 });
+  const [member] = (await cluster.followers()) as [MemberProcess];
+  member.pause();
+  copy = copyOf(member, { client: await freePort(), peer: await freePort() });
+  member.resume();
+
+  copy.start();
+  assert.equal(await copy.ended(), RUNS_NO_MORE);
+  assert.match(copy.log, /MEMBER_DATA_COPIED/);
+  await callOnce(member.clientPort, methods.put, { key: 'a', value: 'the original serves' });
+});
+
 test(
   'after a copy of a data directory has started, the original does not start again',
   options,

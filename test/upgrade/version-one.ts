@@ -41,6 +41,15 @@ export async function upgradeIncompleteCluster(earlier: string, later: string): 
     rmSync(third.dataDir, { recursive: true });
     await start(cluster, later, third);
   });
+
+  console.log('a member of the earlier build that first starts after a rollback');
+  await withTwoOfThree(later, async (cluster, [first, second, third]) => {
+    for (const member of [first, second]) assert.equal(await member.terminate(), 0, member.log);
+    await start(cluster, earlier, first, second);
+    await start(cluster, earlier, third);
+    // With the entries from the beginning of the log, it would apply them under version 1.
+    assert.match(third.log, /installed snapshot/);
+  });
 }
 
 async function withTwoOfThree<T>(

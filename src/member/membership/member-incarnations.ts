@@ -76,7 +76,7 @@ export class MemberIncarnations implements IncarnationCheck {
     const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;
     return this.node.abstainDuring(async () => {
-      if (isInitialMember) await beforeBootstrap?.(() => this.context.consensus.isStopped);
+      if (isInitialMember) await beforeBootstrap?.();
       await Promise.all(
         peers.map(({ id }) => peerClient.callPeer(id, { originId: memberId, request }, timeoutMs)),
       );

@@ -11,6 +11,8 @@ const BESIDE_RECORDS_BYTES = 4 * 1024;
 
 /** Describes this member to its peers, and all members to clients. */
 export class StatusReporter {
+  /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
+  secondClusterUrl = '';
   readonly #startedAt: number;
 
   constructor(
@@ -92,6 +94,7 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: problemsOf(this.maintenance),
+      secondClusterUrl: this.secondClusterUrl,
       keys: kv().liveKeys,
       compactRevision: kv().compactRevision,
       leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({

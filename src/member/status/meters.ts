@@ -8,6 +8,7 @@ import type { ChangeReporter } from '../membership/change-reporter.js';
 import type { Proposer } from '../requests/proposer.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { WatchHub } from '../watches/hub.js';
+import type { StatusReporter } from './cluster-status.js';
 
 /** Durations of maintenance work, with the buckets of etcd's metrics. */
 export class MaintenanceMeters {
@@ -38,6 +39,7 @@ interface CountingParts {
   readonly maintenanceMeters: MaintenanceMeters;
   readonly membership: MembershipApi;
   readonly changes: ChangeReporter;
+  readonly reporter: StatusReporter;
 }
 
 /** What the metrics show of a member. Counters start at zero when the member starts. */
@@ -84,6 +86,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Changes of the members that the cluster has made by itself. */
     automaticChanges: parts.changes.counts,
     failureTolerance: failureToleranceOf(context),
+    seesSecondCluster: parts.reporter.secondClusterUrl !== '',
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */

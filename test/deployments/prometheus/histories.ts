@@ -76,6 +76,11 @@ export const HISTORIES: readonly History[] = [
     firing: { 25: [], 30: [] },
   },
   {
+    title: 'a leader discovers a second cluster',
+    series: { 'raftkv_second_cluster{}': '0 0 1 0' },
+    firing: { 1: [], 2: ['RaftkvSecondCluster'], 3: [] },
+  },
+  {
     title: 'a member finds damaged data',
     series: { 'raftkv_data_damaged{}': '0 0 1 0' },
     firing: { 1: [], 2: ['RaftkvDataDamaged'], 3: [] },

@@ -221,8 +221,10 @@ export class Replica extends Machine {
     const joining = new JoiningMember(
       mutateJoiningMember({
         peerURLs: [this.url],
-        voters: profile.voters,
-        allowsBootstrap: true,
+        policy: { kind: 'selfManaged', voters: profile.voters, allowsBootstrap: true },
+        disk,
+        restorer: null,
+        onWait: async () => undefined,
         clock: this.#clockOf(this),
         firstRevision: () => raisedRevision(0, EPOCH_MS + scheduler.nowMs, this.#logger),
         random: this.#random,

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { MemberStatus } from '../../src/member/api.js';
-import { otherClusterError } from '../../src/server/identity.js';
+import { StaticMember } from '../../src/bootstrap/static-member.js';
+import { SystemClock } from '../../src/lib/clock.js';
+import type { Member } from '../../src/member/member.js';
+import { describeMemberAt } from '../../src/transport/join.js';
 import { OtherMemberError } from '../../src/storage/errors.js';
-import { TestMember } from './member.js';
+import { TestMember } from '../transport/member.js';
 
 /**
  * A member of three that knows no leader. At the addresses of the others is a member of another
@@ -35,9 +37,19 @@ async function askingOtherCluster(
     },
   });
   const members = [record(1n, ['http://127.0.0.1:1']), record(2n, [url]), record(3n, [url])];
-  const status = () => member as MemberStatus;
-  const asking = { isStopped: false, memberId: 1n, clusterId: 7n, members: () => members, status };
-  return otherClusterError({ dataDir: 'data', electionTimeoutMs: 10 }, asking, {});
+  let end: unknown = null;
+  const asking = {
+    isStopped: false,
+    memberId: 1n,
+    clusterId: 7n,
+    electionTimeoutMs: 10,
+    consensus: member,
+    members: () => members,
+    leave: (reason: Error) => (end = reason),
+  } as unknown as Member;
+  const checks = new StaticMember(asking, (at) => describeMemberAt(at, {}), new SystemClock());
+  await checks.requireOwnCluster('data', t.signal);
+  return end;
 }
 
 test('a member stops when its peers belong to another cluster', async (t) => {

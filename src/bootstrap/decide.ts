@@ -1,0 +1,179 @@
+import { chooseBeginning } from '../backup/restore/offers.js';
+import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
+import type { MemberRecord } from '../kv/members.js';
+import { formatId } from '../lib/ids.js';
+import { requireUpToDate } from '../member/command-version.js';
+import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
+import { majorityOf } from '../raft/node.js';
+import {
+  type Decision,
+  type Knowledge,
+  type Policy,
+  type SelfManagedPolicy,
+  wait,
+} from './decision.js';
+import { decideStatic } from './static-cluster.js';
+import {
+  type Answer,
+  candidateOf,
+  hasCluster,
+  isDirect,
+  isEstablished,
+  isSameCluster,
+  type MemberAnswer,
+  urlOf,
+} from './survey.js';
+
+/** How `--join` must be set instead of the address of a load balancer. */
+const EACH_ADDRESS =
+  'give --join the addresses of the replicas, or a name that resolves to all of them, ' +
+  'such as a headless service';
+
+/**
+ * What a process without data does next. It reads no clock, disk or network.
+ *
+ * @throws MemberError or ConfigError if the process can never start
+ */
+export function decide(known: Knowledge, policy: Policy): Decision {
+  if (policy.kind === 'static') return decideStatic(known, policy);
+  const members = known.answers.filter(hasCluster);
+  if (members.length > 0) return join(known.own.id, members);
+  const obstacle = obstacleToBootstrap(known, policy);
+  return obstacle === null ? bootstrap(known, policy) : wait(obstacle);
+}
+
+function join(memberId: bigint, members: readonly MemberAnswer[]): Decision {
+  const listing = members.find(({ cluster }) => cluster.members.some(({ id }) => id === memberId));
+  if (listing) {
+    const { firstRevision } = listing;
+    const { clusterId, members } = listing.cluster;
+    return firstRevision === 0
+      ? { kind: 'join', clusterId, memberId, members }
+      : { kind: 'bootstrap', clusterId, firstRevision, members: members.map(initialMemberOf) };
+  }
+  const [{ cluster: first }] = members as [MemberAnswer];
+  if (!members.some(({ cluster }) => isEstablished(cluster))) {
+    const urls = first.members.map(urlOf).sort().join(', ');
+    const id = formatId(first.clusterId);
+    return wait(`cluster ${id} is being bootstrapped by ${urls}; see the log there`);
+  }
+  const led = members.filter(({ leaderId }) => leaderId !== 0n);
+  if (led.length === 0) return wait(whyLeaderless(members));
+  const stranger = led.find((one) =>
+    led.some((other) => !isSameCluster(one.cluster, other.cluster)),
+  );
+  if (stranger !== undefined) {
+    return wait(
+      `${stranger.url} belongs to another cluster than some other replicas; ` +
+        'stop all clusters but one, or give each its own addresses',
+    );
+  }
+  for (const { cluster } of led) requireUpToDate(cluster.commandVersion);
+  return { kind: 'request', members: led };
+}
+
+function whyLeaderless(members: readonly MemberAnswer[]): string {
+  const [{ cluster }] = members as [MemberAnswer];
+  const voters = cluster.members.filter(({ isLearner }) => !isLearner);
+  const missing = voters.filter(({ id }) => !members.some((member) => member.id === id));
+  const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;
+  if (voters.length - missing.length >= majorityOf(voters.length)) return leaderless;
+  const names = missing.map((voter) => voter.name || urlOf(voter)).sort();
+  return (
+    `${leaderless}: ${missing.length} of its ${voters.length} voters are missing ` +
+    `(${names.join(', ')}). ${LOST_MAJORITY_REMEDY}`
+  );
+}
+
+/** Why the replicas must not create a cluster, although none of them has one. */
+function obstacleToBootstrap(known: Knowledge, policy: SelfManagedPolicy): string | null {
+  const { own, answers, withOwnId, gaps, seenCluster } = known;
+  if (seenCluster !== null) {
+    return (
+      `this replica has seen cluster ${seenCluster.id}, and none of its members answers now; ` +
+      `start them. If that cluster is lost for good, delete ${seenCluster.path} ` +
+      'to allow a new one'
+    );
+  }
+  if (gaps.length > 0) return gaps.join('; ');
+  if (!policy.allowsBootstrap) {
+    return 'no discovered replica has a cluster, and bootstrap is not allowed';
+  }
+  const indirect = [...answers, ...withOwnId].filter((answer) => !isDirect(answer));
+  const balancer = indirect.find(({ url }) => isLoadBalancer(url, known.recent));
+  if (balancer) {
+    return `${balancer.url} is a load balancer, at which different replicas answer; ${EACH_ADDRESS}`;
+  }
+  const urls = [own, ...answers].map(urlOf).sort();
+  const shared = urls.find((url, place) => url === urls[place + 1]);
+  if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
+  const { voters } = policy;
+  if (urls.length >= voters) return null;
+  // A load balancer may always choose the same replica. With fewer voters, each would bootstrap.
+  const [forwarded] = indirect;
+  const otherwise = forwarded
+    ? `. If ${forwarded.url} is a load balancer, ${EACH_ADDRESS}`
+    : ', or lower the number of voters';
+  return (
+    `a new cluster with ${voters} voters needs ${voters} replicas, found ${urls.length} ` +
+    `(${urls.join(', ')}); start more replicas${otherwise}`
+  );
+}
+
+/** After one change, another replica may just have got the address. */
+function isLoadBalancer(url: string, recent: readonly Answer[]): boolean {
+  const replicas = recent.filter((answer) => answer.url === url).map(urlOf);
+  const changes = replicas.slice(1).filter((replica, place) => replica !== replicas[place]);
+  return changes.length > 1;
+}
+
+/**
+ * When all replicas propose the same list, its first one creates the cluster: the one with the
+ * newest backup, or else with the lowest URL. The other voters find their ids in it, and start too.
+ */
+function bootstrap({ own, answers }: Knowledge, { voters }: SelfManagedPolicy): Decision {
+  const beginning = chooseBeginning([own, ...answers].map(candidateOf));
+  if (beginning.kind === 'wait') return beginning;
+  const urls = [own, ...answers].map(urlOf).sort();
+  const first = beginning.kind === 'restore' ? beginning.url : (urls[0] ?? '');
+  const proposal = [first, ...urls.filter((url) => url !== first)];
+  const bootstrapper = answers.find((other) => urlOf(other) === first);
+  const dissenters = [own, ...answers].filter(
+    (one) =>
+      one.proposal.join() !== proposal.join() || one.bootstrapperId !== (bootstrapper ?? own).id,
+  );
+  if (dissenters.includes(own)) return { kind: 'propose', proposal, bootstrapper };
+  const waitFor = (reason: string) => ({ ...wait(reason), isProposing: true });
+  if (dissenters.length > 0) {
+    return waitFor(
+      `${dissenters.map(urlOf).sort().join(', ')} must agree to bootstrap a cluster with ` +
+        `${proposal.join(', ')}; see the log there`,
+    );
+  }
+  const others = answers.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
+  const members = [own, ...others].slice(0, voters).map(initialMemberOf);
+  if (beginning.kind === 'empty') {
+    if (bootstrapper) return waitFor(`${first} is about to bootstrap the cluster`);
+    return { kind: 'bootstrap', members };
+  }
+  const { location } = beginning.backup;
+  if (bootstrapper) return waitFor(`${first} restores ${location}`);
+  return { kind: 'restore', members, location };
+}
+
+/**
+ * All initial members must begin with the same records. Each publishes the rest when it starts. If
+ * it never does, the autopilot must be able to replace it.
+ */
+function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
+  return {
+    id,
+    name: '',
+    peerURLs,
+    clientURLs: [],
+    isLearner: false,
+    // A member of 0.2.0 would otherwise run version 1 until all have started.
+    commandVersion: FIRST_COMMAND_VERSION,
+    management: { isTemporary: true, isStopping: false },
+  };
+}

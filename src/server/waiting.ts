@@ -1,0 +1,78 @@
+import { listenForHttp, type OpenListener } from '../api/http/listen.js';
+import { waitingRoutes } from '../api/http/routes.js';
+import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
+import type { Logger } from '../lib/logger.js';
+import { VERSION } from '../lib/version.js';
+import { ConnectionBudget } from '../net/connection-budget.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { PeerSecret } from '../tls/peer-secret.js';
+import type { PortTls } from '../tls/port-tls.js';
+import { type PeerServer, startJoiningMemberServer } from '../transport/server.js';
+import { connectionLimits, httpAccess } from './listeners.js';
+
+/** The reason to wait is first logged after this time, and then in this interval. */
+const FIRST_REPORT_MS = 2_000;
+const REPORT_INTERVAL_MS = 10_000;
+const STARTING = 'the member is starting';
+
+/** What a process needs to open its ports. */
+export interface Ports {
+  readonly config: ServerConfig;
+  readonly logger: Logger;
+  readonly clientTls: PortTls | null;
+  readonly peerTls: PortTls | null;
+  readonly secret: PeerSecret | null;
+}
+
+/**
+ * The ports of a process that is no member yet, and why it waits. The ports for clients speak no
+ * gRPC, so that clients choose another endpoint. Each `open` may be repeated, and throws
+ * ListenError.
+ */
+export class Waiting {
+  #reason = STARTING;
+  #reportAt = performance.now() + FIRST_REPORT_MS;
+  #probes: OpenListener | undefined;
+  #peerPort: PeerServer | undefined;
+
+  constructor(private readonly ports: Ports) {}
+
+  report(reason: string): void {
+    this.#reason = reason;
+    if (performance.now() < this.#reportAt) return;
+    this.#reportAt = performance.now() + REPORT_INTERVAL_MS;
+    this.ports.logger.warn({ reason }, 'waiting to join a cluster');
+  }
+
+  async openProbes(): Promise<void> {
+    const { config, clientTls, logger } = this.ports;
+    const options = { logger, version: VERSION, access: httpAccess(config) };
+    this.#probes ??= await listenForHttp({
+      listenUrls: urlsOf(clientSideUrls(config)),
+      http: waitingRoutes(options, () => this.#reason),
+      tls: clientTls?.server ?? null,
+      connections: new ConnectionBudget(connectionLimits().clients),
+      logger,
+    });
+  }
+
+  async closeProbes(): Promise<void> {
+    await this.#probes?.close(0);
+  }
+
+  async openPeerPort(describe: () => Replica): Promise<void> {
+    const { config, peerTls } = this.ports;
+    this.#peerPort ??= await startJoiningMemberServer(this.ports, {
+      listenUrls: urlsOf(config.listenPeerUrls),
+      tls: peerTls?.server ?? null,
+      maxConnections: connectionLimits().peers,
+      join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },
+    });
+  }
+
+  async closePeerPort(): Promise<void> {
+    this.#reason = STARTING;
+    await this.#peerPort?.close();
+  }
+}

@@ -1,0 +1,80 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { decide } from '../../src/bootstrap/decide.js';
+import type { Knowledge, Policy } from '../../src/bootstrap/decision.js';
+import { type Answer, NO_ANSWER } from '../../src/bootstrap/survey.js';
+import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
+import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
+
+/** The URL of a process is a letter, and its id the place of that in the alphabet. */
+const idOf = (url: string): bigint => BigInt(url.charCodeAt(0) - 96);
+const recordOf = (url: string) => ({ id: idOf(url), name: '', peerURLs: [url] });
+const empty = (url: string): Answer => ({ ...NO_ANSWER, ...recordOf(url), url });
+
+const LISTED = [...'abc'].map(recordOf);
+const STATIC: Policy = {
+  kind: 'static',
+  state: 'new',
+  members: LISTED,
+  memberId: 1n,
+  clusterId: 7n,
+};
+const SELF_MANAGED: Policy = { kind: 'selfManaged', voters: 3, allowsBootstrap: true };
+const backup = { location: 'backup.db', time: 0, series: '', revision: 0, isNamed: true };
+const OFFER = { backup, problem: '', isUnknown: false };
+
+function member(url: string, fields: Partial<ClusterDescription> | object = {}): Answer {
+  const cluster = { clusterId: 7n, commandVersion: FIRST_COMMAND_VERSION, members: LISTED };
+  const encoded = ClusterDescription.encode({ ...cluster, ...fields });
+  return { ...empty(url), cluster: ClusterDescription.decode(encoded) };
+}
+
+/** What `a` decides. */
+function decideBeside(policy: Policy, answers: Answer[], more: Partial<Knowledge> = {}) {
+  const nothing = { withOwnId: [], gaps: [], recent: [], hasSeenOffer: false, seenCluster: null };
+  return decide({ ...nothing, own: empty('a'), answers, ...more }, policy);
+}
+
+function reasonOf(...args: Parameters<typeof decideBeside>): string {
+  const decision = decideBeside(...args);
+  return decision.kind === 'wait' ? decision.reason : assert.fail(decision.kind);
+}
+
+test('a member does not bootstrap a cluster that runs command version 1', () => {
+  const outdated = [...'bc'].map((url) => member(url, { commandVersion: 1 }));
+  assert.throws(() => decideBeside(STATIC, outdated), { code: 'MEMBER_CLUSTER_OUTDATED' });
+});
+
+test('one member of 0.2.0 without the data of the cluster does not make it outdated', () => {
+  const answers = [member('b', { commandVersion: 1 }), member('c')];
+  assert.equal(decideBeside(STATIC, answers).kind, 'bootstrap');
+});
+
+test('a static member waits for silent members only if one of them has had a backup', () => {
+  assert.equal(decideBeside(STATIC, []).kind, 'bootstrap');
+  assert.match(reasonOf(STATIC, [empty('b')], { hasSeenOffer: true }), /^no answer from c;/);
+  const own = { ...empty('a'), restore: OFFER };
+  assert.equal(decideBeside(STATIC, [empty('b'), empty('c')], { own }).kind, 'restore');
+  assert.match(reasonOf(STATIC, [empty('b'), member('c')], { own }), /^c began without backup/);
+});
+
+test('an added member takes its new id, also if a member that lags lists its former one', () => {
+  const existing = { ...STATIC, state: 'existing' } as const;
+  const listing = (id: bigint, name: string) => ({
+    members: [{ ...recordOf('a'), id, name }, ...LISTED.slice(1)],
+  });
+  const [former, added] = [member('b', listing(1n, 'a')), member('c', listing(9n, ''))];
+  const decision = decideBeside(existing, [former, added]);
+  assert.equal(decision.kind === 'join' && decision.memberId, 9n);
+  const started = member('b', listing(9n, 'a'));
+  assert.throws(() => decideBeside(existing, [started, added]), { code: 'MEMBER_DATA_LOST' });
+  assert.match(reasonOf(existing, []), /^cannot fetch cluster info from peer urls/);
+});
+
+test('an address is a load balancer when the replica at it has changed twice', () => {
+  const behind = (urls: string) => [...urls].map((url) => ({ ...empty(url), url: 'lb' }));
+  const after = (urls: string) => reasonOf(SELF_MANAGED, behind('b'), { recent: behind(urls) });
+  assert.match(after('bcb'), /^lb is a load balancer/);
+  assert.match(after('ccb'), /start more replicas\. If lb is a load balancer/);
+  assert.match(reasonOf(SELF_MANAGED, [empty('b')]), /or lower the number of voters$/);
+});

@@ -1,0 +1,124 @@
+// Ways in which replicas could end up as two clusters, or take the place of running members.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { cpSync, existsSync, rmSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { join } from 'node:path';
+import { raftkv } from '../cli/raftkv.js';
+import { methods } from '../wire/etcd-messages.js';
+import { callOnce } from './harness.js';
+import { type Replica, scenario, type Three } from './replicas.js';
+import { keysOf, put } from './restore.js';
+
+const endpointsOf = (replicas: readonly Replica[]) =>
+  `--endpoints=${replicas.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join()}`;
+
+/** Resolves to the reason. Fails if the replica becomes a member instead. */
+async function reasonOf(replica: Replica, expected: RegExp): Promise<string> {
+  let probe = { status: 0, text: '' };
+  await replica.until(`waits with ${expected}`, async () => {
+    probe = await replica.probe('/readyz');
+    return probe.status === 200 || expected.test(probe.text);
+  });
+  assert.equal(probe.status, 503, `${replica.name} has a cluster`);
+  return probe.text;
+}
+
+scenario('replicas that have seen a cluster bootstrap no other one', [], async (replicas) => {
+  const old = (await replicas.add(3)) as Three;
+  await Promise.all([old[1].kill(), old[2].kill()]);
+  await old[0].until('has no leader', async () => {
+    return (await old[0].probe('/health')).text.includes('NO LEADER');
+  });
+  const empty = (await replicas.create(3)) as Three;
+  for (const replica of empty) replicas.start(replica);
+  for (const replica of empty) await reasonOf(replica, /has no leader/);
+
+  // The last member leaves discovery, and the waiting replicas restart.
+  await Promise.all(replicas.all.map((replica) => replica.kill()));
+  replicas.all = empty;
+  for (const replica of empty) replicas.start(replica);
+  for (const replica of empty) await reasonOf(replica, /has seen cluster/);
+  assert.equal((await empty[0].probe('/livez')).status, 200);
+  const fileOf = ({ dataDir }: Replica) => join(dataDir, 'seen-cluster');
+  const waiting = await raftkv(['status', endpointsOf(empty)]);
+  assert.equal(waiting.code, 5);
+  assert.ok(waiting.stderr.includes(`delete ${fileOf(empty[2])} to allow`), waiting.stderr);
+  const { stdout } = await raftkv([
+    'doctor',
+    ...empty[0].args,
+    `--join=${empty[0].address}`,
+    `--listen-peer-urls=${empty[0].peerUrl}`,
+  ]);
+  assert.match(stdout, /^error +cluster .*has seen cluster/m);
+  assert.doesNotMatch(stdout, /^error +port/m);
+
+  // The operator is wrong: the old members return.
+  for (const replica of empty) rmSync(fileOf(replica));
+  await Promise.all(empty.map((replica) => replica.ready()));
+  replicas.all = [...old, ...empty];
+  await replicas.run(old);
+  const leader = await replicas.leader();
+  await leader.logs(/discovery shows a second cluster/);
+  assert.match((await leader.probe('/metrics')).text, /^raftkv_second_cluster 1$/m);
+  const status = await raftkv(['status', endpointsOf(old)]);
+  assert.equal(status.code, 6);
+  assert.match(status.stdout, /alarm: a second cluster answers at http/);
+  assert.match((await raftkv(['doctor', endpointsOf(old)])).stdout, /^error .*second cluster/m);
+  await put(leader, 'writes go on');
+  for (const path of ['/health', '/readyz']) assert.equal((await leader.probe(path)).status, 200);
+  assert.equal((await callOnce(leader.clientPort, methods.status, {}))['errors'], undefined);
+});
+
+scenario('copies of all machines displace no running member', [], async (replicas) => {
+  const originals = await replicas.add(3);
+  const idsOf = (some: readonly Replica[]) =>
+    Promise.all(some.map(async (replica) => (await replica.status()).id));
+  const ids = await idsOf(originals);
+  const copies = await replicas.create(3);
+  for (const [place, original] of originals.entries()) {
+    original.pause();
+    cpSync(original.dataDir, (copies[place] as Replica).dataDir, { recursive: true });
+    original.resume();
+  }
+  await put(originals[0] as Replica, 'after the copy');
+
+  await replicas.run(copies);
+  for (const copy of copies) {
+    await copy.until('has joined as a new member, or has displaced one', () => {
+      return /set the data aside/.test(copy.log) || originals.some(isSetAside);
+    });
+  }
+  assert.deepEqual(originals.filter(isSetAside), []);
+  await replicas.hasVoters(3);
+  assert.deepEqual(await idsOf(originals), ids);
+  for (const copy of copies) assert.deepEqual(await keysOf(copy), ['after the copy']);
+});
+
+function isSetAside({ dataDir }: Replica): boolean {
+  return existsSync(join(dataDir, 'set-aside'));
+}
+
+scenario('replicas recognize the address of a load balancer', [], async (replicas, t) => {
+  const all = (await replicas.create(3)) as Three;
+  let connections = 0;
+  let isSticky = true;
+  const balancer = createServer((client) => {
+    const { peerPort } = all[isSticky ? 0 : connections++ % 2] as Replica;
+    const server = connect(peerPort, '127.0.0.1');
+    for (const socket of [client, server]) socket.on('error', () => client.destroy());
+    client.pipe(server).pipe(client);
+  }).listen(0, '127.0.0.1');
+  t.after(() => balancer.close());
+  await once(balancer, 'listening');
+  const address = `127.0.0.1:${(balancer.address() as AddressInfo).port}`;
+  for (const replica of all) {
+    replica.start([`--join=${address}`, `--listen-peer-urls=${replica.peerUrl}`]);
+  }
+
+  const tooFew = await reasonOf(all[2], /found 2/);
+  assert.match(tooFew, /If \S+ is a load balancer, give --join the addresses of the replicas/);
+  assert.doesNotMatch(tooFew, /lower/);
+  isSticky = false;
+  await reasonOf(all[2], new RegExp(`${address} is a load balancer, at which`));
+});
