@@ -75,7 +75,7 @@ const MAY_IMPORT = {
     'lib',
   ],
   // Runs in the browser.
-  console: [],
+  console: ['lib'],
 };
 
 /** Packages that only some folders may import. */

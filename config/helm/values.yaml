@@ -12,7 +12,8 @@ image:
 # Number of pods. You can change it at any time.
 replicas: 3
 # Number of members that vote. Three survive one failure, five survive two. Further replicas are
-# learners: they serve clients, and take the vote of a member that fails.
+# learners: they serve clients, and take the vote of a member that fails. The cluster adopts a new
+# value when all pods have restarted with it.
 voters: 3
 # Whether pods without data may bootstrap a cluster if they find none. Set it to false after the
 # installation if you prefer an outage to an empty cluster when all data is lost.

@@ -20,7 +20,7 @@ groups:
 
       - alert: RaftkvNoFailureTolerance
         expr: |-
-          raftkv_failure_tolerance{job="raftkv"} == 0
+          raftkv_failure_tolerance{job="raftkv"} <= 0
           and count without (Local, Remote) (etcd_network_known_peers{job="raftkv"}) > 1
         for: 5m
         labels: { severity: critical }

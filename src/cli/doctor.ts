@@ -18,13 +18,19 @@ import {
   type ClusterReport,
   furthestIndex,
   type MemberView,
+  notableZones,
   notAnswering,
+  notStoring,
   shownName,
+  STALLED_ADVICE,
   troublesOf,
   type Verdict,
   verdict,
   versionOf,
   viewCluster,
+  voterOptionsOf,
+  type Zone,
+  zoneLine,
 } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
 import { explainEndpoint, Failure } from './failure.js';
@@ -380,9 +386,12 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
 /** A healthy member can be this many entries behind during a burst of writes. */
 const USUAL_LAG = 5_000;
 
-export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
+export function judgeCluster(report: ClusterReport): Finding[] {
+  const { views, remedy } = report;
   const whole = verdict(views);
-  const voters = views.filter(({ member }) => !member.isLearner).length;
+  const voters = views.filter(
+    ({ member, voteChange }) => !member.isLearner && voteChange !== 'losing',
+  ).length;
   const versions = new Set(views.flatMap(({ status }) => (status ? versionOf(status) : [])));
   const findings = [
     whole.state === 'healthy'
@@ -395,12 +404,14 @@ export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
       warning(
         'cluster',
         `${voters} voting members tolerate as many failures as ${voters - 1}`,
-        isSelfManaged
-          ? 'set --voters to an odd number, and run at least that many replicas'
-          : 'add or remove a member',
+        isSelfManaged ? 'start another replica' : 'add or remove a member',
       ),
     );
   }
+  findings.push(...notableZones(whole).map((zone) => judgeZone(zone, whole)));
+  findings.push(
+    ...voterOptionsOf(report).map(({ found, advice }) => warning('voters', found, advice)),
+  );
   findings.push(...views.map((view) => judgeMember(view, furthestIndex(views), whole)));
   if (versions.size > 1) {
     findings.push(
@@ -416,6 +427,13 @@ export function judgeCluster({ views, remedy }: ClusterReport): Finding[] {
     ...troublesOf(views).map(({ found, advice }) => error('member', found, advice)),
     ...alarmsOf(views).map(({ found, advice }) => error('alarms', found, advice)),
   ];
+}
+
+/** A cluster that survives no failure at all has other findings. */
+function judgeZone(zone: Zone, { tolerance }: Verdict): Finding {
+  if (zone.survivesLoss) return ok('zones', zoneLine(zone));
+  const advice = tolerance > 0 ? 'run members in at least three zones' : '';
+  return warning('zones', zoneLine(zone), advice);
 }
 
 const uncapitalized = (text: string): string => text.replace(/^./, (first) => first.toLowerCase());
@@ -435,6 +453,9 @@ function judgeMember(view: MemberView, furthest: number, { hasMajority }: Verdic
       `${name} has no leader`,
       'check its log and its connections to its peers',
     );
+  }
+  if (view.isUnhealthy) {
+    return (member.isLearner ? warning : error)('member', notStoring([name]), STALLED_ADVICE);
   }
   if (lag > USUAL_LAG) {
     return warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network');

@@ -1,4 +1,4 @@
-/* Arithmetic on voters that the server and the command line share. */
+/* Arithmetic on voters that the server, the command line and the web console share. */
 
 export const MAX_VOTERS = 9;
 
@@ -8,6 +8,36 @@ export function voterCountProblem(voters: number): string | null {
   const expected = `expected an odd number from 1 to ${MAX_VOTERS}, found ${voters}`;
   if (voters < 2 || voters > MAX_VOTERS) return expected;
   return `${expected}: ${voters} voters survive no more failures than ${voters - 1}`;
+}
+
+/**
+ * How many more voters may fail before writes stop. Negative: they have stopped.
+ *
+ * @param sets the voters; during a joint change, the new and the old ones
+ */
+export function toleranceOf<Voter>(
+  sets: readonly (readonly Voter[])[],
+  isHealthy: (voter: Voter) => boolean,
+): number {
+  return Math.min(...sets.map((set) => set.filter(isHealthy).length - majorityOf(set.length)));
+}
+
+/** The size of a majority of `voters` members. */
+export function majorityOf(voters: number): number {
+  return Math.floor(voters / 2) + 1;
+}
+
+/** See `DescribedMember` in proto/status.proto. */
+export interface Vote {
+  readonly isLearner: boolean;
+  readonly voteChange: string;
+}
+
+/** The new and the old voters. They are the same unless a joint change is under way. */
+export function votersAmong<Member extends Vote>(members: readonly Member[]): [Member[], Member[]] {
+  const without = (change: string) =>
+    members.filter(({ isLearner, voteChange }) => !isLearner && voteChange !== change);
+  return [without('losing'), without('gaining')];
 }
 
 /** Where a member runs. */

@@ -17,7 +17,7 @@ import type {
   RangeRequest,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type { ClusterHealth, DescribedMember } from '../rpc/generated/raftkv.status.js';
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
@@ -57,8 +57,16 @@ export interface MemberApi {
    * leases by an election timeout.
    */
   readonly isUpToDate: boolean;
-  /** Describes all members. Those that do not respond within an election timeout have no status. */
+  /**
+   * Describes all members. Those that do not respond within an election timeout have no status. The
+   * leader checks their health for it, with an empty entry.
+   */
   describeMembers(): Promise<readonly DescribedMember[]>;
+  /**
+   * The result of a health check of the leader that is a few election timeouts old at most.
+   * Undefined if there is no leader, it does not answer, or it runs 0.2.0.
+   */
+  recentHealth(): Promise<ClusterHealth | undefined>;
   /** Where the time of a call went that has just ended. The times are clock readings (ms). */
   stagesOf(call: RequestProgress, begunAt: number, endedAt: number): RequestStages;
 
@@ -131,6 +139,8 @@ export interface MemberApi {
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
+  /** The number of voters that a self-managed cluster should have. 0: it has no setting yet. */
+  readonly voterCount: number;
   readonly membership: MembershipApi;
   /**
    * This member of a self-managed cluster has started, and does not have the vote yet that it is

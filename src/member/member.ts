@@ -13,7 +13,7 @@ import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import type { DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type { ClusterHealth, DescribedMember } from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
   type Done,
@@ -234,6 +234,10 @@ export class Member implements MemberApi {
     this.#parts.reporter.secondClusterUrl = url;
   }
 
+  recentHealth(): Promise<ClusterHealth | undefined> {
+    return this.#parts.reporter.recentHealth();
+  }
+
   /** Counters since the start of the member, for metrics. */
   meters(): MemberMeters {
     return this.#parts.meters();
@@ -315,6 +319,10 @@ export class Member implements MemberApi {
 
   members(): readonly MemberRecord[] {
     return this.#keySpace.kv.members();
+  }
+
+  get voterCount(): number {
+    return this.#keySpace.kv.settings.voters;
   }
 
   /**

@@ -41,6 +41,7 @@ import { DiskUsage } from './space/disk-usage.js';
 import { NoSpaceAlarm } from './space/no-space-alarm.js';
 import { SpaceReclaimer } from './space/space-reclaimer.js';
 import { StatusReporter } from './status/cluster-status.js';
+import { HealthCheck } from './status/health-check.js';
 import { MaintenanceMeters, metersOf } from './status/meters.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
@@ -174,7 +175,15 @@ export function wire(
   // Status and metrics
 
   const hasVacancy = () => autopilot?.hasVacancy ?? false;
-  const reporter = new StatusReporter(context, membership, maintenance, usage, hasVacancy);
+  const healthCheck = new HealthCheck(context, node);
+  const reporter = new StatusReporter(
+    context,
+    membership,
+    maintenance,
+    usage,
+    healthCheck,
+    hasVacancy,
+  );
   const meters = () =>
     metersOf(context, {
       applier,
@@ -224,8 +233,10 @@ export function wire(
   /** Answers a question of a peer about this member. */
   async function callPeer({ request }: PeerRequest): Promise<PeerResponse | null> {
     switch (request?.case) {
-      case 'status':
-        return { memberId, response: { case: 'status', value: reporter.describe() } };
+      case 'status': {
+        const value = await reporter.answer(request.value.healthMaxAgeMs);
+        return { memberId, response: { case: 'status', value } };
+      }
       case 'diskSpace':
         return { memberId, response: { case: 'diskSpace', value: await diskSpace.answer() } };
       case 'hash':

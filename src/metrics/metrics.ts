@@ -8,7 +8,7 @@ import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
-import type { MemberStatus } from '../member/api.js';
+import type { MemberApi, MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
@@ -30,7 +30,7 @@ interface Certificate {
 
 /** Where the values come from. They are read at each request for /metrics. */
 export interface MetricsSources {
-  readonly member: { status(): MemberStatus; meters(): MemberMeters };
+  readonly member: Pick<MemberApi, 'status' | 'recentHealth'> & { meters(): MemberMeters };
   readonly disk: DiskMeters;
   /** Null without `--backup-dir`. */
   readonly backups: Backups | null;
@@ -75,6 +75,7 @@ function withoutLagTimer(text: string): string {
 /** The metrics without those of the process. */
 async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
+  if (member.status().role === 'leader') await member.recentHealth();
   const [status, meters] = [member.status(), member.meters()];
   const out = new MetricsText();
   addVersions(out, status);
@@ -180,7 +181,8 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   if (meters.failureTolerance !== null) {
     out.gauge(
       'raftkv_failure_tolerance',
-      'How many more voters may fail before writes stop. Only the leader reports it.',
+      'How many more voters may fail before writes stop. Negative: they have stopped. ' +
+        'Only the leader reports it.',
       meters.failureTolerance,
     );
   }
@@ -198,6 +200,11 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
     'raftkv_follower_lag_entries',
     'Log entries that a follower has not acknowledged to this leader.',
     meters.followers.map(({ id, lag }) => [{ To: formatId(id) }, lag]),
+  );
+  out.gauge(
+    'raftkv_follower_healthy',
+    'Whether a follower stores entries in time. Only the leader reports it.',
+    meters.followers.map(({ id, isHealthy }) => [{ To: formatId(id) }, isHealthy]),
   );
   out.gauge(
     'raftkv_command_version',

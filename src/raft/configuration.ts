@@ -1,10 +1,6 @@
+import { majorityOf } from '../lib/voters.js';
 import type { RaftLog } from './log.js';
 import type { Configuration, LogIndex, MemberId, Role, Term } from './messages.js';
-
-/** The size of a majority of `voters` members. */
-export function majorityOf(voters: number): number {
-  return Math.floor(voters / 2) + 1;
-}
 
 /** The sets of voters that must each have a majority: one, or two during a joint change (§6). */
 export function voterSets({ voters, outgoingVoters }: Configuration): (readonly MemberId[])[] {

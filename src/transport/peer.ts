@@ -162,7 +162,10 @@ export class Peer {
     const published = incarnations.latestOf(this.id);
     if (!stream || !published || published.id === caller?.id) return undefined;
     if (this.#incarnationIds.get(stream) !== published.id) return undefined;
-    const reply = stream.call('callPeer', { originId, request: { case: 'status', value: {} } });
+    const reply = stream.call('callPeer', {
+      originId,
+      request: { case: 'status', value: { healthMaxAgeMs: 0 } },
+    });
     const isAlive = await Promise.race([reply, sleep(KEEPALIVE_MS, null, { ref: false })]);
     return isAlive ? published : undefined;
   }

@@ -22,7 +22,7 @@ import {
 } from '../../src/member/api.js';
 import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
+import type { ClusterHealth, DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
 import { ManualClock } from '../manual-clock.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
@@ -230,7 +230,18 @@ export class FakeMember implements MemberApi {
       clientUrls: [],
       status: undefined,
       phase: '',
+      voteChange: '',
+      isUnhealthy: false,
+      zone: '',
+      votersOption: 0,
     }));
+  }
+
+  voterCount = 0;
+  health: ClusterHealth | undefined;
+
+  async recentHealth(): Promise<ClusterHealth | undefined> {
+    return this.health;
   }
 
   async transferLeadership(target?: bigint): Promise<void> {

@@ -18,6 +18,9 @@ interface Sketch {
   readonly applied?: number;
   readonly errors?: readonly string[];
   readonly phase?: string;
+  readonly zone?: string;
+  readonly voteChange?: string;
+  readonly isUnhealthy?: true;
 }
 
 const dead: Sketch = { isDead: true };
@@ -49,7 +52,9 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
     const answer = { leader, raftkvVersion: version, raftAppliedIndex: applied, errors, isLearner };
     const status = isDead || isNew ? null : StatusResponse.decode(StatusResponse.encode(answer));
     const error = status === null ? 'gone' : '';
-    return { member, endpoint: clientURLs[0] ?? '', status, error, phase };
+    const { zone = '', voteChange = '', isUnhealthy = false } = sketch;
+    const details = { phase, zone, voteChange, isUnhealthy, votersOption: 0 };
+    return { member, endpoint: clientURLs[0] ?? '', status, error, ...details };
   });
 }
 
@@ -87,6 +92,29 @@ test('status tells how many more failures the cluster tolerates', () => {
       'alarm',
       'rejects writes: 3 of 3 members, quorum 2, tolerates 1 failure',
     ],
+    [
+      cluster({}, {}, { isUnhealthy: true }),
+      'degraded',
+      'degraded: 2 of 3 members, quorum 2, tolerates no more failures; ' +
+        'n3 does not store entries in time',
+    ],
+    [
+      cluster({}, { isUnhealthy: true }, dead),
+      'stalled',
+      'cannot commit: 1 of 3 members, quorum 2; n3 does not answer; ' +
+        'n2 does not store entries in time',
+    ],
+    [
+      cluster(
+        dead,
+        { leader: 0n },
+        { ...dead, voteChange: 'losing' },
+        { leader: 0n, voteChange: 'gaining' },
+      ),
+      'leaderless',
+      'without a leader: old voters 1 of 3 members, quorum 2, ' +
+        'new voters 2 of 3 members, quorum 2; n1, n3 do not answer',
+    ],
     // A member that lags behind still has an alarm that has ended.
     [
       cluster(full, { applied: 9 }, { applied: 9 }),
@@ -112,7 +140,7 @@ test('status tells how many more failures the cluster tolerates', () => {
 const shown = (findings: readonly Finding[]): string[] =>
   findings.map(({ level, found }) => `${level}: ${found}`);
 const problems = (...sketches: readonly Sketch[]): string[] =>
-  shown(judgeCluster({ views: cluster(...sketches), remedy: '' })).filter(
+  shown(judgeCluster({ views: cluster(...sketches), remedy: '', wantedVoters: 0 })).filter(
     (line) => !/^(ok|error: cluster )/.test(line),
   );
 
@@ -139,10 +167,23 @@ test('doctor reports members that do not answer, lag behind, or differ', () => {
   ]);
 });
 
+test('doctor warns of a zone or a host whose loss stops the cluster', () => {
+  const [a, b, c] = [{ zone: 'a' }, { zone: 'b' }, { zone: 'c' }];
+  const fatal = (place: string) => `warning: ${place}; the cluster does not survive its loss`;
+  assert.deepEqual(problems(a, b, c), []);
+  assert.deepEqual(problems(a, a, b), [fatal('zone a: 2 voters')]);
+  assert.deepEqual(problems(a, a, b, b, { ...c, isUnhealthy: true }), [
+    fatal('zone a: 2 voters'),
+    fatal('zone b: 2 voters'),
+    'error: n5 does not store entries in time',
+  ]);
+  assert.deepEqual(problems({}, { peerUrl: 'http://h1:2480' }, {}), [fatal('host h1: 2 voters')]);
+});
+
 test('doctor leaves the members of a self-managed cluster to the cluster', () => {
   const advice = (...sketches: readonly Sketch[]): string[] => {
     const views = cluster(...sketches.map((sketch) => ({ phase: 'running', ...sketch })));
-    return judgeCluster({ views, remedy: 'the remedy' })
+    return judgeCluster({ views, remedy: 'the remedy', wantedVoters: 3 })
       .filter(({ level, advice }) => level !== 'ok' && advice !== '')
       .map(({ level, advice }) => `${level}: ${advice}`);
   };
@@ -156,9 +197,7 @@ test('doctor leaves the members of a self-managed cluster to the cluster', () =>
   assert.deepEqual(advice({}, {}, { ...dead, phase: 'stopped' }), [
     'error: restart it, or start another replica, which gets its vote',
   ]);
-  assert.deepEqual(advice({}, {}), [
-    'warning: set --voters to an odd number, and run at least that many replicas',
-  ]);
+  assert.deepEqual(advice({}, {}), ['warning: start another replica']);
   assert.deepEqual(advice(dead, dead, { leader: 0n }).slice(0, 2), [
     'error: the remedy',
     'error: restart it with its data',

@@ -90,7 +90,11 @@ const everything: MemberMeters = {
 function pageOf(calls: CallMeters) {
   const member = new FakeMember();
   return metricsPage({
-    member: { status: () => member.status(), meters: () => everything },
+    member: {
+      recentHealth: () => member.recentHealth(),
+      status: () => member.status(),
+      meters: () => everything,
+    },
     disk: new DiskMeters(),
     backups: {
       counts: { completed: 1, failed: 0, latestTime: null, latestBytes: 0 },

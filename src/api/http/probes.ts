@@ -68,6 +68,12 @@ export function probes(
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 
+  // Reads need only heartbeats, so they work while the disks of a majority hang.
+  const commit: Check = async () => {
+    const health = await member.recentHealth();
+    if (health && health.tolerance < 0) throw new Error('no majority of the voters stores entries');
+  };
+
   /** In etcd's order, then what only raftkv checks. */
   const readiness: ReadonlyMap<string, Check> = new Map([
     ['data_corruption', noCorruption],
@@ -75,6 +81,7 @@ export function probes(
     ['linearizable_read', linearizableRead],
     ['non_learner', nonLearner],
     ['disk_space', diskSpace],
+    ['commit', commit],
   ]);
   const liveness: ReadonlyMap<string, Check> = new Map([['serializable_read', livenessRead]]);
 
@@ -86,12 +93,8 @@ export function probes(
       .find(({ type }) => !excluded.includes(ALARM_NAMES[type]));
     if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
-    try {
-      await (isSerializable ? livenessRead() : linearizableRead());
-      return '';
-    } catch (thrown) {
-      return `RANGE ERROR:${asError(thrown).message}`;
-    }
+    if (isSerializable) return reasonOf('RANGE', livenessRead);
+    return (await reasonOf('COMMIT', commit)) || reasonOf('RANGE', linearizableRead);
   };
   const health: Probe = async (query) => {
     const reason = await unwell(query);
@@ -105,6 +108,14 @@ export function probes(
     ...checklist('/livez', liveness),
     ...checklist('/readyz', readiness),
   ]);
+}
+
+/** Why a check fails, as /health says it. Empty if it succeeds. */
+function reasonOf(name: string, check: Check): Promise<string> {
+  return check().then(
+    () => '',
+    (thrown: unknown) => `${name} ERROR:${asError(thrown).message}`,
+  );
 }
 
 /**

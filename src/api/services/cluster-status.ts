@@ -1,16 +1,23 @@
+import { CommandKind } from '../../kv/commands.js';
+import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
-import type { MemberApi } from '../../member/api.js';
+import { voterCountProblem } from '../../lib/voters.js';
+import { type MemberApi, promised } from '../../member/api.js';
 import {
   hasLostMajority,
   LOST_MAJORITY_REMEDY,
   missingVoters,
 } from '../../member/membership/lost-majority.js';
+import { SetVoterCount } from '../../rpc/generated/raftkv.commands.js';
 import {
   ClusterStatusService,
   MembersResponse,
   MissingVotersResponse,
+  SetVotersResponse,
 } from '../../rpc/generated/raftkv.status.js';
 import type { ServiceTable } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
+import { StatusError } from '../errors.js';
 import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */
@@ -28,11 +35,24 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
         const members = await member.describeMembers();
         const isSelfManaged = members.some(({ phase }) => phase !== '');
         const remedy = isSelfManaged && hasLostMajority(members) ? LOST_MAJORITY_REMEDY : '';
-        return MembersResponse.encode({ respondingMemberId: member.memberId, members, remedy });
+        const wantedVoters = isSelfManaged ? member.voterCount : 0;
+        const respondingMemberId = member.memberId;
+        return MembersResponse.encode({ respondingMemberId, members, remedy, wantedVoters });
       }),
       unary(ClusterStatusService.MissingVoters, logger, async () => {
-        const names = member.status().leaderId === null ? await findMissing() : [];
-        return MissingVotersResponse.encode({ names });
+        const hasLeader = member.status().leaderId !== null;
+        const names = await (hasLeader ? stalledVoters(member) : findMissing());
+        return MissingVotersResponse.encode(names.length === 0 ? {} : { names, hasLeader });
+      }),
+      unary(ClusterStatusService.SetVoters, logger, async ({ voters }, call) => {
+        const problem = voterCountProblem(voters);
+        if (problem !== null) throw refusal(Status.INVALID_ARGUMENT, `voters: ${problem}`);
+        await member.linearizableRead(call);
+        requireVoterCount(member);
+        const previousVoters = member.voterCount;
+        const request = SetVoterCount.encode({ voters });
+        await promised((done) => member.propose(CommandKind.setVoterCount, request, call, done));
+        return SetVotersResponse.encode({ previousVoters, members: member.members().length });
       }),
       unary(ClusterStatusService.LeaseOwners, logger, async (_request, call) => {
         await member.linearizableRead();
@@ -41,4 +61,35 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
     ]),
     streams: new Map(),
   };
+}
+
+/** The names of the voters that are not healthy, if the cluster cannot commit without them. */
+async function stalledVoters(member: MemberApi): Promise<string[]> {
+  const health = await member.recentHealth();
+  if (health === undefined || health.tolerance >= 0) return [];
+  return member
+    .members()
+    .filter(({ id, isLearner }) => !isLearner && health.unhealthyIds.includes(id))
+    .map(({ id, name }) => name || formatId(id));
+}
+
+/** @throws StatusError unless the cluster has the setting */
+function requireVoterCount(member: MemberApi): void {
+  if (!member.members().some(({ management }) => management)) {
+    throw refusal(
+      Status.FAILED_PRECONDITION,
+      'the members of this cluster run without --join, so it has no number of voters; ' +
+        'use `member add`, `member promote` and `member remove`',
+    );
+  }
+  if (member.voterCount !== 0) return;
+  throw refusal(
+    Status.FAILED_PRECONDITION,
+    'the cluster has no number of voters yet; ' +
+      'first upgrade all members from 0.2.0, and start all voters with --join',
+  );
+}
+
+function refusal(code: Status, text: string): StatusError {
+  return new StatusError({ code, message: `raftkv: ${text}` });
 }

@@ -5,6 +5,7 @@ import { formatGoDuration } from '../../config/go-flags.js';
 import { initialClusterText } from '../../config/initial-cluster.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
+import { voterCountProblem } from '../../lib/voters.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,
@@ -15,10 +16,11 @@ import {
   type Member,
   type StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
+import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
-import { shownName } from '../cluster-view.js';
+import { counted, missingVoters, notStoring, shownName } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { request, withClient, withEndpoint, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, explainEndpoint } from '../failure.js';
@@ -152,7 +154,31 @@ const memberCommands = [
       simple: changed('promoted in'),
     }),
   ),
+  request({
+    usage: 'member set-voters <number>',
+    description:
+      'Sets the number of voters of a self-managed cluster, which then moves the votes itself. ' +
+      'The number must be odd: three voters survive one failure, five survive two.',
+    examples: ['raftkv member set-voters 5'],
+    method: ClusterStatusService.SetVoters,
+    request: ({ args }) => ({ voters: voterCountIn(args) }),
+    simple: ({ previousVoters, members }, { args }) => {
+      const voters = voterCountIn(args);
+      const line = `Number of voters set to ${voters} (was ${previousVoters})`;
+      if (members >= voters) return line;
+      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${voters - members} more`;
+    },
+  }),
 ];
+
+/** @throws Failure */
+function voterCountIn([text = '']: readonly string[]): number {
+  const problem = /^\d+$/.test(text)
+    ? voterCountProblem(Number(text))
+    : `expected a number such as 5, found "${text}"`;
+  if (problem !== null) throw badArguments(`voters: ${problem}`);
+  return Number(text);
+}
 
 /** Confirms a change of the member in the first argument. */
 function changed(how: string) {
@@ -261,17 +287,19 @@ interface Health {
 export async function checkHealth(globals: Globals, endpoint: string): Promise<Health> {
   const took = stopwatch();
   try {
-    const alarms = await withEndpoint(globals, endpoint, async (client) => {
+    const error = await withEndpoint(globals, endpoint, async (client) => {
       await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
         if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) {
           throw thrown;
         }
       });
-      return (await client.call(MaintenanceService.Alarm, {})).alarms;
+      const { names, hasLeader } = await missingVoters(client);
+      if (hasLeader) return notStoring(names);
+      const { alarms } = await client.call(MaintenanceService.Alarm, {});
+      const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
+      return active === '' ? null : `Active Alarm(s): ${active}`;
     });
-    if (alarms.length === 0) return { endpoint, health: true, took: took() };
-    const names = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
-    return { endpoint, health: false, took: took(), error: `Active Alarm(s): ${names}` };
+    return { endpoint, health: error === null, took: took(), ...(error !== null && { error }) };
   } catch (thrown) {
     if (!(thrown instanceof ClientError)) throw thrown;
     return { endpoint, health: false, took: took(), error: explainEndpoint(thrown) };

@@ -3,12 +3,16 @@ import {
   alarmsOf,
   furthestIndex,
   type MemberView,
+  notableZones,
   shownName,
+  STALLED_ADVICE,
   troublesOf,
   type Verdict,
   verdict,
   versionOf,
   viewCluster,
+  voterOptionsOf,
+  zoneLine,
 } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
@@ -19,13 +23,15 @@ const EXIT_CODES: Readonly<Record<Verdict['state'], ExitCode>> = {
   healthy: ExitCode.ok,
   degraded: ExitCode.degraded,
   alarm: ExitCode.unhealthy,
+  stalled: ExitCode.unhealthy,
   leaderless: ExitCode.unhealthy,
 };
 
 type Row = ReturnType<typeof rowOf>;
 
 /** @param furthest the highest applied index of all members */
-function rowOf({ member, endpoint, status, error, phase }: MemberView, furthest: number) {
+function rowOf(view: MemberView, furthest: number) {
+  const { member, endpoint, status, error, phase, voteChange, isUnhealthy, zone } = view;
   const { ID, isLearner } = member;
   const role = status?.leader === ID ? 'leader' : isLearner ? 'learner' : 'follower';
   return {
@@ -35,6 +41,10 @@ function rowOf({ member, endpoint, status, error, phase }: MemberView, furthest:
     error,
     isLearner,
     phase,
+    voteChange,
+    isUnhealthy,
+    zone,
+    votersOption: view.votersOption,
     role: status ? role : 'unreachable',
     term: status?.raftTerm ?? 0,
     index: status?.raftAppliedIndex ?? 0,
@@ -46,10 +56,12 @@ function rowOf({ member, endpoint, status, error, phase }: MemberView, furthest:
 }
 
 /** For example `learner (joining)` or `unreachable (learner, stopped)`. */
-function roleText({ role, isLearner, phase }: Row): string {
+function roleText({ role, isLearner, phase, voteChange, isUnhealthy }: Row): string {
   const notes = [
     ...(role === 'unreachable' && isLearner ? ['learner'] : []),
     ...(phase === '' || phase === 'running' ? [] : [phase]),
+    ...(voteChange === '' ? [] : [`${voteChange} its vote`]),
+    ...(isUnhealthy && role !== 'unreachable' ? ['unhealthy'] : []),
   ];
   return notes.length === 0 ? role : `${role} (${notes.join(', ')})`;
 }
@@ -57,13 +69,17 @@ function roleText({ role, isLearner, phase }: Row): string {
 export const status = defineCommand({
   usage: 'status',
   description:
-    'Shows the members of the cluster and how many failures it tolerates. ' +
+    'Shows the members of the cluster, how many failures it tolerates, ' +
+    'and whether it survives the loss of each zone. ' +
     'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded, 5 when it has no leader or an alarm.',
+    'Exit code 6 when the cluster is degraded, 5 when it cannot commit or has an alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const { views, remedy } = await viewCluster(globals);
-    const { state, hasMajority, line } = verdict(views);
+    const report = await viewCluster(globals);
+    const { views, remedy, wantedVoters } = report;
+    const whole = verdict(views);
+    const { state, hasMajority, tolerance, line, zones } = whole;
+    const ifZoned = (cell: string) => (views.some(({ zone }) => zone !== '') ? [cell] : []);
     const rows = views.map((view) => rowOf(view, furthestIndex(views)));
     const cells = rows.map((row) => {
       const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
@@ -71,21 +87,43 @@ export const status = defineCommand({
         role === 'unreachable'
           ? ['-', '-', '-', '-']
           : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
-      return [member, id, endpoint, roleText(row), ...values, version || error];
+      return [
+        member,
+        id,
+        endpoint,
+        ...ifZoned(row.zone || '-'),
+        roleText(row),
+        ...values,
+        version || error,
+      ];
     });
-    const head = ['MEMBER', 'ID', 'ENDPOINT', 'ROLE', 'TERM', 'INDEX', 'LAG', 'DB SIZE', 'VERSION'];
+    const head = [
+      'MEMBER',
+      'ID',
+      'ENDPOINT',
+      ...ifZoned('ZONE'),
+      'ROLE',
+      'TERM',
+      'INDEX',
+      'LAG',
+      'DB SIZE',
+      'VERSION',
+    ];
     const leaderless = views.filter(({ status }) => status?.leader === 0n);
     const notes = [
       line,
+      ...notableZones(whole).map(zoneLine),
       ...leaderless.map(({ member }) => `${shownName(member)} has no leader`),
-      ...[...alarmsOf(views), ...troublesOf(views)].map(
+      ...[...alarmsOf(views), ...troublesOf(views), ...voterOptionsOf(report)].map(
         ({ found, advice }) => `${found}; ${advice}`,
       ),
+      ...(state === 'stalled' ? [STALLED_ADVICE] : []),
       ...(hasMajority ? [] : [remedy]),
     ];
+    const serves = state !== 'leaderless' && state !== 'stalled';
     await writeOut(
       globals.format === 'json'
-        ? jsonLine({ serves: state !== 'leaderless', members: rows, state })
+        ? jsonLine({ serves, members: rows, state, tolerance, wantedVoters, zones })
         : [alignedText([head, ...cells]), ...notes.map((text) => `${text}\n`)],
     );
     return EXIT_CODES[state];

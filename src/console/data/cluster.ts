@@ -1,4 +1,5 @@
 import { computed, signal } from '@preact/signals';
+import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
 export interface Member {
@@ -9,6 +10,9 @@ export interface Member {
   readonly isLearner: boolean;
   /** Empty unless the cluster is self-managed. See `DescribedMember` in proto/status.proto. */
   readonly phase: string;
+  readonly voteChange: string;
+  readonly isUnhealthy: boolean;
+  readonly zone: string;
   /** Null: the member does not respond. */
   readonly status: ReturnType<typeof statusOf> | null;
 }
@@ -46,14 +50,12 @@ export const ownStatus = computed(
   () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
 );
 
-const votes = computed(() => {
-  const voters = cluster.value?.members.filter(({ isLearner }) => !isLearner) ?? [];
-  const healthy = voters.filter(({ status }) => status !== null).length;
-  return { voters, healthy, majority: Math.floor(voters.length / 2) + 1 };
-});
+const responds = ({ status }: Member) => status !== null;
+const isHealthy = (member: Member) => responds(member) && !member.isUnhealthy;
+const voterSets = computed(() => votersAmong(cluster.value?.members ?? []));
 
 /** Whether a majority of the voters responds. Without one, the cluster can change nothing. */
-export const hasMajority = computed(() => votes.value.healthy >= votes.value.majority);
+export const hasMajority = computed(() => toleranceOf(voterSets.value, responds) >= 0);
 
 export type Health = 'good' | 'warning' | 'bad';
 
@@ -65,16 +67,16 @@ export const resilience = computed<{
 } | null>(() => {
   const known = cluster.value;
   if (!known) return null;
-  const { voters, healthy, majority } = votes.value;
-  const spare = healthy - majority;
-  const down = voters.length - healthy;
-  if (spare < 0) {
+  const voters = known.members.filter(({ isLearner }) => !isLearner);
+  const responding = voters.filter(responds).length;
+  const lacking = -toleranceOf(voterSets.value, responds);
+  if (lacking > 0) {
     return {
       health: 'bad',
       title: 'No majority',
       text:
-        `${healthy} of ${voters.length} members respond, and ${majority} are needed. ` +
-        `Writes fail until ${spare === -1 ? 'another member is' : `${-spare} more are`} back. ` +
+        `${responding} of ${voters.length} members respond, and ${responding + lacking} are needed. ` +
+        `Writes fail until ${lacking === 1 ? 'another member is' : `${lacking} more are`} back. ` +
         'If their data are lost, see "When the majority is lost for good" in the runbooks.',
     };
   }
@@ -83,6 +85,16 @@ export const resilience = computed<{
       health: 'bad',
       title: 'No leader',
       text: 'The members are electing a leader. Writes wait until then.',
+    };
+  }
+  const spare = toleranceOf(voterSets.value, isHealthy);
+  if (spare < 0) {
+    return {
+      health: 'bad',
+      title: 'Cannot commit',
+      text:
+        'No majority of the voters stores entries, so writes fail. ' +
+        'See "A member does not store entries" in the runbooks.',
     };
   }
   if (known.alarms.length > 0) {
@@ -97,10 +109,12 @@ export const resilience = computed<{
         'or keep backups.',
     };
   }
+  const down = voters.length - voters.filter(isHealthy).length;
+  const fault = down === voters.length - responding ? 'respond' : 'store entries';
   const missing =
     down === 0
       ? ''
-      : `${count(down, 'member')} of ${voters.length} ${down === 1 ? 'does' : 'do'} not respond. `;
+      : `${count(down, 'member')} of ${voters.length} ${down === 1 ? 'does' : 'do'} not ${fault}. `;
   if (spare === 0) {
     return {
       health: 'warning',
@@ -147,6 +161,9 @@ interface RawMember {
   readonly client_urls?: readonly string[];
   readonly is_learner?: boolean;
   readonly phase?: string;
+  readonly vote_change?: string;
+  readonly is_unhealthy?: boolean;
+  readonly zone?: string;
   readonly status?: RawStatus;
 }
 
@@ -185,6 +202,9 @@ function memberOf(raw: RawMember): Member {
     clientUrls: raw.client_urls ?? [],
     isLearner: raw.is_learner === true,
     phase: raw.phase ?? '',
+    voteChange: raw.vote_change ?? '',
+    isUnhealthy: raw.is_unhealthy === true,
+    zone: raw.zone ?? '',
     status: raw.status ? statusOf(raw.status) : null,
   };
 }

@@ -139,6 +139,7 @@ function MemberCard({ member, onAction }: MemberCardProps) {
         <h3>{member.name || '(not started yet)'}</h3>
         <span class={`tag ${isLeader ? 'accent' : isDown ? 'bad' : ''}`}>{role}</span>
         {phase !== '' && phase !== 'running' && <span class="tag">{phase}</span>}
+        {status && member.isUnhealthy && <span class="tag bad">unhealthy</span>}
       </header>
       {status ? (
         <dl class="facts">
@@ -152,6 +153,7 @@ function MemberCard({ member, onAction }: MemberCardProps) {
           <Fact name="Term" title="The Raft term: each election increases it">
             {number(status.term)}
           </Fact>
+          {member.zone !== '' && <Fact name="Zone">{member.zone}</Fact>}
           <Fact name="Up for">{duration(status.uptimeSeconds)}</Fact>
           <Fact name="Version">{status.version}</Fact>
           {status.freeDiskBytes >= 0 && <Fact name="Free disk">{size(status.freeDiskBytes)}</Fact>}

@@ -1,5 +1,5 @@
 import { formatId } from '../../lib/ids.js';
-import { majorityOf } from '../../raft/node.js';
+import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
 
@@ -15,9 +15,8 @@ export const LOST_MAJORITY_REMEDY =
 
 /** Whether too few voters answer to elect a leader. */
 export function hasLostMajority(members: readonly DescribedMember[]): boolean {
-  const voters = members.filter(({ isLearner }) => !isLearner);
-  const answering = voters.filter(({ status }) => status !== undefined);
-  return voters.length > 0 && answering.length < majorityOf(voters.length);
+  const tolerance = toleranceOf(votersAmong(members), ({ status }) => status !== undefined);
+  return members.length > 0 && tolerance < 0;
 }
 
 /** The names of the voters that do not answer. */

@@ -1,25 +1,36 @@
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
-import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
+import type {
+  ClusterHealth,
+  DescribedMember,
+  MemberStatus,
+} from '../../rpc/generated/raftkv.status.js';
 import type * as api from '../api.js';
 import type { MemberContext } from '../context.js';
+import { membersOf } from '../membership/reconfiguration.js';
 import type { DiskUsage } from '../space/disk-usage.js';
+import type { HealthCheck } from './health-check.js';
 import { problemsOf } from './problems.js';
 
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
+
+/** Probes and metrics accept a health check that is this many election timeouts old. */
+const RECENT_CHECK_TIMEOUTS = 5;
 
 /** Describes this member to its peers, and all members to clients. */
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
   readonly #startedAt: number;
+  #recentHealth: Promise<ClusterHealth | undefined> | null = null;
 
   constructor(
     private readonly context: MemberContext,
     private readonly membership: Pick<api.MembershipApi, 'isLearner'>,
     private readonly maintenance: Pick<api.MaintenanceApi, 'alarms' | 'disk' | 'memory'>,
     private readonly usage: DiskUsage,
+    private readonly healthCheck: HealthCheck,
     /** See `Autopilot.hasVacancy`. */
     private readonly hasVacancy: () => boolean,
   ) {
@@ -45,37 +56,71 @@ export class StatusReporter {
     };
   }
 
+  /** See `MemberApi.describeMembers`. */
   async describeMembers(): Promise<readonly DescribedMember[]> {
-    const { memberId, kv } = this.context;
-    return Promise.all(
-      kv()
-        .members()
-        .map(async (member) => {
-          const { id, name, peerURLs, clientURLs, isLearner } = member;
-          const status = id === memberId ? this.describe() : await this.ask(id);
-          return {
-            id,
-            name,
-            peerUrls: [...peerURLs],
-            clientUrls: [...clientURLs],
-            isLearner,
-            status,
-            phase: phaseOf(member, status !== undefined),
-          };
-        }),
-    );
+    const { kv, consensus, heartbeatIntervalMs } = this.context;
+    const { voters, learners } = consensus.configuration;
+    const known = withUnknown(kv().members(), [...voters, ...learners]);
+    const statuses = await Promise.all(known.map(({ id }) => this.ask(id, heartbeatIntervalMs)));
+    // Of all that answer, only the member with the latest log is sure to get their votes.
+    const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
+    const latest = answers.find((status) => status.voters.length > 0);
+    const incoming = latest?.voters ?? voters;
+    const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;
+    const unhealthyIds = answers.find(({ health }) => health)?.health?.unhealthyIds ?? [];
+    return withUnknown(known, [...incoming, ...outgoing]).map((member, place) => {
+      const { id, name, peerURLs, clientURLs, zone = '', votersOption = 0 } = member;
+      const [isIncoming, isOutgoing] = [incoming.includes(id), outgoing.includes(id)];
+      const status = statuses[place];
+      return {
+        id,
+        name,
+        peerUrls: [...peerURLs],
+        clientUrls: [...clientURLs],
+        isLearner: !isIncoming && !isOutgoing,
+        voteChange: isIncoming === isOutgoing ? '' : isIncoming ? 'gaining' : 'losing',
+        isUnhealthy: unhealthyIds.includes(id),
+        status,
+        phase: phaseOf(member, status !== undefined),
+        zone,
+        votersOption,
+      };
+    });
   }
 
-  /** The status of a peer. Undefined if it does not answer within an election timeout. */
-  async ask(peer: bigint): Promise<MemberStatus | undefined> {
-    const { memberId, electionTimeoutMs, peerClient } = this.context;
-    const request = { case: 'status', value: {} } as const;
-    const reply = await peerClient?.callPeer(
-      peer,
-      { originId: memberId, request },
-      electionTimeoutMs,
-    );
+  /** See `MemberApi.recentHealth`. Callers share one request, so that they cannot flood a peer. */
+  async recentHealth(): Promise<ClusterHealth | undefined> {
+    const { consensus, electionTimeoutMs } = this.context;
+    if (consensus.leaderId === null) return undefined;
+    return (this.#recentHealth ??= this.ask(
+      consensus.leaderId,
+      RECENT_CHECK_TIMEOUTS * electionTimeoutMs,
+    )
+      .then((status) => status?.health)
+      .finally(() => (this.#recentHealth = null)));
+  }
+
+  /**
+   * The status of a member. Undefined if it does not answer within an election timeout. The leader
+   * gets another one for a health check.
+   *
+   * @param healthMaxAgeMs see StatusRequest in proto/raft.proto
+   */
+  async ask(id: bigint, healthMaxAgeMs = 0): Promise<MemberStatus | undefined> {
+    const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
+    if (id === memberId) return this.answer(healthMaxAgeMs);
+    const request = { case: 'status', value: { healthMaxAgeMs } } as const;
+    const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
+    const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
+    const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
+  }
+
+  /** The indexes are those before the health check, so that its entry does not look like lag. */
+  async answer(healthMaxAgeMs: number): Promise<MemberStatus> {
+    const status = this.describe();
+    const isChecking = healthMaxAgeMs > 0 && status.role === 'leader';
+    return isChecking ? { ...status, health: await this.healthCheck.run(healthMaxAgeMs) } : status;
   }
 
   /** The status of this member with the details that the web console shows. */
@@ -95,6 +140,11 @@ export class StatusReporter {
       hasVacancy: this.hasVacancy(),
       errors: problemsOf(this.maintenance),
       secondClusterUrl: this.secondClusterUrl,
+      voters: consensus.configuration.voters,
+      outgoingVoters: consensus.configuration.outgoingVoters ?? [],
+      health: undefined,
+      lastLogIndex: consensus.log.lastIndex,
+      lastLogTerm: consensus.log.lastTerm,
       keys: kv().liveKeys,
       compactRevision: kv().compactRevision,
       leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({
@@ -104,6 +154,16 @@ export class StatusReporter {
       })),
     };
   }
+}
+
+/** `members`, followed by a record without a name for each further id. */
+function withUnknown(members: readonly MemberRecord[], ids: readonly bigint[]): MemberRecord[] {
+  const unknown = [...new Set(ids)].filter((id) => !members.some((member) => member.id === id));
+  return [...members, ...membersOf({ voters: unknown, learners: [] })];
+}
+
+function byLatestLog(a: MemberStatus, b: MemberStatus): number {
+  return b.lastLogTerm - a.lastLogTerm || b.lastLogIndex - a.lastLogIndex;
 }
 
 /** See `DescribedMember.phase` in proto/status.proto. */

@@ -1,5 +1,4 @@
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
-import { majorityOf } from '../../raft/node.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
 import type { MemberContext } from '../context.js';
@@ -9,6 +8,7 @@ import type { Proposer } from '../requests/proposer.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { WatchHub } from '../watches/hub.js';
 import type { StatusReporter } from './cluster-status.js';
+import { clusterHealthOf } from './health-check.js';
 
 /** Durations of maintenance work, with the buckets of etcd's metrics. */
 export class MaintenanceMeters {
@@ -85,22 +85,16 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     isLearner: membership.isLearner,
     /** Changes of the members that the cluster has made by itself. */
     automaticChanges: parts.changes.counts,
-    failureTolerance: failureToleranceOf(context),
     seesSecondCluster: parts.reporter.secondClusterUrl !== '',
+    /** Null unless this member leads. See `ClusterHealth` in proto/status.proto. */
+    failureTolerance: clusterHealthOf(consensus)?.tolerance ?? null,
     /** All members, with this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
     followers: [...consensus.followers].map(([id, { matchIndex }]) => ({
       id,
       lag: consensus.log.lastIndex - matchIndex,
+      isHealthy: consensus.healthOf(id).isHealthy,
     })),
   };
-}
-
-/** How many more voters may fail. Null unless this member leads: only then it knows. */
-function failureToleranceOf({ consensus }: MemberContext): number | null {
-  if (!consensus.isLeader) return null;
-  const { voters } = consensus.configuration;
-  const healthy = voters.filter((id) => consensus.healthOf(id).isHealthy);
-  return Math.max(0, healthy.length - majorityOf(voters.length));
 }
