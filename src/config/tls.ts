@@ -187,7 +187,27 @@ export function tlsWarnings(config: TlsOptions, nameOf: NameOf): string[] {
     const lack = hasSecret ? 'uses only the secret' : 'is not encrypted';
     return [`${nameOf(key)} ${plain.url} ${lack}: TLS options have no effect on it`];
   });
-  return [...ineffective, ...copyWarnings(config), ...peerCertificateWarnings(config, nameOf)];
+  return [
+    ...ineffective,
+    ...publicTrustWarnings(config, nameOf),
+    ...copyWarnings(config),
+    ...peerCertificateWarnings(config, nameOf),
+  ];
+}
+
+/** As in etcd, this is no error: the system may trust only the authorities of its owner. */
+function publicTrustWarnings(config: TlsOptions, nameOf: NameOf): string[] {
+  const ports = [
+    [config.clientTls, 'clientCertAuth', 'trustedCaFile'],
+    [config.peerTls, 'peerClientCertAuth', 'peerTrustedCaFile'],
+  ] as const;
+  return ports
+    .filter(([plan]) => plan.cert && plan.requiresClientCertificate && !plan.ca)
+    .map(
+      ([, auth, ca]) =>
+        `${nameOf(auth)} without ${nameOf(ca)} accepts the certificates of all public ` +
+        `authorities, which anybody can get; set ${nameOf(ca)} to your own authority`,
+    );
 }
 
 /** A member is expected to notice when a certificate or an authority is replaced. */

@@ -277,12 +277,23 @@ test('warns about URLs that other machines cannot use, and about TLS options for
     /^--listen-peer-urls http:\/\/0.0.0.0:2380: anybody who reaches this port/,
   );
   assert.deepEqual(
-    (await load(['--cert-file=/c', '--key-file=/k', '--client-cert-auth'])).warnings,
+    (await load(['--cert-file=/c', '--key-file=/k', '--trusted-ca-file=/a'])).warnings,
     [
       '--listen-client-urls http://localhost:2379 is not encrypted: TLS options have no effect on it',
     ],
   );
 });
+
+for (const prefix of ['--', '--peer-']) {
+  test(`${prefix}client-cert-auth without an authority warns that it trusts public ones`, async () => {
+    const listen = `--listen-${prefix === '--' ? 'client' : 'peer'}-urls=https://localhost:1`;
+    const flags = ['cert-file=/c', 'key-file=/k', 'client-cert-auth'].map((flag) => prefix + flag);
+    assert.deepEqual((await load([listen, ...flags])).warnings, [
+      `${prefix}client-cert-auth without ${prefix}trusted-ca-file accepts the certificates of all public authorities, which anybody can get; set ${prefix}trusted-ca-file to your own authority`,
+    ]);
+    assert.deepEqual((await load([listen, ...flags, `${prefix}trusted-ca-file=/a`])).warnings, []);
+  });
+}
 
 test('a member may have several URLs of each kind, in any order', async () => {
   const { config } = await load([
