@@ -1,3 +1,4 @@
+import type { StringMap } from '../lib/seeded-map.js';
 import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
 import { BTree } from '../lib/btree.js';
 import { rootOf, type TreeNode } from '../lib/private-fields.js';
@@ -61,8 +62,8 @@ export class KeyIndex {
    * The keys must be new ones. An empty tree is built from its leaves up, which is much faster than
    * single insertions.
    */
-  insertAll(histories: ReadonlyMap<KeyString, KeyHistory>): void {
-    const keys = [...histories.keys()].sort();
+  insertAll(histories: StringMap<KeyHistory>): void {
+    const keys = histories.keys().sort();
     const values = keys.map((key) => histories.get(key)!);
     if (this.size === 0) this.#tree = bulkLoad(keys, values, FAN_OUT, compareKeys);
     else for (const [position, key] of keys.entries()) this.#tree.set(key, values[position]!);

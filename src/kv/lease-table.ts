@@ -1,4 +1,10 @@
-import { SeededMap, SeededSet } from '../lib/seeded-map.js';
+import {
+  type ReadonlyStringSet,
+  SeededMap,
+  SeededSet,
+  StringMap,
+  StringSet,
+} from '../lib/seeded-map.js';
 import type { CheckedKeys } from './auth/checked-keys.js';
 import { DamagedStoreError, leaseExists, leaseNotFound, tooManyLeases } from './errors.js';
 import type { KeyString } from './key.js';
@@ -82,7 +88,7 @@ export const NO_LEASE = 0n;
 
 /** A lease with its keys. */
 export interface StoredLease extends LeaseRecord {
-  readonly keys: ReadonlySet<KeyString>;
+  readonly keys: ReadonlyStringSet;
   /**
    * When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's
    * Lessor sets and reads it.
@@ -93,7 +99,7 @@ export interface StoredLease extends LeaseRecord {
 }
 
 interface MutableLease extends StoredLease {
-  readonly keys: Set<KeyString>;
+  readonly keys: StringSet;
   remainingSeconds: number;
 }
 
@@ -125,7 +131,7 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  */
 export class LeaseTable {
   readonly #leases = new SeededMap<bigint, MutableLease>();
-  readonly #leaseOf = new Map<KeyString, MutableLease>();
+  readonly #leaseOf = new StringMap<MutableLease>();
   /** The number of leases of each owner that has some. */
   readonly #owned = new Map<string, number>();
   /** In their order, for commit(). */
@@ -145,7 +151,7 @@ export class LeaseTable {
    * @param attachments the lease of each existing key that has one
    * @throws DamagedStoreError when a key is attached to a lease that does not exist
    */
-  constructor(loaded: readonly LeaseRecord[], attachments: ReadonlyMap<KeyString, bigint>) {
+  constructor(loaded: readonly LeaseRecord[], attachments: Iterable<[KeyString, bigint]>) {
     for (const record of loaded) this.#add(record);
     for (const [key, id] of attachments) {
       const lease = this.#leases.get(id);
@@ -254,7 +260,7 @@ export class LeaseTable {
     for (const [place, reattachment] of this.#reattachments.entries()) {
       if (place >= KEYS_AT_ONCE && budget.isOver) yield;
       this.#move(reattachment);
-      budget.spend(0);
+      budget.spend(reattachment.key.length);
     }
     this.#reattachments = [];
     this.isCommitting = false;
@@ -288,7 +294,7 @@ export class LeaseTable {
   }
 
   #add(record: LeaseRecord): MutableLease {
-    const lease = { ...record, keys: new Set<KeyString>(), expiresAt: Infinity };
+    const lease = { ...record, keys: new StringSet(), expiresAt: Infinity };
     this.#leases.set(lease.id, lease);
     this.#count(lease, 1);
     return lease;

@@ -1,6 +1,6 @@
+import { StringMap } from '../lib/seeded-map.js';
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
 import { FIRST_COMMAND_VERSION } from './commands.js';
-import type { KeyString } from './key.js';
 import { KeyHistory, KeyIndex } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
@@ -69,7 +69,7 @@ interface LoadedIndex {
   readonly bytes: number;
   readonly largestBytes: number;
   /** The lease of each existing key that has one. */
-  readonly attachments: ReadonlyMap<KeyString, bigint>;
+  readonly attachments: StringMap<bigint>;
 }
 
 /**
@@ -80,8 +80,8 @@ interface LoadedIndex {
 export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<LoadedIndex> {
   const index = new KeyIndex();
   const chunks = new RevisionChunks(store);
-  const batch = new Map<KeyString, KeyHistory>();
-  const attachments = new Map<KeyString, bigint>();
+  const batch = new StringMap<KeyHistory>();
+  const attachments = new StringMap<bigint>();
   let bytes = 0;
   let largestBytes = 0;
   for await (const page of store.scan('revision')) {

@@ -12,7 +12,7 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseCheckpoints, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
-import { assertNoSlower, collidingIds } from '../lib/collisions.js';
+import { assertNoSlower, assertNoSlowerWithLongKeys, collidingIds } from '../lib/collisions.js';
 import { contentHash } from './content-hash.js';
 import { Driver } from './support.js';
 
@@ -269,3 +269,15 @@ test('ids that collide in a Map take no more time than others, and keep their or
       );
     },
   ));
+
+test('long keys of equal length take no more time than others to attach and to load', () =>
+  assertNoSlowerWithLongKeys(700, async (keys) => {
+    const driver = await Driver.start();
+    grant(driver, 1n);
+    for (const key of keys) put(driver, key, 1n);
+    put(driver, keys[0] as string, 0n);
+    await driver.machine.flush();
+    const attached = [...(await driver.restart()).machine.leases.find(1n)!.keys];
+    assert.equal(attached.length, keys.length - 1);
+    assert.ok(attached.every((key, at) => key === keys[at + 1]));
+  }));

@@ -49,6 +49,19 @@ export function collidingIds(count: number): bigint[] {
   return ids;
 }
 
+/** V8 hashes strings of this length by their length alone. They differ only at their end. */
+const longKey = (place: number, length: number): string =>
+  Buffer.from(String(place).padStart(length, 'k')).toString();
+
+/** As `assertNoSlower`, for long keys of equal length, against others that are just too short. */
+export function assertNoSlowerWithLongKeys(
+  count: number,
+  run: (keys: readonly string[]) => Promise<void> | void,
+): Promise<void> {
+  const colliding = Array.from({ length: count }, (_, place) => longKey(place, 16_400));
+  return assertNoSlower(colliding, (place) => longKey(place, 16_300), run);
+}
+
 /** Asserts that `run` needs about as much CPU time for colliding numbers as for others. */
 export async function assertNoSlower<T>(
   colliding: readonly T[],

@@ -1,3 +1,4 @@
+import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { KeyObject } from 'node:crypto';
 import { errors, jwtVerify, SignJWT } from 'jose';
 import { LRUCache } from 'lru-cache';
@@ -26,6 +27,8 @@ export interface JwtTokenOptions {
 
 /** Valid tokens in the cache. */
 const MAX_KNOWN = 10_000;
+/** Their characters. A user can make any number of long ones, with spaces in the signature. */
+const MAX_KNOWN_LENGTH = 16 * 1024 * 1024;
 
 interface Known {
   readonly caller: Credentials;
@@ -40,7 +43,11 @@ interface Known {
  * (kv/auth/caller-permissions.ts).
  */
 export class JwtTokens implements TokenScheme {
-  readonly #known = new LRUCache<string, Known>({ max: MAX_KNOWN });
+  readonly #known = new LRUCache<string, Known>({
+    max: MAX_KNOWN,
+    maxSize: MAX_KNOWN_LENGTH,
+    sizeCalculation: (_known, token) => token.length,
+  });
   /**
    * One signature is verified and one is made at a time, in the thread pool that the disk also
    * needs.
@@ -91,6 +98,7 @@ export class JwtTokens implements TokenScheme {
   }
 
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
+    if (token.length > MAX_HASHED_LENGTH) return this.#reject('too long');
     return (
       this.#cached(token) ??
       this.#verifying.run(call, async (endTurn) => {

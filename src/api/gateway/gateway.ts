@@ -260,7 +260,7 @@ function tooLarge(maxBytes: number): StatusError {
 
 function isJson(text: string): boolean {
   try {
-    JSON.parse(text);
+    parseJson(Buffer.from(text, 'latin1'));
     return true;
   } catch {
     return false;

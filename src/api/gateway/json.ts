@@ -4,6 +4,7 @@
  */
 
 import { bytesOf } from '../../kv/key.js';
+import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
 import { DELIMITED, tagOf, WireReader, WireWriter } from '../../rpc/wire.js';
@@ -26,6 +27,8 @@ const SEPARATORS = Buffer.from(',[{');
 /** The limit for messages within messages. Each level copies all levels within it. */
 const MAX_DEPTH = 64;
 
+/** A string, which is a name if a colon follows. It need not end, so nothing is read twice. */
+const STRING_OR_NAME = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s*:)?/gs;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** Every shorter number is exact in JavaScript. */
 const EXACT_DIGITS = 15;
@@ -36,6 +39,9 @@ export function parseJson(json: Buffer): unknown {
     throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
   }
   const text = json.toString();
+  if (hasLongName(text)) {
+    throw new JsonError(`the JSON text has a name of more than ${MAX_HASHED_LENGTH} characters`);
+  }
   try {
     const value: unknown = JSON.parse(text);
     if (!/\d{16}/.test(text)) return value;
@@ -46,6 +52,18 @@ export function parseJson(json: Buffer): unknown {
   } catch (thrown) {
     throw new JsonError(thrown instanceof Error ? thrown.message : String(thrown));
   }
+}
+
+/** All such names of one length collide in V8's table of names, also those of other requests. */
+function hasLongName(text: string): boolean {
+  if (text.length <= MAX_HASHED_LENGTH) return false;
+  let count = 0;
+  for (const [, content = '', colon] of text.matchAll(STRING_OR_NAME)) {
+    if (colon && content.length > MAX_HASHED_LENGTH) return true;
+    // More strings than names and values are a syntax error, at which parsing ends.
+    if (++count > 2 * MAX_VALUES) break;
+  }
+  return false;
 }
 
 function hasTooManyValues(json: Buffer): boolean {

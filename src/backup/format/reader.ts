@@ -9,14 +9,13 @@ import {
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import type { KeyString } from '../../kv/key.js';
 import { checkpointOf, encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
 import { chunkWrites, decodeChunk } from '../../kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
-import { SeededSet } from '../../lib/seeded-map.js';
+import { SeededSet, StringMap, StringSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
 import { BackupLease } from '../../rpc/generated/raftkv.store.js';
@@ -127,7 +126,7 @@ export class EtcdBackup {
    * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
    * later change deletes the key.
    */
-  readonly #orphans = new Map<KeyString, Revision>();
+  readonly #orphans = new StringMap<Revision>();
 
   constructor(file: BboltFile) {
     this.#file = file;
@@ -146,7 +145,7 @@ export class EtcdBackup {
   }
 
   status(): BackupStatus {
-    const keys = new Set<KeyString>();
+    const keys = new StringSet();
     for (const writes of this.#records(true)) {
       for (const { table, value } of writes) {
         if (table !== 'revision' || value === null) continue;

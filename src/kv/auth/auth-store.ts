@@ -1,3 +1,4 @@
+import { StringMap } from '../../lib/seeded-map.js';
 import {
   AuthSettings,
   type Permission,
@@ -37,12 +38,12 @@ interface UserRanges {
  * and cannot be rolled back.
  */
 export class AuthStore {
-  readonly #users = new Map<string, User>();
-  readonly #roles = new Map<string, Role>();
+  readonly #users = new StringMap<User>();
+  readonly #roles = new StringMap<Role>();
   #settings: AuthSettings = { isEnabled: false, revision: FIRST_AUTH_REVISION };
   /** The permitted ranges of each user, computed on first use. */
-  readonly #ranges = new Map<string, UserRanges>();
-  readonly #changed = new Map<string, KvWrite>();
+  readonly #ranges = new StringMap<UserRanges>();
+  readonly #changed = new StringMap<KvWrite>();
   listener: AuthListener | null = null;
 
   constructor(records: readonly AuthRecord[] = []) {
@@ -80,12 +81,12 @@ export class AuthStore {
 
   /** In byte order. */
   userNames(): string[] {
-    return [...this.#users.keys()].sort(bytewise);
+    return this.#users.keys().sort(bytewise);
   }
 
   /** In byte order. */
   roleNames(): string[] {
-    return [...this.#roles.keys()].sort(bytewise);
+    return this.#roles.keys().sort(bytewise);
   }
 
   hasRole(user: string, role: string): boolean {

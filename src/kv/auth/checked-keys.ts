@@ -1,3 +1,4 @@
+import type { ReadonlyStringSet } from '../../lib/seeded-map.js';
 import type { KeyString } from '../key.js';
 
 /**
@@ -18,7 +19,7 @@ export class CheckedKeys {
    * @param authRevision the results are valid only at this revision
    */
   constructor(
-    private readonly keys: ReadonlySet<KeyString>,
+    private readonly keys: ReadonlyStringSet,
     readonly authRevision: number,
   ) {
     this.#attached = [...keys];

@@ -1,5 +1,6 @@
 import type { ChangeLog } from '../../kv/change-log.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
+import { StringMap } from '../../lib/seeded-map.js';
 import { TURN_BYTES } from './catch-up.js';
 import { type HubWatch, SharedEvent } from './watch.js';
 import { groupNameOf } from './watch-index.js';
@@ -26,7 +27,7 @@ export interface PartReceiver {
  */
 export class LargeRevisions {
   /** In the order in which they are served. */
-  readonly #waiting = new Map<string, Set<HubWatch>>();
+  readonly #waiting = new StringMap<Set<HubWatch>>();
   #current: { party: Set<HubWatch>; revision: number; log: ChangeLog; steps: Steps<void> } | null =
     null;
   readonly #budget = new StepBudget(0);
@@ -82,7 +83,7 @@ export class LargeRevisions {
   }
 
   #nextParty(history: ChangeLog) {
-    const [name, party] = this.#waiting.entries().next().value as [string, Set<HubWatch>];
+    const [name, party] = this.#waiting[Symbol.iterator]().next().value as [string, Set<HubWatch>];
     this.#waiting.delete(name);
     const first = party.values().next().value as HubWatch;
     const log = this.#logFor(party, first.next) ?? history;

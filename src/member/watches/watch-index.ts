@@ -1,6 +1,7 @@
 import { endOf, type KeyString, laterEnd } from '../../kv/key.js';
 import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
+import { StringMap } from '../../lib/seeded-map.js';
 import type { HubWatch, WatchGroup } from './watch.js';
 
 /**
@@ -10,9 +11,9 @@ import type { HubWatch, WatchGroup } from './watch.js';
  * stay until `sweep`, but `groupsOf` never returns it.
  */
 export class WatchIndex {
-  readonly #groups = new Map<string, WatchGroup>();
+  readonly #groups = new StringMap<WatchGroup>();
   /** Groups of a single key: at most one per combination of filters. */
-  readonly #single = new Map<KeyString, WatchGroup[]>();
+  readonly #single = new StringMap<WatchGroup[]>();
   readonly #ranges: RangeTree<WatchGroup>;
   /** Groups that have lost their last watch. See `sweep`. */
   readonly #emptied = new Fifo<WatchGroup>();

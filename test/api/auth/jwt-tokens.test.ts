@@ -162,3 +162,11 @@ test('a new token does not wait for each connection that has sent a bad one', as
   await Promise.all([...flood(), verify(token, 100)]);
   assert.ok([20, 21].includes(order.indexOf('alice')), order.join());
 });
+
+test('rejects a token that is too long to be hashed, also with a valid signature', async () => {
+  const { verify, reasons } = jwt();
+  const withPadding = (length: number) =>
+    verify(signed({ username: 'alice', revision: 1, padding: 'x'.repeat(length) }));
+  assert.equal((await withPadding(10_000))?.user, 'alice');
+  assert.deepEqual([await withPadding(20_000), reasons()], [null, ['too long']]);
+});

@@ -169,3 +169,11 @@ test('rejects deep nesting with an error for the client', () => {
     assert.throws(() => encode('KV/Range', `{"${name}":${arrays}}`), JsonError);
   }
 });
+
+test('rejects names that are too long to be hashed, but not such values', () => {
+  const long = 'x'.repeat(20_000);
+  const value = { key: `\\"${long}":`, more: [long] };
+  assert.deepEqual(parseJson(Buffer.from(JSON.stringify(value))), value);
+  const text = Buffer.from(`{"key":"\\\\", "${long}\\"" : 1}`);
+  assert.throws(() => parseJson(text), /has a name of more than 16383 characters/);
+});
