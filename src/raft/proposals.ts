@@ -1,10 +1,22 @@
 import { NotLeaderError, OverloadedError } from './errors.js';
 import type { Raft } from './raft.js';
 
-/** Why this member cannot append proposals now, or null. */
-export function proposalRefusal(raft: Raft): Error | null {
+/** What the reserve adds to the limits, as a part of `maxUncommittedBytes`. */
+const RESERVE_PART = 0.5;
+
+/**
+ * Why this member cannot append proposals now, or null.
+ *
+ * @param usesReserve they come from clients that have not caused the overload
+ */
+export function proposalRefusal(raft: Raft, usesReserve = false): Error | null {
   if (raft.role !== 'leader' || raft.transfer.underWay) {
     return new NotLeaderError('this member does not take proposals now');
+  }
+  if (usesReserve) {
+    const { maxLogBytes, maxUncommittedBytes } = raft.options;
+    const unappliedBytes = raft.log.bytesBetween(raft.lastApplied, raft.log.lastIndex);
+    if (unappliedBytes < maxLogBytes + (1 + RESERVE_PART) * maxUncommittedBytes) return null;
   }
   if (raft.isApplyingTooSlowly) {
     return new OverloadedError('too much is committed and not applied yet; try again later');
@@ -18,7 +30,7 @@ export function proposalRefusal(raft: Raft): Error | null {
 /** Leader: appends the waiting proposals. */
 export function appendWaiting(raft: Raft): void {
   for (const proposal of raft.waiting.takeProposals()) {
-    const refusal = proposalRefusal(raft);
+    const refusal = proposalRefusal(raft, proposal.usesReserve);
     // During a leadership transfer, proposals wait for its end.
     if (refusal instanceof NotLeaderError) {
       raft.waiting.addProposal(proposal);

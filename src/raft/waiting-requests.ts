@@ -19,6 +19,8 @@ export interface WaitingProposal {
   /** When (clock, ms) it expires if it was not sent. */
   readonly deadline: number;
   readonly done: (outcome: ProposalOutcome) => void;
+  /** See `proposalRefusal`. */
+  readonly usesReserve?: boolean;
 }
 
 export interface WaitingRead {

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CommandKind } from '../../src/kv/commands.js';
+import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
+import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { settle } from '../manual-clock.js';
-import { memberHome } from './support.js';
+import { until } from '../until.js';
+import { lead, LONG_ELECTION_TIMEOUT, memberHome, peers, startLeader } from './support.js';
 
 const LARGE_PUT = PutRequest.encode({ key: 'k', value: Buffer.alloc(256 * 1024) });
 
@@ -36,3 +38,48 @@ for (const [kind, request] of Object.entries(requests)) {
     assert.deepEqual([...refused], ['bob']);
   });
 }
+
+/** Sends puts, and returns a list that gets `done` or the code of the error for each. */
+function putsOf(member: Member, user: string | null, count: number): string[] {
+  const outcomes: string[] = [];
+  const call = { budget: { ...MEMBER_BUDGET, owner: [user, 'a', 1] as const } };
+  for (let sent = 0; sent < count; sent++) {
+    member.propose(CommandKind.put, LARGE_PUT, call, (error) =>
+      outcomes.push((error as MemberError | null)?.code ?? 'done'),
+    );
+  }
+  return outcomes;
+}
+
+test('callers without credentials get a small part of the pending writes', async (t) => {
+  const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
+  const refused = putsOf(member, null, 20);
+  await until('most of the limit stays free', () => refused.length > 0);
+  assert.equal(refused[0], 'MEMBER_TOO_MANY_REQUESTS');
+});
+
+test('a leader that has too much uncommitted refuses only the user who has much', async (t) => {
+  const raft = { ...defaultRaftOptions, maxUncommittedBytes: 1024 * 1024 };
+  const { member } = await startLeader(t, { raft });
+  const [bob, alice] = [putsOf(member, 'bob', 40), putsOf(member, 'alice', 1)];
+  await until('all have ended', () => bob.length + alice.length === 41);
+  assert.deepEqual([bob[0], alice], ['MEMBER_TOO_MANY_REQUESTS', ['done']]);
+});
+
+test('a follower asks an overloaded leader for its reserve, once', async (t) => {
+  const asked: boolean[] = [];
+  const transport = peers({
+    forwardProposals: async (_leader, { term, proposals, usesReserve }) => {
+      const isPut = proposals.some((payload) => decodeCommand(payload).kind === CommandKind.put);
+      if (isPut) asked.push(usesReserve);
+      return { term, firstIndex: 0, notLeader: false };
+    },
+  });
+  const { member } = await (
+    await memberHome(t, [1n, 2n, 3n])
+  ).start(transport, LONG_ELECTION_TIMEOUT);
+  await lead(member, 2n, 1, 1);
+  const outcomes = putsOf(member, 'alice', 1);
+  await until('the put has ended', () => outcomes.length === 1);
+  assert.deepEqual([...outcomes, ...asked], ['MEMBER_TOO_MANY_REQUESTS', false, true]);
+});

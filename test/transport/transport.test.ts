@@ -288,6 +288,7 @@ test('does not decode a message with millions of items', async (t) => {
   const withItems = (length: number) => ({
     term: 7,
     originId: ME,
+    usesReserve: false,
     proposals: new Array<Buffer>(length).fill(Buffer.alloc(0)),
   });
   assert.ok(await me.transport.forwardProposals(PEER, withItems(100_000)));
@@ -297,7 +298,12 @@ test('does not decode a message with millions of items', async (t) => {
 
 test('a request that has failed does not count for the limit of open requests any more', async (t) => {
   const { me, peer } = await pair(t, new FakeHandler({ forwardProposals: async () => null }));
-  const args = { term: 7, originId: ME, proposals: [Buffer.alloc(MAX_OPEN_BYTES / 8)] };
+  const args = {
+    term: 7,
+    originId: ME,
+    usesReserve: false,
+    proposals: [Buffer.alloc(MAX_OPEN_BYTES / 8)],
+  };
   for (let sent = 1; sent <= 9; sent++) {
     assert.equal(await me.transport.forwardProposals(PEER, args), null);
     assert.equal(peer.handler.asked.splice(0).length, 1, `request ${sent} has not arrived`);

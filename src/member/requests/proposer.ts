@@ -1,3 +1,5 @@
+import { OverloadedError } from '../../raft/errors.js';
+import type { ProposalOutcome } from '../../raft/node.js';
 import { capabilityRefusal, CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
@@ -89,13 +91,17 @@ export class Proposer {
       caller ? withRevision(kv.auth, caller) : null,
     );
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
-    const send = (): void => {
+    const send = (usesReserve = false): void => {
       if (clock.now() >= sendBefore) return;
       call.logIndex = Infinity;
-      this.node.propose(payload, sendBefore, (outcome) => {
+      const onOutcome = (outcome: ProposalOutcome): void => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
-        pending.onAppendResult(sequence, outcome);
-      });
+        // The leader does not know whose writes have overloaded it.
+        const isOverload = outcome.kind === 'refused' && outcome.error instanceof OverloadedError;
+        if (isOverload && !usesReserve && this.#costs.hasLittlePending(owner)) send(true);
+        else pending.onAppendResult(sequence, outcome);
+      };
+      this.node.propose(payload, sendBefore, onOutcome, usesReserve);
     };
     pending.keep(sequence, payload.length, send);
     send();

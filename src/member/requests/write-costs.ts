@@ -75,6 +75,13 @@ export class WriteCosts {
     return exceeded ? tooManyRequests(exceeded.text) : null;
   }
 
+  /** Whether the user has no more than one large write. Without users, whether the host has. */
+  hasLittlePending([user, host]: Owner): boolean {
+    const ofUser = this.#requests.usage.parts.get(user);
+    const own = user === '' ? ofUser?.parts.get(host) : ofUser;
+    return (own?.amount ?? 0) <= MAX_WRITE_BYTES;
+  }
+
   /**
    * Counts a write. The returned callback must be called instead of `done`. A write that has timed
    * out is still in the log, so its cost counts until the log is applied.
