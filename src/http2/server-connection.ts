@@ -196,9 +196,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     }
   }
 
-  /** Whether a new connection may take its place when there are too many. */
-  get isReplaceable(): boolean {
-    return (this.#calls.size === 0 || !this.memory.isAuthenticated) && !this.#stream.destroyed;
+  /** Monotonic time in ms. Infinity while it has a call. */
+  get idleSince(): number {
+    return this.#calls.size === 0 ? this.lastReceivedAt : Infinity;
   }
 
   /** Closes the connection at once. Its client connects again before its next call. */
@@ -268,6 +268,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.memory = server.memberBudget.open(this, true);
     this.memory.add(otherBytes);
     this.memory.addUnread(queuedBytes);
+    memory.onUser?.();
   }
 
   /** Calls `resume` in a later turn, before the next frame is read. */

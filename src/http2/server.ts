@@ -76,7 +76,7 @@ export class GrpcServer {
     stream: Duplex,
     peerCommonName: string | null = null,
     peerCertificate: PeerCertificate | null = null,
-  ): void {
+  ): ServerConnection {
     const onClosed = (): void => this.#onClosed(connection);
     const connection: ServerConnection = new ServerConnection(
       stream,
@@ -88,6 +88,7 @@ export class GrpcServer {
     this.#connections.add(connection);
     if (this.#checking === null) this.#scheduleCheck();
     if (this.#stopStatus) connection.drain(this.#stopStatus);
+    return connection;
   }
 
   /**
@@ -110,22 +111,6 @@ export class GrpcServer {
    */
   failCalls(status: CallStatus): void {
     for (const connection of this.#connections) connection.failCalls(status);
-  }
-
-  /**
-   * Closes the connection whose client has been silent for the longest time, of those that have no
-   * calls or no credentials.
-   *
-   * @returns false: there is none
-   */
-  closeIdle(): boolean {
-    let longest: ServerConnection | null = null;
-    for (const connection of this.#connections) {
-      if (!connection.isReplaceable) continue;
-      if (connection.lastReceivedAt < (longest?.lastReceivedAt ?? Infinity)) longest = connection;
-    }
-    longest?.closeIdle();
-    return longest !== null;
   }
 
   /** Runs the next check at a tick of TickClock, so that it adds no wake-up to an idle member. */

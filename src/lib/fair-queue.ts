@@ -12,6 +12,8 @@ export const MEMBER: Owner = ['', 'member', 0];
 
 /** The most rounds that a group loses for one item. A pause of the process is not its fault. */
 const MAX_ROUNDS = 50;
+/** The turns of callers without credentials count more: each user can also be one of them. */
+const STRANGER_COST = 4;
 
 /**
  * A queue in which groups take turns, and within each group its subgroups (deficit round robin).
@@ -59,7 +61,8 @@ export class FairQueue<T> {
   /** Records what the last item of `shift` has cost. */
   charge(turns: number): void {
     for (let group = this.#current; group; group = group.#current) {
-      group.#usedTurns += Math.min(turns, MAX_ROUNDS);
+      const cost = group.#name === null ? STRANGER_COST * turns : turns;
+      group.#usedTurns += Math.min(cost, MAX_ROUNDS);
     }
   }
 

@@ -12,9 +12,10 @@
  * - storage/leveldb has its own list, in its README.
  */
 
-import type { Server as HttpServer, ServerResponse } from 'node:http';
+import { IncomingMessage, type Server as HttpServer, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { SecureContext, Server } from 'node:tls';
+import { MAX_HASHED_LENGTH } from './seeded-map.js';
 
 /** The TCP or Unix socket below a TLS socket; null for other sockets. There is no public way. */
 export function wrappedSocketOf(socket: Socket): Socket | null {
@@ -41,6 +42,16 @@ export function interceptHttpParser(
   // The parser reads the socket directly until it has another listener.
   socket.on('data', onData).off('data', parse);
   return parse;
+}
+
+type AddHeaderLine = (name: string, value: string, headers: object) => void;
+
+/** Omits very long names from `headers`. As properties, all of one length would collide. */
+export class RequestWithShortNames extends IncomingMessage {
+  _addHeaderLine(...line: Parameters<AddHeaderLine>): void {
+    const add = Reflect.get(IncomingMessage.prototype, '_addHeaderLine') as AddHeaderLine;
+    if (line[0].length <= MAX_HASHED_LENGTH) add.apply(this, line);
+  }
 }
 
 /** For a server that never listens. Node checks the timeout only after this event. */

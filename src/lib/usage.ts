@@ -31,6 +31,15 @@ export class Usage {
     if (this.whole?.parts.size === 0) this.whole.remove();
   }
 
+  /** The largest connection of the largest host of the largest user. Null if none has anything. */
+  largest(isSpared?: (part: Usage) => boolean): Usage | null {
+    let largest: Usage | null = null;
+    for (const part of this.parts.values()) {
+      if (part.amount > (largest?.amount ?? 0) && !isSpared?.(part)) largest = part;
+    }
+    return largest?.parts.size ? largest.largest(isSpared) : largest;
+  }
+
   /** Whether another user, host of the user or connection of the host has over twice as much. */
   hasLargerRival(owner: Owner, level = 0): boolean {
     const own = this.parts.get(owner[level]);
@@ -41,6 +50,8 @@ export class Usage {
 
 /** A user, a host and a connection may each take this part of what the others have left. */
 const FAIR_PART = 15 / 16;
+/** Callers without credentials get less, because each user can also be one of them. */
+const STRANGERS_PART = 1 / 16;
 /** Up to this part of a limit, nobody is refused, so hot paths need not find the owner. */
 const UNCOUNTED_PART = 1 / 32;
 
@@ -58,7 +69,7 @@ export class FairLimit {
     for (const name of owner) {
       const own = whole.parts.get(name);
       if (!own) break;
-      room = FAIR_PART * (room - whole.amount + own.amount);
+      room = (name === null ? STRANGERS_PART : FAIR_PART) * (room - whole.amount + own.amount);
       if (own.amount + amount > room) return false;
       whole = own;
     }

@@ -1,64 +1,181 @@
 import type { Socket } from 'node:net';
-import { groupBy } from '../lib/group-by.js';
 import { wrappedSocketOf } from '../lib/private-fields.js';
+import type { ConnectionMemory } from './memory-budget.js';
 import { remoteAddressOf } from './peer-address.js';
 
-/** The first bytes and the handshakes of an honest client may take this long. */
+/** The first bytes, the handshakes and the login of an honest client may take this long. */
 const GRACE_MS = 2_000;
+/** Users leave this part of the places to new connections, whose user is not known yet. */
+const ENTRANCE_PART = 1 / 16;
+/** The search for an idle connection compares so many. */
+const SAMPLE_SIZE = 64;
+
+/** A connection that a server has taken over. */
+export interface ServedConnection {
+  readonly memory: ConnectionMemory;
+  /** Monotonic time in ms since which it is silent. Infinity while it has a call. */
+  readonly idleSince: number;
+  /** Closes it at once. Its client connects again before its next call. */
+  closeIdle(): void;
+}
+
+interface Place {
+  readonly socket: Socket;
+  readonly acceptedAt: number;
+  /** Its groups: the user, which is null until it has authenticated, and the host. */
+  path: readonly [user: string | null, host: unknown];
+  connection: ServedConnection | null;
+}
+
+/** The connections of all users, of one, or of a host. Each operation takes constant time. */
+class Group {
+  /** The oldest first, unless `longestIdle` has rotated them. */
+  readonly places = new Set<Place>();
+  readonly #parts = new Map<unknown, Group>();
+  readonly #partsBySize = new Map<number, Set<Group>>();
+  #largestSize = 0;
+
+  get size(): number {
+    return this.places.size;
+  }
+
+  get first(): Place | undefined {
+    return this.places.values().next().value;
+  }
+
+  /** Its largest part. Itself if it has none. */
+  get largest(): Group {
+    return this.#partsBySize.get(this.#largestSize)?.values().next().value ?? this;
+  }
+
+  part(name: unknown): Group {
+    return this.#parts.get(name) ?? new Group();
+  }
+
+  change(change: 'add' | 'delete', place: Place, path: readonly unknown[]): void {
+    this.places[change](place);
+    if (path.length === 0) return;
+    const part = this.part(path[0]);
+    const before = this.#partsBySize.get(part.size);
+    if (before?.delete(part) && before.size === 0) this.#partsBySize.delete(part.size);
+    part.change(change, place, path.slice(1));
+    if (part.size === 0) {
+      this.#parts.delete(path[0]);
+    } else {
+      this.#parts.set(path[0], part);
+      this.#partsBySize.set(part.size, (this.#partsBySize.get(part.size) ?? new Set()).add(part));
+    }
+    if (part.size > this.#largestSize || !this.#partsBySize.has(this.#largestSize)) {
+      this.#largestSize = part.size;
+    }
+  }
+
+  /** Compares a sample, and other ones next time. Only those of a host that has most of them. */
+  longestIdle(except?: Place): Place | undefined {
+    const { places } = 2 * this.largest.size > this.size ? this.largest : this;
+    let [longest, since]: [Place | undefined, number] = [undefined, Infinity];
+    let left = Math.min(SAMPLE_SIZE, places.size);
+    for (const place of places) {
+      if (left-- === 0) break;
+      const idleSince = place.connection?.idleSince ?? Infinity;
+      if (place !== except && idleSince < since) [longest, since] = [place, idleSince];
+      places.delete(place);
+      places.add(place);
+    }
+    return longest;
+  }
+}
 
 /**
- * Limits the number of connections to several ports. At the limit a new connection replaces an
- * unused one, so that silent clients cannot keep others out. It is refused only if all are in use.
+ * Limits the number of connections to several ports, so that no client can keep others out.
+ *
+ * At the limit, a new connection replaces one without a user, or an idle one of the user who has
+ * most. When it has got its user and the places for users are taken, another connection must go:
+ * one of a user or a host that has more than twice as many, or an idle one, or else the new one.
  */
 export class ConnectionBudget {
   open = 0;
   refused = 0;
-  /** The servers of the ports. `closeIdle` closes one idle connection, or returns false. */
-  readonly servers: { closeIdle(): boolean }[] = [];
-  /** When each connection that no server has yet was accepted, the oldest first. */
-  readonly #new = new Map<Socket, number>();
+  /** Without those that were closed to make room. */
+  readonly #places = new Map<Socket, Place>();
+  readonly #strangers = new Group();
+  readonly #users = new Group();
 
   constructor(readonly limit: number) {}
 
   /** Returns whether the connection may stay open. If so, call `release` when it has closed. */
   take(socket: Socket): boolean {
-    if (this.open >= this.limit && !this.#closeUnused()) {
+    if (this.open >= this.limit && !this.#close(this.#unused())) {
       this.refused++;
       return false;
     }
     this.open++;
-    this.#new.set(socket, performance.now());
+    const path = [null, remoteAddressOf(socket)] as const;
+    this.#change('add', { socket, acceptedAt: performance.now(), path, connection: null });
     return true;
   }
 
-  /**
-   * Called when one of `servers` gets the connection. From now on only that server knows whether it
-   * is in use.
-   */
-  handOver(socket: Socket): void {
-    this.#new.delete(wrappedSocketOf(socket) ?? socket);
+  /** Called when a server has got the connection. */
+  handOver(socket: Socket, connection: ServedConnection): void {
+    const place = this.#places.get(wrappedSocketOf(socket) ?? socket);
+    if (!place) return;
+    place.connection = connection;
+    connection.memory.onUser = () => this.#onUser(place, connection);
+    if (connection.memory.isAuthenticated) this.#onUser(place, connection);
   }
 
   release(socket: Socket): void {
     this.open--;
-    this.#new.delete(socket);
+    const place = this.#places.get(socket);
+    if (place) this.#change('delete', place);
   }
 
   /**
    * Connections that have just arrived are the last choice, unless they take half of all places.
    * Otherwise clients that connect together would replace each other.
    */
-  #closeUnused(): boolean {
-    const [[oldest, acceptedAt = Infinity] = []] = this.#new;
-    if (performance.now() - acceptedAt >= GRACE_MS) return this.#closeNew(oldest);
-    const isFlood = this.#new.size > Math.ceil(this.limit / 2);
-    if (!isFlood && this.servers.some((server) => server.closeIdle())) return true;
-    const byHost = groupBy(this.#new.keys(), remoteAddressOf);
-    const [ofBusiestHost] = [...byHost.values()].sort((a, b) => b.length - a.length);
-    return this.#closeNew(ofBusiestHost?.[0]);
+  #unused(): Place | undefined {
+    const oldest = this.#strangers.first;
+    if (oldest && performance.now() - oldest.acceptedAt >= GRACE_MS) return oldest;
+    const isFlood = this.#strangers.size > Math.ceil(this.limit / 2);
+    const idle = isFlood ? undefined : this.#users.largest.longestIdle();
+    return idle ?? this.#strangers.largest.first;
   }
 
-  #closeNew(socket?: Socket): boolean {
-    return socket !== undefined && this.#new.delete(socket.destroy());
+  #onUser(place: Place, { memory }: ServedConnection): void {
+    if (!this.#places.has(place.socket)) return;
+    this.#change('delete', place);
+    place.path = [memory.owner[0], place.path[1]];
+    this.#change('add', place);
+    if (this.#users.size <= Math.ceil((1 - ENTRANCE_PART) * this.limit)) return;
+    const victim = this.#victimFor(place);
+    if (victim === place) this.refused++;
+    this.#close(victim);
+  }
+
+  #victimFor(place: Place): Place | undefined {
+    const { largest } = this.#users;
+    const own = this.#users.part(place.path[0]);
+    const user = largest.size > 2 * own.size ? largest : own;
+    const hasRival = user !== own || own.largest.size > 2 * own.part(place.path[1]).size;
+    return user.longestIdle(place) ?? (hasRival ? user.largest.first : place);
+  }
+
+  #close(place: Place | undefined): boolean {
+    if (!place) return false;
+    this.#change('delete', place);
+    const { connection, socket } = place;
+    if (!connection) socket.destroy();
+    else if (connection.idleSince < Infinity) connection.closeIdle();
+    else connection.memory.evict();
+    return true;
+  }
+
+  #change(change: 'add' | 'delete', place: Place): void {
+    const [user, host] = place.path;
+    if (change === 'add') this.#places.set(place.socket, place);
+    else this.#places.delete(place.socket);
+    if (user === null) this.#strangers.change(change, place, [host]);
+    else this.#users.change(change, place, place.path);
   }
 }

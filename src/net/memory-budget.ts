@@ -18,6 +18,8 @@ export const STREAM_BYTES = 4096;
 /** While this part of the budget is held, those who hold most get no more watches. */
 const MAX_GROWTH_PART = 1 / 2;
 const SMALL_CONNECTION_PART = 1 / 256;
+/** What callers without credentials keep when the budget is full, so that they can log in. */
+const LOGIN_PART = 1 / 64;
 /** A connection that holds more than this part gets errors for its requests, and stays open. */
 const MAX_CONNECTION_PART = 5 / 8;
 /** A client that has not read this part gets no more replies or events for now. */
@@ -73,11 +75,12 @@ interface Waiter {
  * gets no more memory by opening more connections.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
- * built. A single one may exceed it. While responses wait, the largest connection that reads too
- * slowly is evicted. While the budget is beyond its limit, so is the largest that reads nothing.
+ * built. A single one may exceed it. While responses wait, the user who has most of them loses the
+ * connections that read too slowly. While the budget is beyond its limit, all that read nothing can
+ * be evicted.
  *
  * Callers that are not authenticated get a quarter of the limit together. Beyond it, one of them is
- * evicted.
+ * evicted. They also go before all users, because each user can be one of them too.
  *
  * Invariant: its totals are the sums over the open connections. When a charge returns, they hold at
  * most three quarters of the limit besides the reserve, and those that are not authenticated at
@@ -123,6 +126,11 @@ export class MemoryBudget {
   /** All that is charged. */
   get bytes(): number {
     return this.held.amount + this.reservedBytes;
+  }
+
+  /** What the callers that are not authenticated hold. */
+  get strangerBytes(): number {
+    return this.held.parts.get(null)?.amount ?? 0;
   }
 
   /** Whether another large response may be built. */
@@ -190,15 +198,10 @@ export class MemoryBudget {
     return false;
   };
 
-  /** The callers that are not authenticated, if they hold too much. */
-  get #unauthenticatedOverLimit(): Usage | null {
-    if (this.held.amount <= this.quarterBytes) return null;
-    const usage = this.held.parts.get(null);
-    return usage && usage.amount > this.quarterBytes ? usage : null;
-  }
-
   get #isOverLimit(): boolean {
-    return this.#unauthenticatedOverLimit !== null || this.held.amount > 3 * this.quarterBytes;
+    const { held, quarterBytes } = this;
+    if (held.amount <= quarterBytes) return false;
+    return held.amount > 3 * quarterBytes || this.strangerBytes > quarterBytes;
   }
 
   #enforce(charged: ConnectionMemory): void {
@@ -224,17 +227,10 @@ export class MemoryBudget {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
     const spared = new Set<Usage>();
     for (let usage: Usage | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
-    let usage = this.#unauthenticatedOverLimit ?? this.held;
-    while (usage.parts.size > 0) {
-      let largest: Usage | null = null;
-      for (const part of usage.parts.values()) {
-        if (part.amount === sparedBytes && spared.has(part)) continue;
-        if (part.amount > (largest?.amount ?? 0)) largest = part;
-      }
-      if (!largest) return charged;
-      usage = largest;
-    }
-    return this.#connections.get(usage.name) ?? charged;
+    const areStrangersFirst = this.strangerBytes > LOGIN_PART * this.limitBytes;
+    const among = areStrangersFirst ? this.held.parts.get(null) : this.held;
+    const largest = among?.largest((part) => part.amount === sparedBytes && spared.has(part));
+    return this.#connections.get(largest?.name) ?? charged;
   }
 
   #startChecking(): void {
@@ -261,15 +257,28 @@ export class MemoryBudget {
     const slow = readers.filter((memory) => memory.readBy < now);
     const slowBytes = slow.reduce((sum, memory) => sum + memory.reservedBytes, 0);
     const wouldMakeRoom = this.reservedBytes - slowBytes <= this.quarterBytes;
-    if (hasWaiters && wouldMakeRoom) this.#evictReaders(slow, () => this.hasReserve);
+    if (hasWaiters && wouldMakeRoom) this.#evictReaders(slow, readers, () => this.hasReserve);
     const stopped = readers.filter((memory) => memory.resumeBy < now && !memory.isClosed);
-    this.#evictReaders(stopped, () => this.bytes <= this.limitBytes);
+    this.#evictReaders(stopped, stopped, () => this.bytes <= this.limitBytes);
   }
 
-  /** Begins with the largest. */
-  #evictReaders(readers: ConnectionMemory[], isEnough: () => boolean): void {
-    for (const memory of readers.sort((a, b) => b.reservedBytes - a.reservedBytes)) {
-      if (isEnough()) return;
+  /** Evicts those of `slow` that belong to the user who has most among `readers`. */
+  #evictReaders(
+    slow: readonly ConnectionMemory[],
+    readers: readonly ConnectionMemory[],
+    isEnough: () => boolean,
+  ): void {
+    const unread = new Usage();
+    for (const { owner, reservedBytes } of readers) unread.of(owner).add(reservedBytes);
+    const evictable = new Usage();
+    for (const { owner, reservedBytes } of slow) evictable.of(owner).add(reservedBytes);
+    while (!isEnough()) {
+      const user = this.#connections.get(unread.largest()?.name)?.owner[0];
+      const next = evictable.parts.get(user)?.largest();
+      const memory = this.#connections.get(next?.name);
+      if (!next || !memory) return;
+      unread.of(memory.owner).add(-next.amount);
+      next.add(-next.amount);
       this.#record(memory, 'it does not read its responses');
       memory.evict();
     }
@@ -299,6 +308,8 @@ export class ConnectionMemory {
   /** Monotonic time in ms from which the client counts as one that reads nothing. */
   resumeBy = 0;
   isClosed = false;
+  /** Called when the connection has got its user. May evict it. */
+  onUser: (() => void) | null = null;
   /** All unread responses, reserved or not. */
   #unreadBytes = 0;
 
@@ -349,6 +360,7 @@ export class ConnectionMemory {
     this.owner = [user, owner[1], owner[2]];
     this.usage = this.budget.held.of(this.owner);
     this.#change(heldBytes, 0);
+    this.onUser?.();
   }
 
   /**
@@ -356,9 +368,9 @@ export class ConnectionMemory {
    * But a small connection is never refused, nor a client with less than half of what another has.
    */
   get mayGrow(): boolean {
-    const { held, limitBytes } = this.budget;
+    const { held, limitBytes, strangerBytes } = this.budget;
     return (
-      held.amount <= MAX_GROWTH_PART * limitBytes ||
+      held.amount - (this.isAuthenticated ? strangerBytes : 0) <= MAX_GROWTH_PART * limitBytes ||
       this.heldBytes <= SMALL_CONNECTION_PART * limitBytes ||
       held.hasLargerRival(this.owner)
     );

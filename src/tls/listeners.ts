@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { FairQueue } from '../lib/fair-queue.js';
@@ -93,9 +92,8 @@ const HANDSHAKE_MS = 30_000;
  * queue, in which hosts take turns, so that members do not wait behind clients or strangers.
  */
 export class HandshakeQueue {
-  /** The turn of the latest handshake. */
-  #lastTurn = Promise.resolve();
-  readonly #waiting = new FairQueue<() => unknown>();
+  /** `begin` is null once the socket has closed. */
+  readonly #waiting = new FairQueue<{ begin: (() => void) | null }>();
 
   add(socket: Socket, handshake: () => void): void {
     socket.on('error', () => socket.destroy());
@@ -103,15 +101,23 @@ export class HandshakeQueue {
       const isHandshake = header.length === RECORD_HEADER_BYTES && header[0] === HANDSHAKE_RECORD;
       const bytes = isHandshake ? Math.min(header.readUInt16BE(3), MAX_RECORD_BYTES) : 0;
       peek(socket, RECORD_HEADER_BYTES + bytes, () => {
-        this.#waiting.push([remoteAddressOf(socket)], () => socket.destroyed || handshake());
-        this.#lastTurn = this.#lastTurn.then(async () => {
-          await nextTurn();
-          this.#waiting.shift()?.();
-          this.#waiting.charge(1);
-        });
+        const entry: { begin: (() => void) | null } = {
+          begin: () => socket.destroyed || handshake(),
+        };
+        socket.once('close', () => (entry.begin = null));
+        this.#waiting.push([remoteAddressOf(socket)], entry);
+        if (this.#waiting.size === 1) setImmediate(this.#beginNext);
       });
     });
   }
+
+  readonly #beginNext = (): void => {
+    let next = this.#waiting.shift();
+    while (next && !next.begin) next = this.#waiting.shift();
+    this.#waiting.charge(1);
+    if (this.#waiting.size > 0) setImmediate(this.#beginNext);
+    next?.begin?.();
+  };
 }
 
 export interface TlsAcceptorOptions {

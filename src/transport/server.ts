@@ -144,10 +144,9 @@ async function openPeerPort(
   const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
   /** For callers of 0.2.0 whose proof of the secret names no member. */
   const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
-  const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
   // The connection of a member is authenticated and has an open call, so strangers cannot displace
   // it.
-  connections.servers.push(server, joinServer);
+  const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {
     const remoteAddress = remoteAddressOf(socket) ?? 'unix socket';
@@ -158,10 +157,9 @@ async function openPeerPort(
     }
     acceptCaller(socket, secret, own).then(
       ({ stream, isDescribeOnly }) => {
-        connections.handOver(socket);
-        if (!stream.destroyed) {
-          (isDescribeOnly ? joinServer : server).accept(stream, null, certificate);
-        }
+        if (stream.destroyed) return;
+        const connection = (isDescribeOnly ? joinServer : server).accept(stream, null, certificate);
+        connections.handOver(socket, connection);
       },
       (thrown: unknown) => {
         // Health checks close the connection without a message. They are not logged.

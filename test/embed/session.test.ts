@@ -20,7 +20,7 @@ import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { TURN_MS } from '../../src/lib/turn-scheduler.js';
 import { MemoryBudget } from '../../src/net/memory-budget.js';
-import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
+import type { ServerStream, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import { atEnd, cleanUp, folder } from './support.js';
@@ -195,4 +195,25 @@ test('a stopping member reads the whole backlog of a node, and so sees that it i
   while (handled === 0) await turn();
   await session.untilRead();
   assert.equal(session.phase, 'closing');
+});
+
+test('a stream that waits for the budget learns when its node has stopped reading', async () => {
+  const budget = new MemoryBudget({ limitBytes: 16 * MIB });
+  const other = budget.open({ peerAddress: '10.0.0.7:1', rejectRequests() {}, evict() {} });
+  other.addUnread(5 * MIB, true);
+  const streams: ServerStream[] = [];
+  const open: StreamHandler = (stream, context) => (streams.push(stream), silent(stream, context));
+  const { frames, nodeSocket } = await connected(echo, open, budget);
+  nodeSocket.pause();
+  for (const id of [1, 2]) frames.send(id, call('stream'));
+  await until('both streams are open', () => streams.length === 2);
+  const [waiting, sending] = streams as [ServerStream, ServerStream];
+  const answers = [waiting.hasRoom(MIB)];
+  waiting.onDrain(() => answers.push(waiting.hasRoom(0)));
+  sending.send(Buffer.alloc(4 * MIB));
+  other.close();
+  await until('the stream is notified', () => answers.length === 2);
+  nodeSocket.resume();
+  await until('it is notified again', () => answers.length === 3);
+  assert.deepEqual(answers, [false, false, true]);
 });

@@ -111,3 +111,11 @@ test('a task runs inside one of another class, but not of its own', () => {
   });
   assert.deepEqual([[...done], turn()], [['get'], ['input']]);
 });
+
+test('callers without credentials get a quarter of the time of a user', () => {
+  const { flood, turn } = start();
+  flood('stranger', [null, 'a', 1]);
+  flood('alice', ['alice', 'a', 2]);
+  const done = Array.from({ length: 100 }, turn).flat();
+  assert.equal(Math.round(count(done, 'alice') / count(done, 'stranger')), 4);
+});

@@ -71,6 +71,18 @@ test('callers without credentials get a quarter, and evict only each other', () 
   assert.deepEqual([evicted, budget.bytes], [['stranger'], 160]);
 });
 
+test('a user gets no more by holding memory without credentials too', () => {
+  const { evicted, open } = budgetOf(256_000, true);
+  const honest = open('honest', 70_000, 'alice');
+  open('without credentials', 60_000);
+  assert.ok(honest.mayGrow);
+  open('as a user', 65_000, 'bob');
+  assert.deepEqual(evicted, ['without credentials']);
+  open('login', 1000);
+  open('more as a user', 60_000, 'bob');
+  assert.deepEqual(evicted.slice(1), ['as a user']);
+});
+
 test('what a caller held before its login does not count for those without credentials', () => {
   const { evicted, open } = budgetOf(400, true);
   const user = open('user', 90);
@@ -134,6 +146,41 @@ test('beyond the limit, clients that read nothing are evicted until the budget i
     }
   }
   assert.deepEqual([evicted, budget.bytes], [['stopped'], 3.5 * MIB]);
+});
+
+test('among clients that read nothing, the user who holds most is evicted first', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const clock = stopTime(t);
+  const { evicted, open } = budgetOf(4 * MIB, true);
+  open('alice', 0, 'alice').addUnread(MIB, true);
+  for (let count = 0; count < 8; count++) open('bob', 0, 'bob').addUnread(MIB / 2, true);
+  for (let checks = 0; checks < 210; checks++) {
+    clock.jump(100);
+    t.mock.timers.tick(100);
+  }
+  assert.deepEqual(evicted, ['bob', 'bob']);
+});
+
+test('a slow reader is not evicted while another user has more unread responses', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const clock = stopTime(t);
+  const pass = (seconds: number): void => {
+    for (let checks = 0; checks < 10 * seconds; checks++) {
+      clock.jump(100);
+      t.mock.timers.tick(100);
+    }
+  };
+  const { evicted, open } = budgetOf(4 * MIB, true);
+  open('alice', 0, 'alice').addUnread(MIB / 2, true);
+  pass(2);
+  for (let count = 0; count < 3; count++) open('bob', 0, 'bob').addUnread(MIB / 4, true);
+  const waiting = open('waiting', 0, 'bob');
+  waiting.whenRoom(
+    () => waiting.hasRoom(MIB),
+    () => undefined,
+  );
+  pass(4);
+  assert.deepEqual(evicted, ['bob']);
 });
 
 test('a client that has trickled while nobody waited is evicted as soon as a response waits', async (t) => {

@@ -10,9 +10,11 @@ import {
   enforceHeadersTimeout,
   interceptHttpParser,
   onResponseEnded,
+  RequestWithShortNames,
 } from '../../lib/private-fields.js';
 import type { Task } from '../../lib/turn-scheduler.js';
 import type { ChargedConnection } from '../../net/call-memory.js';
+import type { ServedConnection } from '../../net/connection-budget.js';
 import {
   type ConnectionMemory,
   type Evictable,
@@ -45,11 +47,12 @@ export function connectionOf({ socket }: IncomingMessage): HttpConnection {
 }
 
 /** A connection of HTTP/1.1. It has at most one request, so all that it holds belongs to that. */
-export class HttpConnection implements ChargedConnection, Evictable {
+export class HttpConnection implements ChargedConnection, Evictable, ServedConnection {
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
   /** Set by the handler while it has not executed the request. */
   rejectRequest: (() => void) | null = null;
+  idleSince = performance.now();
 
   constructor(
     private readonly socket: Socket,
@@ -74,13 +77,16 @@ export class HttpConnection implements ChargedConnection, Evictable {
   evict(): void {
     this.socket.destroy();
   }
+
+  closeIdle(): void {
+    this.evict();
+  }
 }
 
 /** Serves HTTP/1.1 on connections that a listener has accepted. */
 export class HttpServer {
   readonly #server: Server;
-  /** Connections without and with a request in progress. The oldest first. */
-  readonly #idle = new Set<Socket>();
+  /** Connections with a request in progress. */
   readonly #busy = new Set<Socket>();
   #onIdle: (() => void) | null = null;
 
@@ -92,21 +98,18 @@ export class HttpServer {
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
     // Node must not answer any request by itself: only #onRequest notices pipelining.
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
-    this.#server = createServer({ ...limits, requireHostHeader: false }, onRequest);
+    const options = { ...limits, requireHostHeader: false, IncomingMessage: RequestWithShortNames };
+    this.#server = createServer(options, onRequest);
     this.#server.on('checkExpectation', onRequest);
     enforceHeadersTimeout(this.#server);
   }
 
-  accept(socket: Socket): void {
+  accept(socket: Socket): HttpConnection {
     const connection = new HttpConnection(socket, this.budget);
     connections.set(socket, connection);
     // A client may half-close the connection after its request.
     socket.allowHalfOpen = true;
-    this.#idle.add(socket);
-    socket.once('close', () => {
-      this.#idle.delete(socket);
-      connection.memory.close();
-    });
+    socket.once('close', () => connection.memory.close());
     this.#server.emit('connection', socket);
     // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
     // the chunk in slices.
@@ -118,24 +121,10 @@ export class HttpServer {
         start = end;
       }
       // These are the incomplete headers of the next request.
-      if (this.#idle.has(socket)) connection.memory.add(chunk.length);
+      if (!this.#busy.has(socket)) connection.memory.add(chunk.length);
     };
     const parse = interceptHttpParser(socket, inTurns(socket, connection.memory, parseInSlices));
-  }
-
-  /**
-   * Closes the oldest connection without a request, or else without credentials. False: there is
-   * none.
-   */
-  closeIdle(): boolean {
-    const [idle] = this.#idle;
-    const isAnonymous = (socket: Socket): boolean =>
-      !socket.destroyed && connections.get(socket)?.memory.isAuthenticated === false;
-    const oldest = idle ?? [...this.#busy].find(isAnonymous);
-    if (!oldest) return false;
-    this.#idle.delete(oldest);
-    oldest.destroy();
-    return true;
+    return connection;
   }
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
@@ -146,9 +135,10 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    const { memory } = connectionOf(request);
+    const connection = connectionOf(request);
+    const { memory } = connection;
     this.#busy.add(socket);
-    this.#idle.delete(socket);
+    connection.idleSince = Infinity;
     socket.setTimeout(STALL_MS);
     // What the operating system has not taken stays in memory.
     onResponseEnded(response, () => memory.add(socket.writableLength));
@@ -156,7 +146,7 @@ export class HttpServer {
       socket.setTimeout(0);
       memory.releaseAll();
       this.#busy.delete(socket);
-      if (!socket.destroyed) this.#idle.add(socket);
+      connection.idleSince = performance.now();
       if (this.#busy.size === 0) this.#onIdle?.();
     });
     if (this.#onIdle) response.setHeader('connection', 'close');

@@ -7,6 +7,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { ConnectionBudget } from '../../net/connection-budget.js';
 import { MemoryBudget } from '../../net/memory-budget.js';
 import { peek } from '../../net/peek.js';
+import { remoteAddressOf } from '../../net/peer-address.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
 import { peerCommonNameOf } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';
@@ -54,7 +55,10 @@ export interface OpenListener {
 export async function listenForHttp(options: HttpListenerOptions): Promise<OpenListener> {
   const { listenUrls, tls, connections, logger, budget = new MemoryBudget({ logger }) } = options;
   const http = new HttpServer(options.http, budget);
-  const accept = httpAcceptor(http, connections);
+  const accept = (socket: Socket): void => {
+    const connection = http.accept(socket);
+    connections?.handOver(socket, connection);
+  };
   const acceptor = tls
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
     : null;
@@ -86,51 +90,41 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     statusOf: (error) => statusOf(error, logger),
   });
   const http = new HttpServer(options.http, budget);
-  const acceptHttp = httpAcceptor(http, connections);
-  connections?.servers.push(server);
-  const acceptGrpc = async (socket: Socket, peerCommonName: string | null): Promise<void> => {
+  /** Thousands of clients can send their first bytes at once, so each waits for its turn. */
+  const accept = async (socket: Socket, isGrpc: boolean, commonName: string | null) => {
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);
-    await serving;
-    socket.off('error', drop);
-    connections?.handOver(socket);
-    if (!socket.destroyed) server.accept(socket, peerCommonName);
+    if (isGrpc) await serving;
+    budget.scheduler.run('input', [null, remoteAddressOf(socket) ?? '', 0], () => {
+      socket.off('error', drop);
+      if (socket.destroyed) return false;
+      const connection = isGrpc ? server.accept(socket, commonName) : http.accept(socket);
+      connections?.handOver(socket, connection);
+      return false;
+    });
   };
   const acceptor = tls
     ? new TlsAcceptor({
         ...tls,
         chooseProtocol: choose('http/1.1', 'h2'),
-        onSecure: (socket) => {
-          // A client without ALPN speaks HTTP/1.1, as in etcd.
-          if (socket.alpnProtocol === 'h2') void acceptGrpc(socket, peerCommonNameOf(socket));
-          else acceptHttp(socket);
-        },
+        // A client without ALPN speaks HTTP/1.1, as in etcd.
+        onSecure: (socket) =>
+          void accept(socket, socket.alpnProtocol === 'h2', peerCommonNameOf(socket)),
         logger,
       })
     : null;
   const onPlain = (socket: Socket): void =>
-    peek(socket, HTTP2_START.length, (start) => {
-      if (start.equals(HTTP2_START)) void acceptGrpc(socket, null);
-      else acceptHttp(socket);
-    });
+    peek(
+      socket,
+      HTTP2_START.length,
+      (start) => void accept(socket, start.equals(HTTP2_START), null),
+    );
   const listeners = await openListeners(listenUrls, onPlain, acceptor, connections);
   const drain = () => {
     options.onDrain?.();
     return Promise.all([server.drain(SERVER_STOPPED), http.drain()]);
   };
   return withDrain(listeners, drain, logger, () => server.failCalls(SERVER_STOPPED));
-}
-
-/** Adds `http` to the servers of the budget. Returns the function that gives it a connection. */
-function httpAcceptor(
-  http: HttpServer,
-  connections: ConnectionBudget | undefined,
-): (socket: Socket) => void {
-  connections?.servers.push(http);
-  return (socket) => {
-    connections?.handOver(socket);
-    http.accept(socket);
-  };
 }
 
 /** Chooses the first of `supported` protocols that the client offers. */

@@ -8,7 +8,7 @@ import { Status } from '../../rpc/status.js';
 import { etcd } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import type { EventResponses, EventStyle } from './watch-responses.js';
-import type { WholeResponses } from './whole-responses.js';
+import type { WholeResponse, WholeResponses } from './whole-responses.js';
 
 /** The limit for the events of one revision, for a watch without `fragment`. */
 const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
@@ -159,7 +159,8 @@ export class WatchSender {
       return false;
     }
     const fragments = watch.fragment ? responses.encode(events, revision, watch, isPartial) : [];
-    if (watch.fragment && !this.#hasRoomFor(fragments)) return this.canSend(watch);
+    const needsRoom = watch.fragment || this.#transfer === null;
+    if (needsRoom && !this.#hasRoomFor(fragments)) return this.canSend(watch);
     watch.hadEvents = true;
     const transfer = (this.#transfer ??= {
       watch,
@@ -190,22 +191,30 @@ export class WatchSender {
   #sendWhole(transfer: Transfer, revision: number): void {
     transfer.isComplete = true;
     transfer.parts.unshift(this.context.responses.prefix(revision, transfer.watch.watchId));
-    this.context.whole.add({
+    const response: WholeResponse = {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
         // A small response would wait for its own client, and all others would wait behind it.
-        if (transfer.bytes <= SMALL_RESPONSE_BYTES) return;
-        while (this.#transfer === transfer && !this.#hasRoomFor(transfer.parts)) {
+        if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
+        while (this.#transfer === transfer) {
+          // A client without room even for an empty response has not read the earlier ones.
+          if (!this.#hasRoomFor([])) {
+            void this.#changed.wait().then(() => this.context.whole.add(response));
+            return false;
+          }
+          if (this.#hasRoomFor(transfer.parts)) break;
           await this.#changed.wait();
         }
+        return true;
       },
-      send: (response) => {
-        this.#send(response);
+      send: (joined) => {
+        this.#send(joined);
         this.#endTransfer();
       },
       fail: (thrown) => transfer.watch.onFailed(asError(thrown)),
-    });
+    };
+    this.context.whole.add(response);
   }
 
   #waitForWholeResponses(watch: SentWatch): void {

@@ -8,8 +8,11 @@ import type { TurnScheduler } from '../../lib/turn-scheduler.js';
 export interface WholeResponse {
   readonly parts: readonly Buffer[];
   readonly isCancelled: () => boolean;
-  /** Resolves when the budget has room for it, or when it is cancelled. */
-  readonly untilRoom: () => Promise<void>;
+  /**
+   * Resolves to true when the budget has room for it, or when it is cancelled. False: it must wait
+   * for its own client, and is added again afterwards.
+   */
+  readonly untilRoom: () => Promise<boolean>;
   /** Sends the joined parts. */
   readonly send: (response: Buffer) => void;
   readonly fail: (thrown: unknown) => void;
@@ -41,7 +44,7 @@ export class WholeResponses {
   async #run(): Promise<void> {
     this.#isRunning = true;
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      await next.untilRoom();
+      if (!(await next.untilRoom())) continue;
       await this.scheduler.finish('watches', MEMBER, sendInSteps(next)).catch(next.fail);
     }
     this.#isRunning = false;

@@ -166,6 +166,9 @@ export class Session {
 
   #startStream(id: number, head: CallHead, services: LocalServices): void {
     const call = this.#add(id, head, STREAM_BYTES);
+    const { memory } = this.#connection;
+    const wake = (): unknown => call.budget.isCancelled || call.onDrain?.();
+    let stopWaiting: (() => void) | undefined;
     const stream: ServerStream = {
       send: (message) => {
         if (!this.#calls.get(id)) return true;
@@ -175,7 +178,12 @@ export class Session {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        call.budget.whenRoom(() => call.onDrain?.());
+        // A wait for the budget ends also if the node stops reading: other clients may wait behind.
+        const needsNode = memory.isSlow(this.#frames.queuedBytes);
+        const isOver = (): boolean =>
+          call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);
+        stopWaiting?.();
+        stopWaiting = memory.whenRoom(isOver, wake);
         return false;
       },
       onDrain: (listener) => (call.onDrain = listener),

@@ -1,3 +1,6 @@
+import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { assertNoSlower } from '../../lib/collisions.js';
+import { intercepting } from '../interceptors/support.js';
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -7,12 +10,20 @@ import { listenForHttp } from '../../../src/api/http/listen.js';
 import { ConnectionBudget } from '../../../src/net/connection-budget.js';
 import { ListenError } from '../../../src/net/listen-url.js';
 import { MemoryBudget } from '../../../src/net/memory-budget.js';
-import type { UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
+import type { StreamHandler, UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
-import { callOf, opening } from '../../http2/raw-client.js';
+import {
+  callOf,
+  DATA,
+  frame,
+  message,
+  openCall,
+  opening,
+  RST_STREAM,
+} from '../../http2/raw-client.js';
 import { serveTest, WAIT } from '../../http2/served.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
-import { settle } from '../../manual-clock.js';
+import { settle, stopTime } from '../../manual-clock.js';
 import { until } from '../../until.js';
 import { ask, atEnd, call, callRaw, dial, serve } from '../server.js';
 
@@ -55,6 +66,14 @@ test('answers a client that half-closes its connection after the request', async
   assert.match(Buffer.concat((await socket.toArray()) as Buffer[]).toString(), /^HTTP\/1\.1 200 /);
 });
 
+test('ignores headers whose names are too long to be hashed', async () => {
+  const { hostAndPort } = await serve({
+    http: ({ headers }, response) => response.end(`names: ${Object.keys(headers).join()}.`),
+  });
+  const request = `GET / HTTP/1.1\r\nhost: x\r\n${'n'.repeat(20_000)}: 1\r\nlast: 1\r\n\r\n`;
+  assert.ok((await converse(hostAndPort, request)).endsWith('names: host,last.'));
+});
+
 test('a request waits for its turn, and the end of its connection does not overtake it', async (t) => {
   const budget = new MemoryBudget();
   const turns = t.mock.method(budget.scheduler, 'run', () => undefined);
@@ -72,6 +91,19 @@ test('a request waits for its turn, and the end of its connection does not overt
   assert.equal(budget.bytes, GET_VERSION.length);
   turns.mock.calls[0]!.arguments[2]!();
   assert.match(await text(socket), /^HTTP\/1\.1 200 .*\/version$/s);
+});
+
+test('a new connection waits for its turn', async (t) => {
+  const budget = new MemoryBudget();
+  const turns = t.mock.method(budget.scheduler, 'run', () => undefined);
+  const { hostAndPort } = await serve({ budget });
+  const socket = await open(hostAndPort);
+  socket.write(opening);
+  await until('the connection waits', () => turns.mock.callCount() === 1);
+  assert.equal(budget.held.parts.size, 0, 'no server has it yet');
+  turns.mock.restore();
+  turns.mock.calls[0]!.arguments[2]!();
+  await once(socket, 'data');
 });
 
 test('goes on serving after input of an unknown protocol, and after connections were reset without input', async () => {
@@ -131,6 +163,78 @@ test('at the limit, refuses new connections while all others have a request in p
   assert.equal(connections.refused, 1);
   grpc.destroy();
   await until('its place is free', () => connections.open === 1);
+});
+
+/** A port with a limit of 16 connections, on which `watch` opens one with a call of a user. */
+async function limitedPort() {
+  const connections = new ConnectionBudget(16);
+  const budget = new MemoryBudget({ isAuthEnabled: () => true });
+  const { path } = WatchService.Watch;
+  const hold: StreamHandler = (stream) => ({
+    onMessage: (request) => stream.send(request),
+    onEnd() {},
+    onCancel() {},
+  });
+  const table = intercepting().interceptors.wrap({
+    unary: new Map(),
+    streams: new Map([[path, hold]]),
+  });
+  const { hostAndPort, dial } = await serveTest({ connections, budget, tables: [table] });
+  const watch = async (token: string): Promise<Socket> => {
+    const client = await dial();
+    client.send(opening, openCall(1, path, ['token', token]), frame(DATA, 0, 1, message('answer')));
+    let received = '';
+    client.socket.on('data', (bytes: Buffer) => (received += bytes.toString('latin1')));
+    await until(
+      'it is served or closed',
+      () => received.includes('answer') || client.socket.closed,
+    );
+    return client.socket as Socket;
+  };
+  return { hostAndPort, connections, watch };
+}
+
+const openOf = (sockets: readonly Socket[]) => sockets.filter(({ closed }) => !closed).length;
+
+test('a user with a call on each connection does not keep another user out', async () => {
+  const { connections, watch } = await limitedPort();
+  const [bob, alice]: [Socket[], Socket[]] = [[], []];
+  while (bob.length < 17) bob.push(await watch('bob'));
+  while (alice.length < 4) alice.push(await watch('alice'));
+  bob.push(await watch('bob'));
+  assert.equal(openOf(alice), 4);
+  await until('the others have made room', () => openOf(bob) === 11);
+  assert.equal(connections.refused, 3);
+});
+
+test('new connections replace no idle one of a user who has few', async () => {
+  const { hostAndPort, watch } = await limitedPort();
+  const alice = await watch('alice');
+  alice.write(frame(RST_STREAM, 0, 1, Buffer.alloc(4)));
+  const bob: Socket[] = [];
+  while (bob.length < 14) bob.push(await watch('bob'));
+  const strangers: Socket[] = [];
+  while (strangers.length < 5) strangers.push(await open(hostAndPort));
+  await until('they replace each other', () => openOf([alice, ...bob, ...strangers]) <= 16);
+  assert.equal(openOf([alice, ...bob]), 15);
+});
+
+test('a flood from one host takes no more time at a high limit than at a low one', async (t) => {
+  stopTime(t);
+  const socketOf = (remoteAddress: string) =>
+    ({ remoteAddress, destroy: () => undefined }) as unknown as Socket;
+  await assertNoSlower(
+    [5_000],
+    () => 10,
+    ([limit = 0]) => {
+      const connections = new ConnectionBudget(limit);
+      const honest = socketOf('10.0.0.7');
+      honest.destroy = () => assert.fail('the connection of another host was closed');
+      connections.take(honest);
+      for (let count = 0; count < 12_000; count++) connections.take(socketOf('10.0.0.8'));
+      assert.equal(connections.refused, 0);
+    },
+  );
 });
 
 test('closes connections that have not shown their protocol after 30 seconds, and no others', async (t) => {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { MEMBER } from '../../../src/lib/fair-queue.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
-import { assertNoSlower, collidingIds } from '../../lib/collisions.js';
+import { assertNoSlower, assertNoSlowerWithLongKeys, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';
 import { FRAGMENT_BYTES, PROGRESS_MS, watchedMember } from './watch-support.js';
@@ -400,6 +400,25 @@ test('a client without room for a small whole response does not delay those of o
   await until('the other client is served', () => streams[1]?.sent.length === 1);
 });
 
+test('a client that has not read its responses does not delay the whole ones of others', async () => {
+  const { member, open } = await withKeys(MANY_KEYS, 'v'.repeat(100));
+  const [blocked, other] = [open(), open()];
+  for (const { create } of [blocked, other]) create({ ...ALL_KEYS, prev_kv: true });
+  member.remove('k', 'l');
+  blocked.stream.roomBytes = 0;
+  member.catchUp();
+  await settle();
+  // As an embedded node that is blocked, which is never evicted for it.
+  blocked.stream.roomBytes = -1;
+  blocked.stream.drain();
+  await until('the other client is served', () => other.stream.sent.length === 1);
+  assert.equal(blocked.stream.sent.length, 0);
+  blocked.stream.roomBytes = Infinity;
+  blocked.stream.drain();
+  await until('the first client is served', () => blocked.stream.sent.length === 1);
+  assert.equal(blocked.stream.responses()[0]?.events?.length, MANY_KEYS);
+});
+
 test('a stream that has ended does not delay others while its watches wait for their end', async () => {
   const { member, open } = await withKeys(MANY_KEYS, 'v'.repeat(100));
   const [gone, other] = [open(), open()];
@@ -451,3 +470,12 @@ test('watch ids that collide in a Map take no more time than others', () =>
       assert.equal(member.hub.size, ids.length);
     },
   ));
+
+test('watches of long keys of equal length take no more time than others', () =>
+  assertNoSlowerWithLongKeys(700, async (keys) => {
+    const { member, open } = await watchedMember();
+    const { create, stream } = open();
+    for (const key of keys) create({ key: Buffer.from(key) });
+    member.put(keys[5] as string);
+    assert.deepEqual([member.hub.size, stream.sent.length], [keys.length, 1]);
+  }));
