@@ -63,6 +63,7 @@ const MAY_IMPORT = {
     'lib',
   ],
   cli: [
+    'embed',
     'server',
     'config',
     'coordination',

@@ -44,7 +44,7 @@
 # "new" to create a cluster, "existing" to join one after `member add`. A member with data ignores it.
 # initial-cluster-state: new
 
-# Start a new cluster with this member only and its current data, for a single start: when a majority is lost and there is no backup.
+# Start a new cluster with this member only and its current data, for a single start. Like `raftkv repair`, for a member that does not run.
 # force-new-cluster: false
 
 # Cluster and member IDs are derived from it, so that clusters with equal URLs stay distinct.

@@ -6,8 +6,20 @@
  */
 export { startNode } from './embed/embedded-node.js';
 export type { ClusterOptions, NodeOptions } from './embed/node-options.js';
-export type { AsUser, EmbeddedNode, NodeEvents, ReadyOptions } from './embed/embedded-node.js';
-export type { ClusterMember, LeaderChange, MembershipChange, NodeStatus } from './embed/status.js';
+export type {
+  AsUser,
+  EmbeddedNode,
+  NodeEvents,
+  ReadyOptions,
+  RepairOptions,
+} from './embed/embedded-node.js';
+export type {
+  ClusterMember,
+  LeaderChange,
+  MembershipChange,
+  NodeStatus,
+  RepairPlan,
+} from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';

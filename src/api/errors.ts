@@ -94,6 +94,8 @@ const STATUSES: Readonly<
   MEMBER_DATA_COPIED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_OUTDATED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_CLUSTER_OUTDATED: etcd(Status.UNAVAILABLE, 'server stopped'),
+  MEMBER_CANNOT_REPAIR: etcd(Status.UNAVAILABLE, 'server stopped'),
+  MEMBER_REPLACED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_CANNOT_JOIN: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_ID_EXISTS: etcd(Status.FAILED_PRECONDITION, 'member ID already exist'),
   MEMBER_URL_EXISTS: { code: Status.FAILED_PRECONDITION, message: EtcdError.peerUrlsExist },

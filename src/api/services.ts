@@ -21,6 +21,7 @@ import { kvService } from './services/kv.js';
 import { leaseService } from './services/lease.js';
 import { recipeServices } from './services/lock-and-election.js';
 import { maintenanceService } from './services/maintenance.js';
+import { repairService } from './services/repair.js';
 import {
   DEFAULT_PROGRESS_INTERVAL_MS,
   watchService,
@@ -104,6 +105,7 @@ export function clientServices(
     clusterService(member, encoder, logger, unixSeconds),
     maintenanceService(member, encoder, logger),
     clusterStatusService(member, logger),
+    repairService(member, logger, passwords),
     authService(member, encoder, logger, passwords, tokens),
   ];
   const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;

@@ -2,11 +2,11 @@ import { constants } from 'node:fs';
 import { access, cp, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
-import { COMMAND_VERSION, decodeOrRefuse, FIRST_COMMAND_VERSION } from '../kv/commands.js';
-import { KvStateMachine, MAX_UNFLUSHED_BYTES } from '../kv/state-machine.js';
+import { COMMAND_VERSION, FIRST_COMMAND_VERSION } from '../kv/commands.js';
+import { replay } from '../kv/replay.js';
+import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
-import type { LogEntry } from '../raft/messages.js';
 import { hasData } from '../storage/data-directory.js';
 import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
 import { DamageError, DirectoryLockedError } from '../storage/errors.js';
@@ -136,7 +136,7 @@ async function backUpStopped(
       throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
     }
     if (log instanceof LogRemains) {
-      await applyAll(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm));
+      await replay(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm), requireVersion);
     }
     await write(backupChunks(store, kv.bytes));
     return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };
@@ -159,22 +159,12 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
   );
 }
 
-async function applyAll(kv: KvStateMachine, entries: readonly LogEntry[]): Promise<void> {
-  for (const { index, term, payload } of entries) {
-    const { commandVersion } = kv;
-    if (commandVersion < FIRST_COMMAND_VERSION || commandVersion > COMMAND_VERSION) {
-      throw new ConfigError(
-        `the log has commands of version ${commandVersion}, which this build cannot apply; ` +
-          'save the backup with the release of raftkv that has used this data directory',
-      );
-    }
-    const command = payload.length === 0 ? null : decodeOrRefuse(payload);
-    if (command === null || command instanceof Error) kv.applyNoop(index, term);
-    else kv.beginApply(index, term, command, Infinity);
-    while (kv.isApplying) kv.continueApply(Infinity);
-    if (kv.pendingBytes >= MAX_UNFLUSHED_BYTES) await kv.flush();
-  }
-  await kv.flush();
+function requireVersion(commandVersion: number): void {
+  if (commandVersion >= FIRST_COMMAND_VERSION && commandVersion <= COMMAND_VERSION) return;
+  throw new ConfigError(
+    `the log has commands of version ${commandVersion}, which this build cannot apply; ` +
+      'save the backup with the release of raftkv that has used this data directory',
+  );
 }
 
 function lossOf(log: LogRemains | string, appliedIndex: number): string | null {

@@ -55,6 +55,8 @@ export interface JoiningMemberParts {
   readonly logger: Logger;
   readonly disk: Pick<Disk, 'path' | 'readFile' | 'writeFile'>;
   readonly discovery: Discovery;
+  /** Those of the last member of this replica. Discovery may not show who leads them now. */
+  readonly formerPeerUrls?: readonly string[];
   /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
   readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
   /** Null without `--restore-from`. */
@@ -103,11 +105,11 @@ export class JoiningMember {
 
   /** @throws the errors of `decide`, MemberError MEMBER_CANNOT_JOIN, or the reason of `signal` */
   async run(signal?: AbortSignal): Promise<NewIdentity> {
-    const { clock, discovery, onWait } = this.parts;
+    const { clock, discovery, onWait, formerPeerUrls = [] } = this.parts;
     let known: readonly string[] = [];
     let deadline = Infinity;
     for (let pauseMs = MIN_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
-      const found = await survey(discovery, this.#id, known);
+      const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known]);
       signal?.throwIfAborted();
       // A replica counts as long as it answers, also if discovery loses it.
       known = found.answers.map(({ url }) => url);

@@ -7,7 +7,7 @@ import { LimitedLog, type Logger } from '../lib/logger.js';
 import { majorityOf } from '../raft/node.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
-import { canBelieve } from '../raft/timeline.js';
+import { canBelieve, isReplacedBy } from '../raft/timeline.js';
 import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { MembershipApi } from '../member/api.js';
@@ -38,6 +38,7 @@ export interface ReplicaMember {
   members(): readonly MemberRecord[];
   peersAndSelf(): readonly MemberRecord[];
   onRemoved(): void;
+  onReplaced(): void;
   leave(reason: MemberError): void;
 }
 
@@ -131,6 +132,8 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
       return member.leave(new MemberError('MEMBER_DATA_COPIED', text));
     }
     for (const { id, peerURLs, cluster } of result.answers) {
+      const { timeline } = member.incarnations;
+      if (cluster?.timeline && isReplacedBy(timeline, cluster.timeline)) return member.onReplaced();
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved =
         cluster.timeline && canBelieve(member.incarnations.timeline, cluster.timeline);

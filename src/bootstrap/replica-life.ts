@@ -1,10 +1,13 @@
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
+import { RestartForRepair } from '../member/membership/lost-majority.js';
+import type { RepairTrigger } from '../member/membership/repair.js';
 
 /** After these errors the member is over, but its replica can return as a new one. */
 const REJOIN_CODES: readonly MemberErrorCode[] = [
   'MEMBER_REMOVED',
+  'MEMBER_REPLACED',
   'MEMBER_DATA_LOST',
   'MEMBER_DATA_COPIED',
 ];
@@ -17,8 +20,19 @@ export class AbandonedClusterError extends MemberError {
 }
 
 interface Stoppable {
+  readonly member: { peersAndSelf(): readonly { readonly peerURLs: readonly string[] }[] };
   /** Closes the data directory. Can be called several times. */
   stop(): Promise<void>;
+}
+
+/** What differs between the starts of a replica. */
+export interface MemberStart {
+  readonly onFailure: (error: Error) => void;
+  readonly signal: AbortSignal | undefined;
+  /** For `repairIfDue`. */
+  readonly repair: RepairTrigger | null;
+  /** For JoiningMember. */
+  readonly formerPeerUrls: readonly string[];
 }
 
 export interface ReplicaLifeParts<Running extends Stoppable> {
@@ -27,9 +41,12 @@ export interface ReplicaLifeParts<Running extends Stoppable> {
    * Starts the member of the data directory, or a new one if that is empty (JoiningMember). When it
    * rejects, everything is closed again.
    */
-  readonly start: (onFailure: (error: Error) => void, signal?: AbortSignal) => Promise<Running>;
-  /** Empties the data directory. @param isKept whether its content has to be kept elsewhere */
-  readonly setAside: (isKept: boolean) => Promise<void>;
+  readonly start: (start: MemberStart) => Promise<Running>;
+  /**
+   * Empties the data directory. Null in a static cluster, which a member cannot join by itself.
+   * @param isKept whether its content has to be kept elsewhere
+   */
+  readonly setAside: ((isKept: boolean) => Promise<void>) | null;
   /** Called when `current` has changed. */
   readonly onRejoined: () => void;
   /** Called when the replica has failed for good. */
@@ -37,8 +54,9 @@ export interface ReplicaLifeParts<Running extends Stoppable> {
 }
 
 /**
- * The members that a replica of a self-managed cluster runs, one after the other. When the cluster
- * does not accept its member any more, the replica sets the data aside and joins with a new id.
+ * The members that a process runs, one after the other. A repair restarts the member. When a
+ * self-managed cluster does not accept its member any more, the replica sets the data aside and
+ * joins with a new id.
  *
  * Invariant: at most one member runs, and none after `stop` has resolved.
  */
@@ -47,6 +65,7 @@ export class ReplicaLife<Running extends Stoppable> {
   current!: Running;
   readonly #stopping = new AbortController();
   #rejoining: Promise<void> = Promise.resolve();
+  #formerPeerUrls: readonly string[] = [];
 
   private constructor(private readonly parts: ReplicaLifeParts<Running>) {}
 
@@ -54,9 +73,10 @@ export class ReplicaLife<Running extends Stoppable> {
   static async start<Running extends Stoppable>(
     parts: ReplicaLifeParts<Running>,
     signal?: AbortSignal,
+    repair: RepairTrigger | null = null,
   ): Promise<ReplicaLife<Running>> {
     const life = new ReplicaLife(parts);
-    await life.#startMember(signal);
+    await life.#startMember(signal, repair);
     return life;
   }
 
@@ -66,49 +86,52 @@ export class ReplicaLife<Running extends Stoppable> {
     await this.current.stop();
   }
 
-  async #startMember(signal: AbortSignal | undefined): Promise<void> {
-    for (;;) {
-      let onFailure!: (error: Error) => void;
-      const failed = new Promise<Error>((resolve) => (onFailure = resolve));
-      try {
-        this.current = await this.parts.start(onFailure, signal);
-        void failed.then((error) => this.#onFailure(error));
-        return;
-      } catch (thrown) {
-        if (!canRejoin(thrown)) throw thrown;
-        await this.#setAside(thrown);
-      }
+  async #startMember(signal: AbortSignal | undefined, repair: RepairTrigger | null): Promise<void> {
+    let onFailure!: (error: Error) => void;
+    const failed = new Promise<Error>((resolve) => (onFailure = resolve));
+    try {
+      const formerPeerUrls = this.#formerPeerUrls;
+      this.current = await this.parts.start({ onFailure, signal, repair, formerPeerUrls });
+    } catch (thrown) {
+      if (!this.#canRejoin(thrown)) throw thrown;
+      await this.#setAside(thrown);
+      return this.#startMember(signal, null);
     }
+    void failed.then((error) => this.#onFailure(error));
   }
 
   #onFailure(error: Error): void {
-    if (!canRejoin(error)) return this.parts.onFailure(error);
+    if (!(error instanceof RestartForRepair || this.#canRejoin(error))) {
+      return this.parts.onFailure(error);
+    }
     // A member that leaves its cluster when it stops is removed meanwhile.
     if (this.#stopping.signal.aborted) return;
-    this.#rejoining = this.#rejoining.then(() => this.#rejoin(error));
+    this.#rejoining = this.#rejoining.then(() => this.#restart(error));
   }
 
-  async #rejoin(reason: MemberError): Promise<void> {
+  async #restart(reason: MemberError): Promise<void> {
     const { signal } = this.#stopping;
+    const isRepair = reason instanceof RestartForRepair;
+    this.#formerPeerUrls = this.current.member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     try {
       await this.current.stop();
-      await this.#setAside(reason);
-      await this.#startMember(signal);
+      if (!isRepair) await this.#setAside(reason);
+      await this.#startMember(signal, isRepair ? 'command' : null);
       this.parts.onRejoined();
     } catch (thrown) {
       if (thrown !== signal.reason) this.parts.onFailure(asError(thrown));
     }
   }
 
-  #setAside(reason: MemberError): Promise<void> {
+  async #setAside(reason: MemberError): Promise<void> {
     const { code } = reason;
     this.parts.logger.warn({ code }, 'this member has ended, joining again as a new one');
     // Empty databases must not replace those that are kept.
-    return this.parts.setAside(!(reason instanceof AbandonedClusterError));
+    await this.parts.setAside?.(!(reason instanceof AbandonedClusterError));
   }
-}
 
-function canRejoin(thrown: unknown): thrown is MemberError {
-  if (thrown instanceof AbandonedClusterError) return true;
-  return thrown instanceof MemberError && REJOIN_CODES.includes(thrown.code);
+  #canRejoin(thrown: unknown): thrown is MemberError {
+    if (this.parts.setAside === null || !(thrown instanceof MemberError)) return false;
+    return thrown instanceof AbandonedClusterError || REJOIN_CODES.includes(thrown.code);
+  }
 }

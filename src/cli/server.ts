@@ -14,7 +14,7 @@ import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { COMMIT, VERSION, versionText } from '../lib/version.js';
-import { identityAtStart } from '../server/data-directory.js';
+import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
 import { hasData } from '../storage/data-directory.js';
 import { ignorePipeErrors, note, writeOut } from './stdio.js';
@@ -34,6 +34,8 @@ const UNUSABLE_DATA_CODES = new Set([
   'STORAGE_NEWER_FORMAT',
   'KV_DAMAGED_STORE',
   'MEMBER_REMOVED',
+  'MEMBER_REPLACED',
+  'MEMBER_CANNOT_REPAIR',
   'MEMBER_DATA_LOST',
   'MEMBER_DATA_COPIED',
   'MEMBER_OUTDATED',
@@ -67,7 +69,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
     const gathered = await gatherOptions(args, process.env);
     const discovered = await withDiscovered(gathered, hasData);
     const { config, warnings } = resolveOptions(discovered, process.stderr.isTTY);
-    await identityAtStart(config); // report errors before anything is created
+    await checkBeforeStart(config);
     const { dataDir, walDir } = config;
     prepareDataDir(dataDir);
     if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
@@ -130,6 +132,21 @@ async function serve(
   const aborted = new AbortController();
   void stopSignal.then(() => aborted.abort());
   let server: Server;
+  // For each member of this process, because the first one may never be ready.
+  const reportReady = (): void =>
+    void server.ready.then(() => {
+      const { term, leaderId } = server.member.status();
+      logger.info(
+        {
+          clientUrls: server.clientUrls,
+          httpUrls: server.httpUrls.length > 0 ? server.httpUrls : undefined,
+          term,
+          leaderId: leaderId === null ? undefined : formatId(leaderId),
+        },
+        'ready to serve client requests',
+      );
+      notifySystemd();
+    });
   try {
     server = await startServer(config, logger, {
       onFailure: (error) => {
@@ -137,6 +154,7 @@ async function serve(
         else exitWith(error, 'member failed, exiting');
       },
       onKeysRead,
+      onRejoined: reportReady,
       signal: aborted.signal,
     });
   } catch (thrown) {
@@ -145,19 +163,7 @@ async function serve(
     return OK;
   }
   tuneGarbageCollector();
-  void server.ready.then(() => {
-    const { term, leaderId } = server.member.status();
-    logger.info(
-      {
-        clientUrls: server.clientUrls,
-        httpUrls: server.httpUrls.length > 0 ? server.httpUrls : undefined,
-        term,
-        leaderId: leaderId === null ? undefined : formatId(leaderId),
-      },
-      'ready to serve client requests',
-    );
-    notifySystemd();
-  });
+  reportReady();
 
   process.on('SIGHUP', () => server.reopenFiles());
 

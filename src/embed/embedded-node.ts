@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { ChannelError } from '../client/channel.js';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { fromStatus } from '../client/errors.js';
+import { executeRepair, planRepair } from '../client/repair.js';
 import { ConfigError } from '../config/errors.js';
 import {
   COORDINATOR,
@@ -22,7 +23,7 @@ import { MemberLink } from './member-link.js';
 import { nodeConfig, type NodeOptions } from './node-options.js';
 import { TRANSFER_LEADERSHIP } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
-import type { LeaderChange, MembershipChange, NodeStatus } from './status.js';
+import type { LeaderChange, MembershipChange, NodeStatus, RepairPlan } from './status.js';
 import { temporaryDirectory } from './temporary-directory.js';
 import { warningLogger } from './warning-logger.js';
 
@@ -58,6 +59,15 @@ export interface ReadyOptions {
   readonly timeoutMs?: number | undefined;
   /** Ends the wait. */
   readonly signal?: AbortSignal | undefined;
+}
+
+/** The options of {@link EmbeddedNode.repair}. */
+export interface RepairOptions {
+  /**
+   * Decides whether to repair, for example by showing the plan to a person. Required, because a
+   * repair can lose acknowledged writes.
+   */
+  readonly confirm: (plan: RepairPlan) => boolean | Promise<boolean>;
 }
 
 const checkOptions = optionsCheck((problem) => new ConfigError(problem));
@@ -116,7 +126,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.#link.state.status.id;
   }
 
-  /** The id of the cluster: 16 hexadecimal digits. */
+  /** The id of the cluster: 16 hexadecimal digits. A repair changes it. */
   get clusterId(): string {
     return this.#link.state.status.clusterId;
   }
@@ -210,6 +220,34 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       });
     const failure = JSON.parse(response.toString()) as PackedError | null;
     if (failure !== null) throw unpackError(failure);
+  }
+
+  /**
+   * Repairs a cluster that has lost its majority for good, as `raftkv repair` does: this member
+   * becomes a new cluster with the data that it has. Call it only when a person has decided so.
+   * Voters that do not answer may only be cut off, and all that they have accepted is then lost.
+   *
+   * @returns whether `confirm` has agreed. The node is then ready
+   * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
+   *   member has later data; the errors of {@link ready}; ClientError
+   */
+  async repair(options: RepairOptions): Promise<boolean> {
+    checkOptions('repair', options, { confirm: is.anything });
+    if (typeof options.confirm !== 'function') {
+      throw new ConfigError('repair: confirm must be a function that returns whether to repair');
+    }
+    const client = this.client();
+    try {
+      const plan = await planRepair(client, {});
+      const { refusal, revision, missing, survivors } = plan;
+      if (refusal !== '') throw new NodeError('NODE_CANNOT_REPAIR', refusal);
+      if (!(await options.confirm({ revision, missing, survivors }))) return false;
+      await executeRepair(client, {}, plan);
+    } finally {
+      client.close();
+    }
+    await this.ready();
+    return true;
   }
 
   /**

@@ -11,8 +11,10 @@ import { MemberError } from '../member/errors.js';
  * | NODE_CLOSED        | the node was closed, or its start was canceled                        |
  * | NODE_FAILED        | the member has stopped after an error, such as a failed disk          |
  * | NODE_CLOSE_TIMEOUT | the member did not stop in time; its data directory stays locked      |
+ * | NODE_CANNOT_REPAIR | the majority is not lost, or another member has later data            |
  */
-export type NodeErrorCode = 'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT';
+export type NodeErrorCode =
+  'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT' | 'NODE_CANNOT_REPAIR';
 
 /** An error of an embedded member. Calls can also fail with the errors of a client. */
 export class NodeError extends RaftkvError {

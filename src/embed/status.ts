@@ -64,3 +64,13 @@ export interface MembershipChange {
   /** Why the cluster has made the change. For people: the text may change. */
   readonly reason: string;
 }
+
+/** What `EmbeddedNode.repair` is about to do. */
+export interface RepairPlan {
+  /** The revision of this member. Later writes are lost, unless they are in its log. */
+  readonly revision: number;
+  /** The names of the voters that do not answer. */
+  readonly missing: readonly string[];
+  /** The names of the other members that answer. None has later data. */
+  readonly survivors: readonly string[];
+}

@@ -24,7 +24,12 @@ const USER_PREFIX = 'user-';
 export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
   const member = JSON.stringify([name, listenPeerUrls.map(({ url }) => url)]);
   const digest = createHash('sha256').update(member).digest('hex').slice(0, 12);
-  return join(tmpdir(), `raftkv-${process.geteuid?.()}`, digest);
+  return join(temporaryDirectories(), digest);
+}
+
+/** The folder with all such directories of this user. */
+export function temporaryDirectories(): string {
+  return join(tmpdir(), `raftkv-${process.geteuid?.()}`);
 }
 
 /** @throws ConfigError if the directory above it is not private, or cannot be created */

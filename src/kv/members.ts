@@ -74,7 +74,7 @@ export function encodeMemberRecord(member: MemberRecord): Buffer {
 }
 
 /** The record of a removed member. */
-function encodeTombstone(id: bigint): Buffer {
+export function encodeTombstone(id: bigint): Buffer {
   return Member.encode({ id, isRemoved: true });
 }
 

@@ -17,7 +17,11 @@ import type {
   RangeRequest,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import type { ClusterHealth, DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type {
+  ClusterHealth,
+  DescribedMember,
+  RepairResponse,
+} from '../rpc/generated/raftkv.status.js';
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
@@ -67,6 +71,10 @@ export interface MemberApi {
    * Undefined if there is no leader, it does not answer, or it runs 0.2.0.
    */
   recentHealth(): Promise<ClusterHealth | undefined>;
+  /** What a repair of the cluster with the data of this member would do, or why it must not. */
+  planRepair(): Promise<RepairResponse>;
+  /** Stops the member. Its server starts it again, as the only member of a new cluster. */
+  stopForRepair(): void;
   /** Where the time of a call went that has just ended. The times are clock readings (ms). */
   stagesOf(call: RequestProgress, begunAt: number, endedAt: number): RequestStages;
 

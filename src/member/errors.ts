@@ -83,6 +83,10 @@ export type MemberErrorCode =
   | 'MEMBER_CLUSTER_OUTDATED'
   /** The cluster to join has another id than expected, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'
+  /** `--force-new-cluster` was refused. The member does not start, and its data are unchanged. */
+  | 'MEMBER_CANNOT_REPAIR'
+  /** The cluster was repaired with the data of another member. This one stops. */
+  | 'MEMBER_REPLACED'
   | 'MEMBER_ID_EXISTS'
   | 'MEMBER_URL_EXISTS'
   | 'MEMBER_NOT_FOUND'

@@ -145,7 +145,7 @@ async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): P
   throw new SnapshotStreamError(`${found}, its marker names entry ${index} of term ${term}`);
 }
 
-function isDamage(error: unknown): error is DamageError | DamagedStoreError {
+export function isDamage(error: unknown): error is DamageError | DamagedStoreError {
   return error instanceof DamageError || error instanceof DamagedStoreError;
 }
 

@@ -13,7 +13,11 @@ import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
-import type { ClusterHealth, DescribedMember } from '../rpc/generated/raftkv.status.js';
+import type {
+  ClusterHealth,
+  DescribedMember,
+  RepairResponse,
+} from '../rpc/generated/raftkv.status.js';
 import {
   type AuthApi,
   type Done,
@@ -36,6 +40,7 @@ import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
 import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
+import { planRepair, REPLACED_TEXT, RestartForRepair } from './membership/lost-majority.js';
 import { REMOVED_TEXT } from './membership/membership.js';
 import type { MemberOptions } from './options.js';
 import { stagesOf } from './requests/stages.js';
@@ -344,6 +349,22 @@ export class Member implements MemberApi {
    */
   onRemoved(): void {
     if (!this.consensus.hasActiveLeader()) this.#parts.membership.onRemoved();
+  }
+
+  /** Called when a peer says that its timeline has replaced that of this member. */
+  onReplaced(): void {
+    if (!this.isStopped) this.leave(new MemberError('MEMBER_REPLACED', REPLACED_TEXT));
+  }
+
+  planRepair(): Promise<RepairResponse> {
+    return planRepair(this.#parts.context, this.#parts.reporter);
+  }
+
+  stopForRepair(): void {
+    const { clock, heartbeatIntervalMs } = this.#parts.context;
+    this.#parts.node.halt();
+    // `leave` disconnects the clients. The caller must first get its response.
+    void clock.sleep(heartbeatIntervalMs).then(() => this.leave(new RestartForRepair()));
   }
 
   transferLeadership(target?: bigint): Promise<void> {

@@ -261,7 +261,8 @@ export function wire(
       runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
       published.then(() => selfManagement.run()),
       published.then(() => completePublication(context, incarnations, propose)),
-      ...(autopilot ? [autopilot.run(), runMajorityCheck(context, reporter)] : []),
+      ...(autopilot ? [autopilot.run()] : []),
+      runMajorityCheck(context, reporter),
       leases.run(),
       runWatchCatchUp(context, watches),
       runMaintenance(context, applier, async () => {

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
 import { storedIdentity } from '../storage/data-directory.js';
+import { DamageError } from '../storage/errors.js';
 import type { MemberMarker } from '../storage/member-store.js';
 
 /**
@@ -24,4 +25,14 @@ export async function identityAtStart(
     );
   }
   return config.selfManagement === null ? requireBootstrap(config) : null;
+}
+
+/**
+ * Reports errors before anything is created. A replica handles damage itself, when it starts.
+ * @throws the errors of identityAtStart
+ */
+export async function checkBeforeStart(config: ServerConfig): Promise<void> {
+  await identityAtStart(config).catch((thrown: unknown) => {
+    if (config.selfManagement === null || !(thrown instanceof DamageError)) throw thrown;
+  });
 }

@@ -26,6 +26,7 @@ export interface IdentityParts extends Ports {
   readonly disk: Disk;
   readonly waiting: Waiting;
   readonly replica?: Replica;
+  readonly formerPeerUrls: readonly string[];
   /** See ServerHooks. */
   readonly firstRevision?: () => number;
   readonly signal?: AbortSignal | undefined;

@@ -19,6 +19,9 @@ import { GrpcTransport } from '../transport/transport.js';
 import { otherPeerUrls, type OwnIdentity } from './identity.js';
 import { openPeerTls } from './tls.js';
 
+/** Why a peer says that this member does not belong to the cluster any more. */
+export type Rejection = 'removed' | 'replaced';
+
 /** The connections of a member to its peers, in both directions. */
 export class PeerNetwork {
   readonly transport: GrpcTransport;
@@ -37,13 +40,12 @@ export class PeerNetwork {
   #incarnations!: IncarnationCheck;
   #members = (): readonly MemberRecord[] => [];
 
-  /** @param onRemoved called when a peer reports that this member was removed from the cluster */
   constructor(
     private readonly config: ServerConfig,
     private readonly identity: OwnIdentity,
     tls: PortTls | null,
     private readonly secret: PeerSecret | null,
-    private readonly onRemoved: () => void,
+    private readonly onRejected: (reason: Rejection) => void,
     private readonly logger: Logger,
   ) {
     this.#tls = tls;
@@ -62,7 +64,8 @@ export class PeerNetwork {
       get incarnations() {
         return incarnations();
       },
-      onRemoved,
+      onRemoved: () => onRejected('removed'),
+      onReplaced: () => onRejected('replaced'),
       mayBeAbsent: (id) => this.#mayBeAbsent(id),
     });
   }
@@ -123,7 +126,8 @@ export class PeerNetwork {
       .sort((a, b) => changes(b) - changes(a));
     if (found === undefined) return null;
     const isRemoved = found.removedIds.includes(memberId);
-    if (isRemoved && found.timeline && canBelieve(timeline, found.timeline)) this.onRemoved();
+    const isBelieved = found.timeline && canBelieve(timeline, found.timeline);
+    if (isRemoved && isBelieved) this.onRejected('removed');
     return found.members;
   }
 

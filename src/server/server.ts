@@ -20,6 +20,7 @@ import {
   API,
   openData,
   readSecrets,
+  replaceIfDamaged,
   Resources,
   type ServerHooks,
   type Startup,
@@ -68,25 +69,19 @@ export async function startServer(
   requireDescriptors();
   const config = await chooseFreePorts(given);
   const parts = { ...hooks, ...(await readSecrets(config, logger)), config, logger };
-  if (config.selfManagement === null) return startOnce(parts);
   const { onFailure, onRejoined = () => undefined } = hooks;
-  await finishSettingAside(config);
+  const isSelfManaged = config.selfManagement !== null;
+  if (isSelfManaged) await finishSettingAside(config);
   const life = await ReplicaLife.start(
     {
       logger,
-      start: (onFailure, signal) => startOnce({ ...parts, onFailure, signal }),
-      setAside: async (isKept) => {
-        const former = isKept ? await storedIdentity(config.dataDir) : null;
-        const writeFile = (name: string, content: Buffer) =>
-          replaceFile(join(config.dataDir, name), (file) => file.writeFile(content));
-        if (former) await recordSeenCluster({ writeFile }, former.clusterId);
-        await setAside(config, isKept);
-        if (isKept) logger.info({ path: join(config.dataDir, SET_ASIDE) }, 'set the data aside');
-      },
+      start: (start) => startOnce({ ...parts, ...start }),
+      setAside: isSelfManaged ? (isKept) => emptyDirectory(config, logger, isKept) : null,
       onRejoined,
       onFailure,
     },
     hooks.signal,
+    config.forceNewCluster ? 'flag' : null,
   );
   return {
     ...life.current,
@@ -106,6 +101,18 @@ export async function startServer(
     reopenFiles: () => life.current.reopenFiles(),
     stop: () => life.stop(),
   };
+}
+
+/** A replica that has kept data must never bootstrap an empty cluster in their place. */
+async function emptyDirectory(config: ServerConfig, logger: Logger, isKept: boolean) {
+  const { dataDir } = config;
+  if (!isKept) return setAside(config, false);
+  const former = await storedIdentity(dataDir).catch(() => null);
+  const writeFile = (name: string, content: Buffer) =>
+    replaceFile(join(dataDir, name), (file) => file.writeFile(content));
+  await recordSeenCluster({ writeFile }, former?.clusterId ?? 0n);
+  await setAside(config, true);
+  logger.info({ path: join(dataDir, SET_ASIDE) }, 'set the data aside');
 }
 
 async function startOnce(
@@ -139,8 +146,9 @@ async function start(given: Startup): Promise<Server> {
   if (given.config.backups) checkBackupLocation(given.config.backups.directory);
   await requireFreePorts(given.config);
   const startup = await withReplica(given);
-  const data = await openData(startup);
-  const running = await startMember(startup, data);
+  const onDamage = (thrown: unknown) => replaceIfDamaged(thrown, startup);
+  const data = await openData(startup).catch(onDamage);
+  const running = await startMember(startup, data).catch(onDamage);
   const { member, peers, peerUrls } = running;
   const { services, ready, urls } = await serveClients(startup, data, running);
   resources.add(() => member.handOver());

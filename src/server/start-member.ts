@@ -15,7 +15,7 @@ import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { logIgnoredOptions } from './identity.js';
-import { PeerNetwork } from './peers.js';
+import { PeerNetwork, type Rejection } from './peers.js';
 import { API, type Data, type Startup, TRANSPORT } from './startup.js';
 
 const MIN_LARGEST_REQUESTS = 16;
@@ -36,10 +36,10 @@ export async function startMember(
 ): Promise<Running> {
   const { config, logger, resources, signal, replica, peerTls, secret } = startup;
   const failed = new AbortController();
-  // A peer can report the removal while the member is still starting.
-  const onRemoved = (): void =>
+  // A peer can report the end of the member while it is still starting.
+  const onRejected = (reason: Rejection): void =>
     void starting.then(
-      (started) => started.onRemoved(),
+      (started) => (reason === 'removed' ? started.onRemoved() : started.onReplaced()),
       () => undefined,
     );
   const peers = new PeerNetwork(
@@ -47,7 +47,7 @@ export async function startMember(
     identity,
     peerTls,
     secret,
-    onRemoved,
+    onRejected,
     logger.child(TRANSPORT),
   );
   const { transport } = peers;

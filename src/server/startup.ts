@@ -1,4 +1,8 @@
+import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
+import { isDamage } from '../member/member-disk.js';
+import { awaitReplacement } from '../bootstrap/damaged-replica.js';
+import { SystemClock } from '../lib/clock.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { directoriesOf } from '../config/directories.js';
 import { openPeerSecret } from '../config/peer-secret.js';
@@ -6,12 +10,15 @@ import type { ServerConfig } from '../config/server-config.js';
 import { formatId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { MembershipChange } from '../member/membership/change-reporter.js';
-import { hasData } from '../storage/data-directory.js';
+import { repairIfDue, type RepairTrigger } from '../member/membership/repair.js';
+import { LogElsewhereError } from '../storage/errors.js';
+import { hasData, storedIdentity } from '../storage/data-directory.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import type { PortTls } from '../tls/port-tls.js';
-import { applyForceNewCluster } from './force-new-cluster.js';
+import { DESCRIBE_TIMEOUT_MS } from '../transport/join.js';
+import { describeCluster } from '../transport/transport.js';
 import { ownIdentity } from './identity.js';
 import { Replica } from './replica.js';
 import type { Waiting } from './waiting.js';
@@ -36,8 +43,8 @@ export interface ServerHooks {
   /** In a self-managed cluster: returns the revision at which a new one begins. Default: 1. */
   readonly firstRevision?: () => number;
   /**
-   * Called when a replica has joined a self-managed cluster again, after its member was removed.
-   * `Server.member`, `tables` and `ready` are then those of a new member, with another id.
+   * Called after a repair, and when a replica has joined a self-managed cluster again.
+   * `Server.member`, `tables` and `ready` are then those of a new member.
    */
   readonly onRejoined?: () => void;
 }
@@ -72,6 +79,9 @@ export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readSecr
   readonly logger: Logger;
   readonly resources: Resources;
   readonly waiting: Waiting;
+  /** See MemberStart. */
+  readonly repair: RepairTrigger | null;
+  readonly formerPeerUrls: readonly string[];
   /** Only in a self-managed cluster. */
   readonly replica?: Replica;
 }
@@ -102,7 +112,14 @@ export async function openData(startup: Startup) {
   const directory = await openDirectory(config, logger, signal);
   resources.add(() => directory.close());
   signal?.throwIfAborted();
-  await applyForceNewCluster(config, directory.disk, logger);
+  const security = { tls: startup.peerTls?.client ?? null, secret: startup.secret };
+  await repairIfDue(startup.repair, {
+    disk: directory.disk,
+    logger,
+    newId: randomBytes(8).readBigUInt64BE(),
+    wallClock: Date.now,
+    describeCluster: (url) => describeCluster(url, security, DESCRIBE_TIMEOUT_MS),
+  });
   const identity = await ownIdentity({ ...startup, disk: directory.disk });
   const ids = {
     memberId: formatId(identity.memberId),
@@ -113,6 +130,29 @@ export async function openData(startup: Startup) {
   const audit = await openAudit(config, logger);
   resources.add(() => audit?.close());
   return { directory, identity, audit };
+}
+
+/**
+ * Rejects with the error of a start. A replica with damaged files first waits until its cluster can
+ * replace them, and then rejects with an error that makes it join again.
+ */
+export async function replaceIfDamaged(thrown: unknown, startup: Startup): Promise<never> {
+  const { config, logger, replica, waiting, signal = new AbortController().signal } = startup;
+  // With --wal-dir, a log that is missing is more likely a disk that is not mounted.
+  const isLogLost = thrown instanceof LogElsewhereError && config.walDir === null;
+  if (!replica || !config.selfManagement || !(isDamage(thrown) || isLogLost)) throw thrown;
+  logger.error({ err: thrown }, 'the data of this member are damaged');
+  await waiting.openProbes();
+  const marker = await storedIdentity(config.dataDir).catch(() => null);
+  throw await awaitReplacement(thrown, {
+    memberId: marker?.memberId ?? null,
+    name: config.name,
+    voters: config.selfManagement.voters,
+    clock: new SystemClock(),
+    discovery: replica.discovery(signal),
+    onWait: (reason) => waiting.report(reason),
+    signal,
+  });
 }
 
 /** Removes garbage if the disk is full, waits for free disk space, and opens the data directory. */

@@ -26,12 +26,12 @@ export interface MemberMarker {
   readonly forced?: ForcedMark;
 }
 
-/** The member was started with `--force-new-cluster`. */
+/** The cluster was repaired with the data of this member. */
 interface ForcedMark {
   readonly formerClusterId: bigint;
   /**
-   * `begun`: the ids are new, but the other members may not be removed yet. `over`: the option may
-   * be used again.
+   * `begun`: the ids are new, but the other members may not be removed yet. `done`:
+   * `--force-new-cluster` has no effect. `over`: it may be used again.
    */
   readonly stage: 'begun' | 'done' | 'over';
 }

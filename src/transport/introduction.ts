@@ -2,7 +2,7 @@ import { formatId } from '../lib/ids.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { IncarnationCheck } from '../raft/ports.js';
-import { areDifferent } from '../raft/timeline.js';
+import { areDifferent, isReplacedBy } from '../raft/timeline.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -34,6 +34,9 @@ export function introductionTo(
   };
 }
 
+/** A member that gets this from a peer stops. */
+export const REPLACED = 'the cluster was repaired without the member that calls';
+
 const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
   'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
@@ -48,6 +51,9 @@ export function mismatchOf(
   { clusterId, fromId, toId, timeline, skipsVersion1 }: Introduction,
   { memberId, ...own }: IntroducedMember,
 ): CallStatus | null {
+  if (timeline && isReplacedBy(timeline, own.incarnations.timeline)) {
+    return { code: Status.FAILED_PRECONDITION, message: REPLACED };
+  }
   // etcd's text: its tools show it when a member is started with another cluster's addresses.
   if (clusterId !== own.clusterId) {
     return { code: Status.FAILED_PRECONDITION, message: 'cluster ID mismatch' };

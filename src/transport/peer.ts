@@ -18,6 +18,7 @@ import {
   type IntroducedMember,
   introductionTo,
   mismatchOf,
+  REPLACED,
   staleIncarnationOf,
 } from './introduction.js';
 import { receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
@@ -42,6 +43,8 @@ export interface PeerOptions extends IntroducedMember, PeerSecurity {
   readonly logger: Logger;
   /** Called when a peer responds that this member was removed from the cluster. */
   readonly onRemoved?: () => void;
+  /** Called when a peer responds that its timeline has replaced that of this member. */
+  readonly onReplaced?: () => void;
   /** Whether the cluster knows that this peer may not run. Its absence is then no warning. */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
@@ -298,6 +301,7 @@ export class Peer {
     line.own?.onEnd(status.message);
     client.close();
     if (status.message === REMOVED) options.onRemoved?.();
+    if (status.message === REPLACED) options.onReplaced?.();
     if (!wasOpen) throw new RejectedError(status.message);
   }
 

@@ -223,6 +223,12 @@ export class FakeMember implements MemberApi {
     return {};
   }
 
+  planRepair(): Promise<never> {
+    return Promise.reject(new Error('a fake member has no data'));
+  }
+
+  stopForRepair(): void {}
+
   async describeMembers(): Promise<readonly DescribedMember[]> {
     return this.records.map((record) => ({
       ...record,

@@ -41,8 +41,8 @@ test('status, doctor and the metrics describe a self-managed cluster', options, 
   );
 
   for (const voter of others) await voter.kill();
-  await shows(/without a leader: 1 of 3 members.*--force-new-cluster/s);
-  await shows(/^error +cluster +cluster without a leader.*\/self-managed\.md/m, 'doctor');
+  await shows(/without a leader: 1 of 3 members.*raftkv repair/s);
+  await shows(/^error +cluster +cluster without a leader.*\/runbooks\.md/m, 'doctor');
 });
 
 const { place, start } = daemons();

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { raftkv } from '../cli/raftkv.js';
 import { changeInTable, changeInWriteAheadLog } from '../storage/fixtures.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import { scenario, type Three } from './replicas.js';
 
 const options = { timeout: TEST_TIMEOUT_MS };
 const UNUSABLE_DATA = 3;
@@ -108,5 +109,40 @@ test(
       readdirSync(cluster.directory).filter((name) => name.startsWith('backup')),
       [],
     );
+  },
+);
+
+scenario(
+  'a damaged replica joins again, but only when the others have a leader',
+  [],
+  async (replicas) => {
+    const [damaged, second, third] = (await replicas.add(3)) as Three;
+    const { id, clusterId } = await damaged.status();
+    for (let at = 0; at < KEYS; at++) {
+      await callOnce(damaged.clientPort, methods.put, { key: `key${at}`, value: valueOf(at) });
+    }
+    await Promise.all(replicas.all.map((replica) => replica.kill()));
+    const log = join(damaged.dataDir, 'raft');
+    changeInWriteAheadLog(log, valueOf(KEYS - 10));
+    const files = filesOf(log);
+
+    for (const replica of [damaged, second]) replicas.start(replica);
+    await damaged.logs(/stay until the others have a leader.*acknowledged writes would be lost/);
+    assert.equal((await damaged.probe('/livez')).status, 200);
+    assert.deepEqual(filesOf(log), files);
+
+    replicas.start(third);
+    await damaged.ready();
+    await replicas.hasVoters(3);
+    const rejoined = await damaged.status();
+    assert.deepEqual([rejoined.id === id, rejoined.clusterId], [false, clusterId]);
+    assert.deepEqual(filesOf(join(damaged.dataDir, 'set-aside', 'raft')), files);
+
+    // Without this file, the replica does not even know its id.
+    await second.kill();
+    writeFileSync(join(second.dataDir, 'member.meta'), 'damaged');
+    await replicas.run([second]);
+    const all = { key: 'key', range_end: 'kez', count_only: true };
+    assert.equal((await callOnce(second.clientPort, methods.range, all))['count'], BigInt(KEYS));
   },
 );

@@ -17,21 +17,24 @@ scenario(
     await Promise.all(lost.map(loseVolume));
     for (const replica of lost) replicas.start(replica);
     for (const replica of lost) {
-      await replica.logs(/2 of its 3 voters are missing \(r2, r3\).*--force-new-cluster/);
+      await replica.logs(/2 of its 3 voters are missing \(r2, r3\).*raftkv repair/);
       assert.equal((await replica.probe('/livez')).status, 200);
       const { status, text } = await replica.probe('/readyz');
       assert.equal(status, 503);
       assert.match(text, /waiting to join a cluster: cluster \w+ has no leader/);
       assert.ok(!existsSync(join(replica.dataDir, 'member.meta')));
     }
-    await survivor.logs(/--force-new-cluster/);
+    await survivor.logs(/raftkv repair/);
     await assert.rejects(callOnce(survivor.clientPort, methods.range, { key: 'kept' }, 500));
     const { stdout } = await raftkv(['status', `--endpoints=127.0.0.1:${survivor.clientPort}`]);
     assert.match(stdout, /^r2 .*waiting to join a cluster: cluster \w+ has no leader/m);
 
-    assert.equal(await survivor.terminate(), 0);
-    replicas.start(survivor, ['--force-new-cluster']);
-    await survivor.logs(/remove --force-new-cluster and start the others without data/);
+    const repair = await raftkv([
+      'repair',
+      '--yes',
+      `--endpoints=127.0.0.1:${survivor.clientPort}`,
+    ]);
+    assert.equal(repair.code, 0, repair.stderr);
     await Promise.all(replicas.all.map((replica) => replica.ready()));
     await replicas.hasVoters(3);
     for (const { clientPort } of lost) {

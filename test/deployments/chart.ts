@@ -166,7 +166,7 @@ describe('with storage', () => {
       await release.loseVolumes(...lost);
       const acknowledged = counter.acknowledged;
 
-      await eventually(() => assert.match(survivor.log.slice(logged), /--force-new-cluster/));
+      await eventually(() => assert.match(survivor.log.slice(logged), /raftkv repair/));
       for (const { member } of earlier) {
         const pod = release.pod(member);
         const [{ livenessProbe, readinessProbe }] = pod.pod.spec.containers;
@@ -174,16 +174,11 @@ describe('with storage', () => {
         await assert.rejects(pod.exec('raftkv', 'get', 'counter'));
         assert.equal(await pod.passes(readinessProbe), false);
       }
-      await assert.rejects(survivor.exec('raftkv', 'status'), /--force-new-cluster/);
+      await assert.rejects(survivor.exec('raftkv', 'status'), /raftkv repair/);
       assert.equal(counter.acknowledged, acknowledged);
 
       // The steps of docs/how-to/kubernetes.md.
-      const configMap = 'configmap raftkv-force-new-cluster';
-      await release.run(`kubectl create ${configMap} --from-literal=pod=${name}`);
-      await survivor.restart();
-      await release.settled(3);
-      await release.run(`kubectl delete ${configMap}`);
-      await survivor.restart();
+      await survivor.exec('raftkv', 'repair', '--yes');
       await release.settled(3);
     }));
 });

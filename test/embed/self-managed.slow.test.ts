@@ -12,6 +12,8 @@ import { type MembershipChange, type NodeOptions, startNode } from '../../src/in
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
+import { raftkv } from '../cli/raftkv.js';
+import { electionTimeoutMs } from '../cluster/harness.js';
 import { until } from '../until.js';
 import { Application, startApplications, withFirst } from './applications.js';
 import { atEnd, cleanUp, folder, freeUrl } from './support.js';
@@ -123,4 +125,52 @@ test('replicas find each other with a function, join again after a removal, and 
     first.status().members.map(({ name }) => name),
     ['first'],
   );
+});
+
+test('a replica without dataDir repairs a lost majority, by a method and by a command', async () => {
+  const original = tmpdir();
+  const discover = [await freeUrl(), await freeUrl(), await freeUrl()];
+  const timing = { electionTimeoutMs, heartbeatIntervalMs: electionTimeoutMs / 10 };
+  const [own, ...others] = discover.map((url) => ({
+    ...timing,
+    listenPeerUrls: [url],
+    cluster: { discover },
+  }));
+  const startOthers = () => {
+    process.env['TMPDIR'] = folder();
+    return startApplications(others);
+  };
+  atEnd(() => (process.env['TMPDIR'] = original));
+  const starting = startOthers();
+  const environment = { TMPDIR: (process.env['TMPDIR'] = folder()) };
+  const node = await startNode({ ...own, logger: silentLogger });
+  atEnd(() => node.close());
+  const coordinator = node.coordinator({ defaultTimeoutMs: 60_000, closeGraceMs: 0 });
+  const loseMajority = async (applications: readonly Application[]): Promise<void> => {
+    await until('three members vote', () => {
+      return node.status().members.filter(({ isLearner }) => !isLearner).length === 3;
+    });
+    await Promise.all(applications.map((application) => application.kill()));
+    await until('there is no leader', () => node.status().leader === null);
+  };
+  const applications = await starting;
+  await node.ready({ timeoutMs: 60_000 });
+  await coordinator.put('key', 'kept');
+  await assert.rejects(node.repair({ confirm: () => true }), { code: 'NODE_CANNOT_REPAIR' });
+  const lostToken = await (applications[0] as Application).ask('lock', 'held', 600_000);
+  await coordinator.put('after the lock', '');
+  const { clusterId } = node;
+
+  await loseMajority(applications);
+  assert.equal(await node.repair({ confirm: ({ missing }) => missing.length !== 2 }), false);
+  assert.equal(node.clusterId, clusterId);
+  assert.equal(await node.repair({ confirm: () => true }), true);
+  assert.notEqual(node.clusterId, clusterId);
+  assert.equal(await coordinator.tryLock('held'), null);
+  assert.ok((await coordinator.lock('free')).token > lostToken + 1_000);
+
+  await loseMajority(await startOthers());
+  const { code, stderr } = await raftkv(['repair', '--embedded', '--yes'], { environment });
+  assert.equal(code, 0, stderr);
+  assert.equal((await coordinator.get('key'))?.value, 'kept');
 });

@@ -61,22 +61,10 @@ spec:
         - name: raftkv
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command:
-            - sh
-            - -c
-            - |
-              if [ "$FORCE_NEW_CLUSTER_POD" = "$POD_NAME" ]; then
-                exec raftkv server --force-new-cluster
-              fi
-              exec raftkv server
+          command: [raftkv, server]
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # An operator creates this ConfigMap when the majority is lost. It is not a value of
-            # the chart, because a change of the template would restart all pods.
-            - name: FORCE_NEW_CLUSTER_POD
-              valueFrom:
-                configMapKeyRef: { name: {{ $name }}-force-new-cluster, key: pod, optional: true }
             {{- with .Values.s3.existingSecret }}
             {{- range $key := list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
             - name: {{ $key }}

@@ -84,7 +84,21 @@ export class Passwords {
 
   /** Rejects unless `password` is the current password of the user. */
   verify(name: string, password: string, call: WaitingCall): Promise<Authenticated> {
-    const read = this.#reads.fromNow();
+    return this.#verify(name, password, call, this.#reads.fromNow());
+  }
+
+  /** Like `verify`, but it needs no leader. So it may accept a password that was changed. */
+  verifyLocally(name: string, password: string, call: WaitingCall): Promise<Authenticated> {
+    return this.#verify(name, password, call, () => Promise.resolve());
+  }
+
+  /** @param read waits until this member has the users that count */
+  #verify(
+    name: string,
+    password: string,
+    call: WaitingCall,
+    read: (endTurn: () => void) => Promise<void>,
+  ): Promise<Authenticated> {
     return this.#inTurn(name, call, async (endTurn) => {
       await read(endTurn);
       const { view } = this.member.auth;

@@ -34,7 +34,7 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
       unary(ClusterStatusService.Members, logger, async () => {
         const members = await member.describeMembers();
         const isSelfManaged = members.some(({ phase }) => phase !== '');
-        const remedy = isSelfManaged && hasLostMajority(members) ? LOST_MAJORITY_REMEDY : '';
+        const remedy = hasLostMajority(members) ? LOST_MAJORITY_REMEDY : '';
         const wantedVoters = isSelfManaged ? member.voterCount : 0;
         const respondingMemberId = member.memberId;
         return MembersResponse.encode({ respondingMemberId, members, remedy, wantedVoters });

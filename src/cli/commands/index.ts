@@ -10,6 +10,7 @@ import { keyCommands } from './keys.js';
 import { leaseCommands } from './lease.js';
 import { elect, lock } from './lock.js';
 import { replaceMember } from './member-replace.js';
+import { repair } from './repair.js';
 import { snapshotCommands } from './snapshot.js';
 import { status } from './status.js';
 import { txn } from './txn.js';
@@ -43,6 +44,7 @@ export const commands: readonly Command[] = [
   lock,
   elect,
   status,
+  repair,
   ...accessCommands,
   replaceMember,
   ...clusterCommands,

@@ -106,8 +106,8 @@ export const cluster = {
     flag: 'force-new-cluster',
     kind: boolean,
     help:
-      'Start a new cluster with this member only and its current data, for a single start: ' +
-      'when a majority is lost and there is no backup.',
+      'Start a new cluster with this member only and its current data, for a single start. ' +
+      'Like `raftkv repair`, for a member that does not run.',
   }),
   initialClusterToken: option({
     flag: 'initial-cluster-token',

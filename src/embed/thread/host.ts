@@ -7,7 +7,7 @@ import type { LoadedConfig } from '../../config/server-config.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import { identityAtStart } from '../../server/data-directory.js';
+import { checkBeforeStart } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
 import { lockDirectory } from '../../storage/leveldb/directory-lock.js';
@@ -47,7 +47,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
   const { config } = loaded;
   // Both report errors before the data directory is created.
   if (isTemporary) await prepareTemporaryDirectory(config.dataDir);
-  else await identityAtStart(config);
+  else await checkBeforeStart(config);
   prepareDataDir(config.dataDir, 'dataDir');
   const unlock = await lockUnlessServed(config.dataDir, signal);
   if (unlock === null) return;

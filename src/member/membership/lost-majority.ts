@@ -1,17 +1,34 @@
 import { formatId } from '../../lib/ids.js';
 import { toleranceOf, votersAmong } from '../../lib/voters.js';
-import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import { hasQuorum, hasVote } from '../../raft/node.js';
+import type {
+  DescribedMember,
+  MemberStatus,
+  RepairResponse,
+} from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
+import { MemberError } from '../errors.js';
 
 /** Election timeouts without a leader until the first report, and between two reports. */
 const FIRST_REPORT_TIMEOUTS = 5;
 const NEXT_REPORT_TIMEOUTS = 60;
 
+const RUNBOOK = 'docs/how-to/runbooks.md, "When the majority is lost for good"';
+
 export const LOST_MAJORITY_REMEDY =
-  'Start the missing voters, or repair the network. If their data are lost for good, stop all ' +
-  'members, and start the one with the highest index once with --force-new-cluster. That needs ' +
-  'a persistent data directory, and can lose the latest writes: ' +
-  'first read docs/how-to/self-managed.md, "When the majority is lost".';
+  'Start the missing voters, or repair the network. If their data are lost for good, run ' +
+  `\`raftkv repair\` at a remaining member. It can lose the latest writes: see ${RUNBOOK}.`;
+
+export const REPLACED_TEXT =
+  'the cluster was repaired without this member, which can return only as a new one with an ' +
+  `empty data directory; see ${RUNBOOK}`;
+
+/** A member stops with this reason to be started again, as the only member of a new cluster. */
+export class RestartForRepair extends MemberError {
+  constructor() {
+    super('MEMBER_STOPPED', 'restarting the member to repair its cluster');
+  }
+}
 
 /** Whether too few voters answer to elect a leader. */
 export function hasLostMajority(members: readonly DescribedMember[]): boolean {
@@ -27,8 +44,8 @@ export function missingVoters(members: readonly DescribedMember[]): string[] {
 }
 
 /**
- * Reports a lost majority, which a self-managed cluster never repairs: the missing voters may only
- * be cut off, and go on without this member.
+ * Reports a lost majority. Only a person may repair it: the missing voters may only be cut off, and
+ * go on without this member.
  */
 export async function runMajorityCheck(
   context: MemberContext,
@@ -38,7 +55,8 @@ export async function runMajorityCheck(
   const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
   let dueAt = after(FIRST_REPORT_TIMEOUTS);
   while (!consensus.isStopped) {
-    if (consensus.hasActiveLeader()) {
+    // Without an entry, the other members may just not have started yet.
+    if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
       const members = await reporter.describeMembers();
@@ -52,4 +70,76 @@ export async function runMajorityCheck(
     }
     await clock.sleep(heartbeatIntervalMs);
   }
+}
+
+/** A member that answers. */
+interface Survivor {
+  readonly id: bigint;
+  readonly status: MemberStatus;
+}
+
+/** See `MemberApi.planRepair`. @throws MemberError MEMBER_STOPPED */
+export async function planRepair(
+  context: MemberContext,
+  reporter: { ask(peer: bigint): Promise<MemberStatus | undefined> },
+): Promise<RepairResponse> {
+  const { clusterId, memberId, name, consensus, kv } = context;
+  const { configuration } = consensus;
+  const { voters, learners } = configuration;
+  const isAsking = kv().members().length > 0 && !consensus.hasActiveLeader();
+  const peers = isAsking ? [...voters, ...learners].filter((id) => id !== memberId) : [];
+  const answers = await Promise.all(peers.map((id) => reporter.ask(id)));
+  if (consensus.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
+  const survivors = peers.flatMap((id, at) => (answers[at] ? { id, status: answers[at] } : []));
+  const missing = peers.filter((id, at) => !answers[at] && hasVote(configuration, id));
+  return {
+    clusterId,
+    memberId,
+    name,
+    isSelfManaged: context.selfManagement !== undefined,
+    revision: kv().revision,
+    unappliedEntries: consensus.log.lastIndex - consensus.lastApplied,
+    missing: missing.map((id) => nameOf(context, id)).sort(),
+    survivors: survivors.map(({ id }) => nameOf(context, id)).sort(),
+    betterEndpoints: [],
+    ...judgeRepair(context, survivors),
+  };
+}
+
+function judgeRepair(
+  context: MemberContext,
+  survivors: readonly Survivor[],
+): { refusal: string; betterEndpoints?: readonly string[] } {
+  const { memberId, name, consensus, kv } = context;
+  const { configuration, log } = consensus;
+  const isMember = [...configuration.voters, ...configuration.learners].includes(memberId);
+  if (!isMember || kv().members().length === 0) {
+    return { refusal: `${name} was removed, or has no usable data; use another member` };
+  }
+  if (consensus.hasActiveLeader() || survivors.some(({ status }) => status.leaderId !== 0n)) {
+    return { refusal: 'the cluster has a leader; see `raftkv status`' };
+  }
+  const isAnswering = (voter: bigint) =>
+    voter === memberId || survivors.some(({ id }) => id === voter);
+  if (hasQuorum(configuration, isAnswering)) {
+    return { refusal: 'a majority of the voters answers, and can elect a leader' };
+  }
+  // The log that would win an election has all committed entries that the others have (§5.4.1).
+  let best = { id: memberId, term: log.lastTerm, index: log.lastIndex };
+  for (const { id, status } of survivors) {
+    // A member of 0.2.0 reports only what it has applied.
+    const term = status.lastLogTerm || best.term;
+    const index = status.lastLogIndex || status.appliedIndex;
+    if (term > best.term || (term === best.term && index > best.index)) best = { id, term, index };
+  }
+  if (best.id === memberId) return { refusal: '' };
+  const better = nameOf(context, best.id);
+  return {
+    refusal: `${better} has later data than ${name}; repair the cluster there, or stop ${better}`,
+    betterEndpoints: kv().member(best.id)?.clientURLs ?? [],
+  };
+}
+
+function nameOf({ kv }: MemberContext, id: bigint): string {
+  return kv().member(id)?.name || formatId(id);
 }

@@ -7,7 +7,7 @@ import {
   describeMember,
   runRediscovery,
 } from '../../../src/bootstrap/rediscovery.js';
-import { ReplicaLife } from '../../../src/bootstrap/replica-life.js';
+import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
@@ -99,7 +99,7 @@ export class Replica extends Machine {
     const life = ReplicaLife.start(
       {
         logger: this.#logger,
-        start: (onMemberFailure, signal) => this.#startMember(onMemberFailure, signal),
+        start: (start) => this.#startMember(start),
         setAside: async () => this.loseData(),
         onRejoined: () => undefined,
         onFailure,
@@ -157,7 +157,7 @@ export class Replica extends Machine {
     this.process?.condition.set(this.process.status !== 'up');
   }
 
-  async #startMember(onFailure: (error: Error) => void, signal?: AbortSignal) {
+  async #startMember({ onFailure, signal }: MemberStart) {
     const { scheduler, profile, network, addresses, options } = this.world;
     const identity = await this.#identity(signal);
     const process = this.#processOf(identity);
@@ -203,7 +203,7 @@ export class Replica extends Machine {
       this.#endMember('kill');
     };
     let stopping: Promise<void> | undefined;
-    return { stop: () => (stopping ??= stop()) };
+    return { member, stop: () => (stopping ??= stop()) };
   }
 
   /** From the data directory, or from the other replicas. */

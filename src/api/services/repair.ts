@@ -1,0 +1,33 @@
+import type { Logger } from '../../lib/logger.js';
+import type { MemberApi } from '../../member/api.js';
+import { RepairResponse, RepairService } from '../../rpc/generated/raftkv.status.js';
+import type { ServiceTable } from '../../rpc/handlers.js';
+import { Status } from '../../rpc/status.js';
+import type { Passwords } from '../auth/passwords.js';
+import { StatusError } from '../errors.js';
+import { unary } from './handler.js';
+
+/** raftkv.status.Repair. */
+export function repairService(
+  member: MemberApi,
+  logger: Logger,
+  passwords: Passwords,
+): ServiceTable {
+  const repair = unary(RepairService.Repair, logger, async (request, call) => {
+    const { memberId, user, password } = request;
+    if (user !== '' && member.auth.view.isEnabled) {
+      call.caller = await passwords.verifyLocally(user, password, call);
+    }
+    member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
+    const plan = await member.planRepair();
+    if (memberId === 0n) return RepairResponse.encode(plan);
+    const refusal = memberId === plan.memberId ? plan.refusal : `the call has reached ${plan.name}`;
+    if (refusal !== '') {
+      const message = `raftkv: nothing was repaired: ${refusal}`;
+      throw new StatusError({ code: Status.FAILED_PRECONDITION, message });
+    }
+    member.stopForRepair();
+    return RepairResponse.encode(plan);
+  });
+  return { unary: new Map([repair]), streams: new Map() };
+}

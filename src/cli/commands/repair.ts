@@ -1,0 +1,94 @@
+import type { Client } from '../../client/client.js';
+import { executeRepair, planRepair, type RepairLogin } from '../../client/repair.js';
+import { formatPaddedId } from '../../lib/ids.js';
+import type { RepairResponse } from '../../rpc/generated/raftkv.status.js';
+import { defineCommand, type Globals } from '../command.js';
+import { withEndpoint } from '../connect.js';
+import { commandError } from '../failure.js';
+import { toggle, value } from '../flags.js';
+import { linesOfStdin, note, writeOut } from '../stdio.js';
+
+export const repair = defineCommand({
+  usage: 'repair',
+  description:
+    'Repairs a cluster that has lost its majority for good. ' +
+    'The remaining member with the most data becomes a new cluster, which can lose the latest ' +
+    'writes. The command says so and asks. It refuses while a majority of the voters answers.',
+  flags: {
+    yes: toggle('Do not ask'),
+    embedded: toggle('Use the member of an application without dataDir on this machine'),
+    'data-dir': value('Use the member of the application with this dataDir on this machine'),
+  },
+  examples: ['raftkv repair --endpoints 10.0.0.1:2379', 'raftkv repair --embedded --yes'],
+  async run({ flags, globals }) {
+    if (flags.embedded || flags['data-dir'] !== '') {
+      const { withEmbeddedMember } = await import('../../embed/local-client.js');
+      return withEmbeddedMember(flags['data-dir'] || null, (client) =>
+        repairWith(client, {}, flags.yes),
+      );
+    }
+    const { auth } = globals;
+    const hasPassword = auth !== undefined && 'password' in auth;
+    const login = hasPassword ? { user: auth.username, password: auth.password } : {};
+    const withoutLogin = hasPassword ? { ...globals, auth: undefined } : globals;
+    const endpoint = await bestEndpoint(withoutLogin, login);
+    return withEndpoint(withoutLogin, endpoint, (client) => repairWith(client, login, flags.yes));
+  },
+});
+
+/** The endpoint of the member with the most data if that answers, and otherwise of another one. */
+async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<string> {
+  const ask = async (endpoint: string) => {
+    const plan = await withEndpoint(globals, endpoint, (client) => planRepair(client, login));
+    return { endpoint, plan };
+  };
+  const outcomes = await Promise.allSettled(globals.endpoints.map(ask));
+  const answers = outcomes.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
+  const first = answers.find(({ plan }) => plan.refusal === '') ?? answers[0];
+  if (first === undefined) throw (outcomes[0] as PromiseRejectedResult).reason;
+  const better = await Promise.any(first.plan.betterEndpoints.map(ask)).catch(() => null);
+  return (better?.plan.refusal === '' ? better : first).endpoint;
+}
+
+async function repairWith(client: Client, login: RepairLogin, isConfirmed: boolean): Promise<void> {
+  const plan = await planRepair(client, login);
+  if (plan.refusal !== '') throw commandError(`nothing was repaired: ${plan.refusal}`);
+  await writeOut([consequencesOf(plan)]);
+  if (!isConfirmed) await confirm();
+  const { clusterId, revision } = await executeRepair(client, login, plan);
+  const next = plan.isSelfManaged
+    ? 'The other replicas join it by themselves.'
+    : 'Add members with `raftkv member add`, and start them with empty data directories.';
+  await writeOut([
+    `Repaired: ${plan.name} is cluster ${formatPaddedId(clusterId)}, at revision ${revision}.\n`,
+    `${next}\n`,
+  ]);
+}
+
+function consequencesOf(plan: RepairResponse): string {
+  const { name, revision, unappliedEntries, missing, survivors, isSelfManaged } = plan;
+  const fate = isSelfManaged ? 'set their data aside and join again' : 'stop, and keep their data';
+  const lines = [
+    `These voters do not answer: ${missing.join(', ')}.`,
+    `${name} becomes a new cluster, with its data up to revision ${revision}` +
+      (unappliedEntries > 0 ? ` and ${unappliedEntries} later entries of its log.` : '.'),
+    ...(survivors.length > 0 ? [`No more data are at: ${survivors.join(', ')}.`] : []),
+    '',
+    '- Writes that only the missing voters have stored are lost, also acknowledged ones.',
+    '- A lock among these writes can be granted again while its owner still uses it.',
+    '  The new fencing tokens are higher. Watches end as compacted.',
+    '- If the missing voters are only cut off, they may still serve their clients.',
+    `  Stop them first: all that they accept is lost when they reach ${name}.`,
+    `- All other members ${fate}.`,
+  ];
+  return `${lines.join('\n')}\n\n`;
+}
+
+async function confirm(): Promise<void> {
+  note('Type "yes" to repair the cluster:');
+  for await (const line of linesOfStdin()) {
+    if (line.trim() === 'yes') return;
+    break;
+  }
+  throw commandError('nothing was repaired: answer "yes", or use --yes');
+}

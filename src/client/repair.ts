@@ -1,0 +1,49 @@
+/* The repair of a lost majority, for `raftkv repair` and `EmbeddedNode.repair`. */
+import { SystemClock } from '../lib/clock.js';
+import { type RepairResponse, RepairService } from '../rpc/generated/raftkv.status.js';
+import type { Client } from './client.js';
+import { ClientError } from './errors.js';
+
+/** The member waits for its peers for an election timeout, which can be long. */
+const PLAN_TIMEOUT_MS = 60_000;
+/** The member reads all its data twice. */
+const RESTART_TIMEOUT_MS = 300_000;
+const POLL_MS = 50;
+
+/** Part of each request, because a login needs a leader. */
+export interface RepairLogin {
+  readonly user?: string;
+  readonly password?: string;
+}
+
+/** Asks a member what a repair with its data would do. Changes nothing. */
+export function planRepair(client: Client, login: RepairLogin): Promise<RepairResponse> {
+  return client.call(RepairService.Repair, login, {
+    timeoutMs: PLAN_TIMEOUT_MS,
+    isIdempotent: true,
+  });
+}
+
+/**
+ * Repairs the cluster with the member of `plan`, which checks again that the majority is lost.
+ * Resolves when it runs as a member of the new cluster, to its state there.
+ */
+export async function executeRepair(
+  client: Client,
+  login: RepairLogin,
+  { memberId, clusterId }: RepairResponse,
+): Promise<RepairResponse> {
+  const { Repair } = RepairService;
+  await client.call(Repair, { ...login, memberId }, { timeoutMs: PLAN_TIMEOUT_MS });
+  const clock = new SystemClock();
+  const deadline = clock.now() + RESTART_TIMEOUT_MS;
+  while (clock.now() < deadline) {
+    const options = { timeoutMs: deadline - clock.now(), isIdempotent: true, waitForReady: true };
+    const state = await client.call(Repair, login, options);
+    if (state.clusterId !== clusterId) return state;
+    await clock.sleep(POLL_MS);
+  }
+  throw new ClientError('CLIENT_TIMEOUT', 'the member has not repaired its cluster; see its log', {
+    endpoint: '',
+  });
+}

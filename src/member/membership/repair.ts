@@ -1,0 +1,175 @@
+/*
+ * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
+ * which it is the only member (docs/decisions/0036). This happens before the member starts.
+ * `raftkv repair` restarts a member for it, after the checks in lost-majority.ts.
+ */
+import { loadState, stateWrite } from '../../kv/load.js';
+import { encodeMemberKey, encodeMemberRecord, encodeTombstone } from '../../kv/members.js';
+import type { KvWrite } from '../../kv/ports.js';
+import { raisedRevision } from '../../kv/raise-revision.js';
+import { replay } from '../../kv/replay.js';
+import { formatPaddedId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import { RaftLog } from '../../raft/log.js';
+import { hasQuorum } from '../../raft/node.js';
+import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
+import type { Disk } from '../../storage/disk.js';
+import {
+  type MemberMarker,
+  readMemberMarker,
+  writeMemberMarker,
+} from '../../storage/member-store.js';
+import { requireSupported } from '../command-version.js';
+import { MemberError } from '../errors.js';
+import { type MemberDisk, openMemberDisk } from '../member-disk.js';
+
+/**
+ * Added to the number of the last incarnation. The log may hold later incarnations, if this
+ * directory is an older copy.
+ */
+const SKIPPED_INCARNATIONS = 2 ** 32;
+/** A member that has missed more repairs is not recognized as a former one. */
+const MAX_ANCESTORS = 16;
+
+/** How a person has asked for a repair: with `raftkv repair`, or with `--force-new-cluster`. */
+export type RepairTrigger = 'command' | 'flag';
+
+export interface RepairParts {
+  readonly disk: Disk;
+  readonly logger: Logger;
+  /** Random. The id of the new cluster, and of its timeline. */
+  readonly newId: bigint;
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
+  /** Asks the member at a peer URL for its cluster. Rejects if there is no answer. */
+  readonly describeCluster: (url: string) => Promise<ClusterDescription>;
+}
+
+/**
+ * Call it before each start of a member. It repairs if there is a trigger, and completes a repair
+ * that was interrupted. The flag acts once, and again after a start without it.
+ *
+ * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. The data are unchanged then
+ */
+export async function repairIfDue(
+  trigger: RepairTrigger | null,
+  parts: RepairParts,
+): Promise<void> {
+  const { disk, logger } = parts;
+  const marker = await readMemberMarker(disk);
+  if (!marker?.created) {
+    if (trigger === null) return;
+    throw cannotRepair(`no member has its data in ${disk.path}; give the directory of a member`);
+  }
+  const { forced } = marker;
+  if (forced?.stage === 'done' && trigger === 'flag') {
+    const text = '--force-new-cluster was already executed at an earlier start and has no effect';
+    logger.warn({ clusterId: formatPaddedId(marker.clusterId) }, `${text}; remove it`);
+  } else if (trigger !== null || forced?.stage === 'begun') {
+    await repair(marker, trigger, parts);
+  } else if (forced?.stage === 'done') {
+    await writeMemberMarker(disk, { ...marker, forced: { ...forced, stage: 'over' } });
+  }
+}
+
+async function repair(
+  marker: MemberMarker,
+  trigger: RepairTrigger | null,
+  parts: RepairParts,
+): Promise<void> {
+  const { disk, logger, newId } = parts;
+  const begun = marker.forced?.stage === 'begun' ? marker.forced : null;
+  const clusterId = begun ? marker.clusterId : newId;
+  const formerClusterId = begun?.formerClusterId ?? marker.clusterId;
+  const record = (stage: 'begun' | 'done' | 'over') =>
+    writeMemberMarker(disk, { ...marker, clusterId, forced: { formerClusterId, stage } });
+
+  const identity = { ...marker, initialMembers: [] };
+  const data = await openMemberDisk(identity, disk, { logger, isAlone: true });
+  try {
+    const { configuration } = new RaftLog(data.loaded.snapshot, data.loaded.entries);
+    if (![...configuration.voters, ...configuration.learners].includes(marker.memberId)) {
+      throw cannotRepair('the member was removed, or has not received its data; use another one');
+    }
+    if (!begun && trigger === 'flag') {
+      const answering = await answeringMembers(data, marker, parts);
+      if (answering.length > 1 && hasQuorum(configuration, (id) => answering.includes(id))) {
+        throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
+      }
+    }
+    // After the checks, so that a rejected member can return to its cluster. Before the data
+    // change, because a member that is a majority by itself must never use the old cluster id.
+    await record('begun');
+    const revision = await beginTimeline(data, marker.memberId, clusterId, parts);
+    await record(trigger === 'flag' ? 'done' : 'over');
+    const ids = {
+      clusterId: formatPaddedId(clusterId),
+      formerClusterId: formatPaddedId(formerClusterId),
+    };
+    const advice = trigger === 'flag' ? '; remove --force-new-cluster' : '';
+    logger.warn({ ...ids, revision }, `created a new cluster with this member only${advice}`);
+  } finally {
+    await data.close();
+  }
+}
+
+/** The ids of this member and of those of its cluster that run. */
+async function answeringMembers(
+  { raftStore }: MemberDisk,
+  { memberId, clusterId }: MemberMarker,
+  { describeCluster }: RepairParts,
+): Promise<bigint[]> {
+  const urls = raftStore.knownMembers.flatMap(({ peerURLs }) => peerURLs);
+  const answers = await Promise.all(urls.map((url) => describeCluster(url).catch(() => null)));
+  const peers = answers.flatMap((one) => (one?.clusterId === clusterId ? one.memberId : []));
+  return [memberId, ...peers];
+}
+
+/**
+ * Makes the data of a stopped member the beginning of a child of its timeline. The members of the
+ * parent stop when they learn of it (`isReplacedBy`). Can be repeated after a crash.
+ *
+ * All entries of the log are applied, committed or not, and then compacted. So it does not matter
+ * which change of the members was under way.
+ *
+ * @returns the new revision
+ */
+async function beginTimeline(
+  { loaded, raftStore, keySpace }: MemberDisk,
+  memberId: bigint,
+  timelineId: bigint,
+  { wallClock, logger }: RepairParts,
+): Promise<number> {
+  const { kv } = keySpace;
+  const unapplied = loaded.entries.filter(({ index }) => index > kv.appliedIndex);
+  await replay(kv, unapplied, requireSupported);
+
+  const revision = raisedRevision(kv.revision, wallClock(), logger);
+  const timelineAncestors = [kv.timeline.id, ...kv.timeline.ancestors]
+    .filter((id) => id !== 0n && id !== timelineId)
+    .slice(0, MAX_ANCESTORS);
+  const members = kv.members().map((member) => ({ ...member, isLearner: false }));
+  const records = members.map((member): KvWrite => {
+    const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
+    return { table: 'member', key: encodeMemberKey(member.id), value };
+  });
+  const changes = { revision, compactRevision: revision, timelineId, timelineAncestors };
+  await keySpace.withStore(async (store) =>
+    store.write([...records, stateWrite({ ...(await loadState(store)), ...changes })]),
+  );
+
+  const configuration = { voters: [memberId], learners: [] };
+  await raftStore.compact({ index: kv.appliedIndex, term: kv.appliedTerm, configuration });
+  await raftStore.saveKnownMembers(members.filter(({ id }) => id === memberId));
+  await raftStore.saveTimeline({ ...kv.timeline, id: timelineId });
+  // The data may have been refused in the old cluster. The new one has no others.
+  await raftStore.saveIncarnations({
+    published: raftStore.incarnations.published + SKIPPED_INCARNATIONS,
+    isRefused: false,
+  });
+  return revision;
+}
+
+function cannotRepair(reason: string): MemberError {
+  return new MemberError('MEMBER_CANNOT_REPAIR', `cannot create a new cluster: ${reason}`);
+}

@@ -1,0 +1,200 @@
+import assert from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
+import { test } from 'node:test';
+import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
+import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
+import { raisedRevision } from '../../src/kv/raise-revision.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { openMemberDisk } from '../../src/member/member-disk.js';
+import { repairIfDue, type RepairTrigger } from '../../src/member/membership/repair.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
+import { RaftLog } from '../../src/raft/log.js';
+import type { Configuration } from '../../src/raft/messages.js';
+import { defaultRaftOptions } from '../../src/raft/options.js';
+import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
+import type { Disk } from '../../src/storage/disk.js';
+import { readMemberMarker } from '../../src/storage/member-store.js';
+import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
+
+const OLD = 0xccn;
+const NEW = 0xddn;
+const record = (id: bigint) => ({
+  id,
+  name: '',
+  peerURLs: [`http://m${id}:1`],
+  clientURLs: [],
+  isLearner: false,
+});
+const options = (clusterId: bigint) => ({
+  memberId: 1n,
+  clusterId,
+  name: 'm1',
+  clientURLs: [],
+  initialMembers: [1n, 2n, 3n].map(record),
+  raft: defaultRaftOptions,
+  maxRequestBytes: 1024,
+});
+const PARENT = 0x77n;
+const NOW = Date.UTC(2027, 0, 1);
+const RAISED = raisedRevision(0, NOW, silentLogger);
+
+const repair = (disk: Disk, trigger: RepairTrigger | null, newId = NEW) =>
+  repairIfDue(trigger, {
+    disk,
+    logger: silentLogger,
+    newId,
+    wallClock: () => NOW,
+    describeCluster: () => Promise.reject(new Error('no answer')),
+  });
+
+/**
+ * The disk of member 1 of 1, 2 and 3. Its log has a timeline id, a put, and perhaps a change of the
+ * members. None of them is applied.
+ */
+async function withMember(
+  body: (disk: Disk) => Promise<void>,
+  last?: { readonly change: MemberChange; readonly configuration: Configuration },
+): Promise<void> {
+  const disk = new RecordingDisk(await temporaryDirectory());
+  const entry = (index: number, kind: CommandKind, request: Buffer, members?: Configuration) =>
+    makeEntry(index, 5, encodeCommand(kind, 1, index, request), members ?? null);
+  const entries = [
+    entry(1, CommandKind.setTimeline, SetTimeline.encode({ id: PARENT })),
+    entry(2, CommandKind.put, PutRequest.encode({ key: 'uncommitted' })),
+  ];
+  if (last) {
+    const request = encodeMemberChange(last.change);
+    entries.push(entry(3, CommandKind.changeMember, request, last.configuration));
+  }
+  try {
+    const member = await openMemberDisk(options(OLD), disk);
+    await member.raftStore.save({ hardState: { currentTerm: 6, votedFor: 2n }, entries });
+    await member.close();
+    await body(disk);
+  } finally {
+    await rm(disk.path, { recursive: true });
+  }
+}
+
+/** What the next start would find. */
+async function stateOf(disk: Disk) {
+  const { clusterId } = (await readMemberMarker(disk)) ?? assert.fail('no member');
+  const { loaded, raftStore, keySpace, close } = await openMemberDisk(options(clusterId), disk);
+  const { kv } = keySpace;
+  await close();
+  return {
+    clusterId,
+    configuration: new RaftLog(loaded.snapshot, loaded.entries).configuration,
+    voters: kv.members().map(({ id, isLearner }) => !isLearner && id),
+    knownMembers: raftStore.knownMembers.map(({ id }) => id),
+    timeline: [raftStore.timeline.id, kv.timeline.id, ...kv.timeline.ancestors],
+    keys: kv.liveKeys,
+    isRaised: kv.revision >= RAISED && kv.compactRevision === kv.revision,
+  };
+}
+
+const UNCHANGED = { memberId: 1n, clusterId: OLD, created: true };
+const REPAIRED = {
+  clusterId: NEW,
+  configuration: { voters: [1n], learners: [] },
+  voters: [1n],
+  knownMembers: [1n],
+  timeline: [NEW, NEW, PARENT],
+  keys: 1,
+  isRaised: true,
+};
+
+test('a repair applies the whole log, and begins a child timeline with one member', async () => {
+  await withMember(async (disk) => {
+    await repair(disk, null);
+    assert.deepEqual(await readMemberMarker(disk), UNCHANGED);
+    await repair(disk, 'command');
+    assert.deepEqual(await stateOf(disk), REPAIRED);
+    await assert.rejects(openMemberDisk(options(OLD), disk), { code: 'STORAGE_OTHER_MEMBER' });
+    await repair(disk, 'command', 0xeen);
+    assert.deepEqual((await stateOf(disk)).timeline, [0xeen, 0xeen, NEW, PARENT]);
+  });
+});
+
+test('a repair ends any change of the members that the log ends with', async () => {
+  const changes: Parameters<typeof withMember>[1][] = [
+    {
+      change: { kind: 'add', id: 4n, peerURLs: ['http://m4:1'], isLearner: true },
+      configuration: { voters: [1n, 2n, 3n], learners: [4n] },
+    },
+    { change: { kind: 'demote', id: 1n }, configuration: { voters: [2n, 3n], learners: [1n] } },
+    {
+      change: { kind: 'moveVotes', voters: [2n] },
+      configuration: { voters: [2n], learners: [1n, 3n], outgoingVoters: [1n, 2n, 3n] },
+    },
+  ];
+  for (const last of changes) {
+    await withMember(async (disk) => {
+      await repair(disk, 'flag');
+      assert.deepEqual(await stateOf(disk), REPAIRED);
+    }, last);
+  }
+});
+
+test('the flag acts once, and again after a start without it', async () => {
+  await withMember(async (disk) => {
+    await repair(disk, 'flag');
+    await repair(disk, 'flag', 0xeen);
+    await repair(disk, null, 0xeen);
+    assert.deepEqual(await stateOf(disk), REPAIRED);
+    await repair(disk, 'flag', 0xeen);
+    assert.equal((await stateOf(disk)).clusterId, 0xeen);
+  });
+});
+
+test('a repair continues with data that the old cluster has refused', async () => {
+  await withMember(async (disk) => {
+    const refused = await openMemberDisk(options(OLD), disk);
+    await refused.raftStore.saveIncarnations({ published: 3, isRefused: true });
+    await refused.close();
+    await repair(disk, 'flag');
+    const opened = await openMemberDisk(options(NEW), disk);
+    // The log may contain the publications of later incarnations.
+    assert.deepEqual(opened.raftStore.incarnations, { published: 3 + 2 ** 32, isRefused: false });
+    await opened.close();
+  });
+});
+
+test('the next start completes a repair that was interrupted at any write', async () => {
+  for (let writes = 0, isComplete = false; !isComplete; writes++) {
+    await withMember(async (disk) => {
+      const failing = new RecordingDisk(disk.path);
+      failing.refuseAfter = writes;
+      isComplete = await repair(failing, 'command').then(
+        () => true,
+        () => false,
+      );
+      assert.ok(writes > 0 || !isComplete);
+      assert.equal((await readMemberMarker(disk))?.clusterId, NEW);
+      await repair(disk, null, 0xeen);
+      assert.deepEqual(await stateOf(disk), REPAIRED);
+    });
+  }
+});
+
+test('a member with a damaged key space stays in its cluster, which can repair it', async () => {
+  await withMember(async (disk) => {
+    await disk.remove('kv-0');
+    await assert.rejects(repair(disk, 'flag'), { code: 'STORAGE_DAMAGE' });
+    assert.deepEqual(await readMemberMarker(disk), UNCHANGED);
+  });
+});
+
+test('rejects a removed member, and a data directory without a member', async () => {
+  await withMember(
+    async (disk) => {
+      await assert.rejects(repair(disk, 'flag'), { code: 'MEMBER_CANNOT_REPAIR' });
+      assert.deepEqual(await readMemberMarker(disk), UNCHANGED);
+    },
+    { change: { kind: 'remove', id: 1n }, configuration: { voters: [2n, 3n], learners: [] } },
+  );
+  const disk = new RecordingDisk(await temporaryDirectory());
+  await assert.rejects(repair(disk, 'flag'), /no member has its data in/);
+  await rm(disk.path, { recursive: true });
+});
