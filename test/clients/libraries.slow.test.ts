@@ -49,7 +49,7 @@ const libraries = [
     name: 'Lua: lua-resty-etcd',
     folder: 'lua',
     skip: missingForLua(),
-    command: `exec sh run.sh 'dofile "client.lua"'`,
+    command: `exec sh run.sh 'loadfile("client.lua")()'`,
   },
 ];
 

@@ -98,7 +98,7 @@ local function watch_and_lease()
     end
   end)
 
-  io.stdout:write("watching\n"):flush()
+  io.stderr:write("watching\n")
   local received = 0
   local function on_event(kv)
     received = received + 1
