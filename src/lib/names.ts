@@ -124,8 +124,10 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
       if (one.status === 'rejected') failures.add((one.reason as NodeJS.ErrnoException).code);
     }
   }
+  // UNKNOWN is the code with which Deno refuses a name with an underscore.
+  const mayKnowMore = failures.has('UNKNOWN') || hasOtherSources();
   // The system asks DNS again, so it would wait for a silent server too.
-  if (!failures.has('ETIMEOUT') && hasOtherSources()) return askSystem(name);
+  if (mayKnowMore && !failures.has('ETIMEOUT')) return askSystem(name);
   const failure = [...failures].find((code) => !DENIALS.includes(code)) as string | undefined;
   const code = failure === undefined ? 'ENOTFOUND' : 'EAI_AGAIN';
   const reason = failure === undefined ? 'no such host' : `DNS has failed with ${failure}`;

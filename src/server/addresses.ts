@@ -58,6 +58,16 @@ export async function discoverAddresses(
   });
 }
 
+/**
+ * Throws for a name that discovery could not resolve. A connection to it might still succeed, but
+ * would reach only one of its replicas, and hide that the others were not asked.
+ */
+export function assertResolved(at: Discovered | undefined): void {
+  if (at?.socketPath === null && isIP(at.host) === 0) {
+    throw new Error('the name has no address, or DNS does not answer');
+  }
+}
+
 /** Empty if the host has no address, or if none is known yet. */
 async function addressesOf(
   host: string,

@@ -11,7 +11,7 @@ import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecurity } from '../transport/dial.js';
 import { describeReplica, type JoinHandler } from '../transport/join.js';
 import { PEER_URL } from '../transport/peer-urls.js';
-import { discoverAddresses, type Discovered, ownAddress } from './addresses.js';
+import { assertResolved, discoverAddresses, type Discovered, ownAddress } from './addresses.js';
 import type { Ports, Waiting } from './waiting.js';
 
 const ADDRESS_PAUSE_MS = 1_000;
@@ -91,7 +91,10 @@ export class Replica {
   discovery(signal: AbortSignal): Discovery {
     return {
       discover: async () => (await this.#discover(signal)).map(({ url }) => url),
-      describe: (url) => describeReplica(url, this.securityFor(url), signal),
+      describe: async (url) => {
+        assertResolved(this.#discovered.find((at) => at.url === url));
+        return describeReplica(url, this.securityFor(url), signal);
+      },
     };
   }
 

@@ -148,6 +148,16 @@ scenario(
   },
 );
 
+scenario('a replica does not bootstrap while DNS is silent for a name in --join', '', async (t) => {
+  sandbox.dns.silent.add('others');
+  const flags = ['--join=localhost:2380,others:2380', '--voters=1'];
+  const member = replicas(t)('alone', [...flags, '--listen-peer-urls=http://127.0.0.1:2380'], []);
+  await member.logs(/others:2380: the name has no address, or DNS does not answer/);
+  sandbox.dns.records.set('others', ['127.0.0.1']);
+  sandbox.dns.silent.clear();
+  await writes(member, '127.0.0.1');
+});
+
 scenario('0.0.0.0 serves IPv4 on a host where IPv6 is disabled', '', async (t) => {
   const { enter } = await sandbox.addHost();
   const [nsenter = '', ...there] = enter;

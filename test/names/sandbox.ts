@@ -48,6 +48,8 @@ export class Sandbox {
     await ip('link set lo up');
     await ip('link add hosts address 02:00:00:00:00:01 up type bridge');
     await ip(`address add ${GATEWAY}/64 dev hosts nodad`);
+    // The system asks DNS only for the families of which the machine has an address.
+    await ip('address add 10.0.0.254/24 dev hosts');
     const sandbox = new Sandbox(await DnsServer.start(53, GATEWAY));
     for (const path of ['/etc/resolv.conf', '/etc/hosts', '/etc/nsswitch.conf']) {
       sandbox.write(path, '');
