@@ -134,8 +134,6 @@ export class StatusReporter {
       version: VERSION,
       leaderId: status.leaderId ?? 0n,
       appliedIndex: status.lastApplied,
-      lastLogIndex: consensus.log.lastIndex,
-      lastLogTerm: consensus.log.lastTerm,
       quotaBytes,
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
