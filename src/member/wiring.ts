@@ -138,7 +138,8 @@ export function wire(
 
   const knownMembers = new KnownMembers(context, raftStore, fail);
   const peerAddresses = new PeerAddresses(context, knownMembers, onPeers);
-  const queue = new ReconfigurationQueue(context, node, applier);
+  const isMovingVotes = (): boolean => autopilot?.isMovingVotes ?? false;
+  const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes);
   const membership = new Membership(context, node, pending, barrier, queue, leave);
   const timeline = new MemberTimeline(context, raftStore, fail);
   const incarnations = new MemberIncarnations(

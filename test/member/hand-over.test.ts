@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../simulation/cluster.js';
-import { Deployment, electionTimeoutMs, TEMPORARY } from './self-managed-cluster.js';
+import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-managed-cluster.js';
 
 test('the cluster survives a crash of its leader in the middle of a hand-over', async () => {
   const deployment = await Deployment.start(TEMPORARY, 4);
@@ -45,4 +45,24 @@ test('the last voter with a temporary directory waits for a slow learner', async
   sim.cluster.resume(learner);
   await sim.finish('the stop', ended);
   await sim.put(learner, 'key', 'value');
+});
+
+test('when twelve of fifteen replicas stop at once, the votes move first, and once', async () => {
+  const deployment = await Deployment.start(PERSISTENT, 15, 1, {
+    disk: { writeMs: 0.1, syncMs: 40 },
+  });
+  const { sim, voters, running } = deployment;
+  const staying = running.slice(-3);
+  const { committedChanges } = sim.cluster.invariants;
+  const before = committedChanges.length;
+  // The announcements of the voters arrive behind those of nine learners.
+  const learners = running.filter((host) => !voters.includes(host) && !staying.includes(host));
+  const stopped = learners.map((host) => sim.member(host).handOver());
+  await sim.pass(20);
+  await deployment.stop(voters);
+  await sim.finish('the stops', Promise.all(stopped));
+  await deployment.untilVoters(staying, 12, 0);
+  const areJoint = committedChanges.slice(before).map((one) => !!one.configuration.outgoingVoters);
+  assert.equal(areJoint.filter(Boolean).length, 1);
+  assert.ok(areJoint.indexOf(true) < 4, `${areJoint.indexOf(true)} changes came first`);
 });

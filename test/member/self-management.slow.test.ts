@@ -23,9 +23,9 @@ test('a new replica replaces a killed leader, and is ready only with its vote', 
   for (const host of others) {
     assert.deepEqual(changesOf(host), [
       'add : it has asked to join',
-      `demote ${dead.name}: it does not answer`,
-      'promote m4: the cluster has 2 of 3 voters',
-      `remove ${dead.name}: it has not answered for a long time`,
+      `demote ${dead.name}: a voter makes no progress`,
+      'promote m4: a voter makes no progress',
+      `remove ${dead.name}: it has made no progress for a long time`,
     ]);
   }
   assert.deepEqual(leader.meters().automaticChanges, { add: 1, promote: 1, demote: 1, remove: 1 });
@@ -89,6 +89,7 @@ test('a hand-over ends in time when the learner is dead', async () => {
   deployment.kill((await deployment.add(1))[0] as Host);
   await deployment.sim.pass(electionTimeoutMs);
   assert.ok((await deployment.stop([deployment.leader])) < 5.1 * electionTimeoutMs);
+  await deployment.sim.until('the successor', () => !!deployment.sim.cluster.leader, 100);
   await deployment.sim.put(deployment.leader, 'key', 'value');
 });
 

@@ -1,20 +1,28 @@
-import { asError } from '../../lib/errors.js';
-import { formatId } from '../../lib/ids.js';
-import type { RaftNode } from '../../raft/node.js';
+import { JOINT_CHANGE_VERSION } from '../../kv/commands.js';
+import { changedMembers, type MemberChange } from '../../kv/members.js';
+import { hasQuorum, type RaftNode } from '../../raft/node.js';
 import type { MemberContext } from '../context.js';
-import { type Change, hasVacancy, type MemberHealth, nextChange } from './next-change.js';
 import type { ReconfigurationQueue } from './reconfiguration.js';
-import { voterCountOf } from './voter-count.js';
+import { voterSettingsOf } from './voter-count.js';
+import {
+  isChangeDue,
+  isStopping,
+  type MemberHealth,
+  movedVotes,
+  nextStep,
+  removalReason,
+  wantedVoters,
+} from './wanted-voters.js';
 
-/** How often the autopilot checks whether the last change was applied, in ms. */
+/** How often the autopilot checks whether a change can go on, in ms. */
 const BUSY_POLL_MS = 10;
 
 /**
- * On the leader of a self-managed cluster: watches the members, and makes the changes that
- * `nextChange` asks for.
+ * On the leader of a self-managed cluster: watches the members, gives the votes to those that
+ * `wantedVoters` names, and removes learners that are gone.
  *
  * Invariant: it decides only when all earlier changes are applied, and only on what it has seen in
- * this term. A change passes the same queue as one by hand, and never reaches a later leader.
+ * this term. It decides and appends a change in the same turn of the event loop.
  */
 export class Autopilot {
   /** Identifies the changes of the autopilot, as the boot id of proposals does. */
@@ -24,63 +32,99 @@ export class Autopilot {
   /** Since when (clock, ms) this leader has watched the members without a break. */
   #watchingSince = 0;
   #watchedAt = -Infinity;
+  /** When (clock, ms) each member was last seen healthy. */
+  #healthyAt = new Map<bigint, number>();
+  /** The empty entry that was appended when the change with this description became due. */
+  #probe: { readonly change: string; readonly index: number } | null = null;
 
   constructor(
     private readonly context: MemberContext,
-    private readonly node: Pick<RaftNode, 'transferLeadership'>,
+    private readonly node: Pick<RaftNode, 'appendEmptyEntry'>,
     private readonly queue: ReconfigurationQueue,
   ) {
     this.#bootId = context.random.below(2 ** 48 - 1);
   }
 
-  /** Whether this member leads, and has a vote to give to a learner. */
+  /** Whether this member leads, and a learner may get a vote soon. */
   get hasVacancy(): boolean {
     const { consensus } = this.context;
-    return consensus.isLeader && hasVacancy(this.#observe(), voterCountOf(this.context));
+    if (!consensus.isLeader) return false;
+    // A learner that makes progress is about to be healthy.
+    const members = this.#observe().map((member) =>
+      member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
+    );
+    return wantedVoters(members, voterSettingsOf(this.context)).some((one) => one.isLearner);
+  }
+
+  /** Whether votes are about to move. Only the leader may ask. */
+  get isMovingVotes(): boolean {
+    return this.#dueVoters(this.#observe()) !== null;
   }
 
   async run(): Promise<void> {
     const { consensus, clock, heartbeatIntervalMs } = this.context;
     while (!consensus.isStopped) {
-      const isBusy = consensus.isLeader && (await this.#step());
+      const isBusy = consensus.isLeader && this.#step();
       await clock.sleep(isBusy ? BUSY_POLL_MS : heartbeatIntervalMs);
     }
   }
 
   /** @returns whether a change is under way */
-  async #step(): Promise<boolean> {
+  #step(): boolean {
     const members = this.#observe();
     if (!this.queue.canAppend) return true;
-    const change = nextChange(members, voterCountOf(this.context));
-    return change !== undefined && this.#make(change);
+    const wanted = this.#dueVoters(members);
+    if (wanted) {
+      if (this.#haveProvedHealth(wanted)) this.#append(this.#changeTo(wanted, members));
+      return true;
+    }
+    this.#probe = null;
+    for (const member of members) {
+      const reason = removalReason(member, members);
+      if (reason === null) continue;
+      this.#append({ kind: 'remove', id: member.id, reason });
+      return true;
+    }
+    return false;
   }
 
-  /** @returns whether it was made. If not, the next step decides anew. */
-  async #make({ kind, id, reason }: Change): Promise<boolean> {
-    const { logger } = this.context;
-    const memberId = formatId(id);
-    if (kind === 'transferLeadership') {
-      logger.info({ memberId, reason }, 'transferring the leadership');
-      try {
-        await this.node.transferLeadership(id);
-        return true;
-      } catch (thrown) {
-        logger.warn({ memberId, err: asError(thrown) }, 'failed to transfer the leadership');
-        return false;
-      }
+  #dueVoters(members: readonly MemberHealth[]): MemberHealth[] | null {
+    const { clock, electionTimeoutMs } = this.context;
+    const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
+    if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
+    const wanted = wantedVoters(members, voterSettingsOf(this.context));
+    return isChangeDue(members, wanted) ? wanted : null;
+  }
+
+  /**
+   * Whether a majority of the present voters, and all of `wanted` that look healthy, have stored an
+   * entry since the change became due. One that does not store it soon is no longer healthy.
+   */
+  #haveProvedHealth(wanted: readonly MemberHealth[]): boolean {
+    const { consensus } = this.context;
+    const { term, log, configuration } = consensus;
+    const change = [term, log.configurationIndex, ...wanted.map(({ id }) => id)].join();
+    if (this.#probe?.change !== change) {
+      this.#probe = { change, index: this.node.appendEmptyEntry() ?? Infinity };
     }
-    const sequence = ++this.#sequence;
-    const change = { kind, id, reason };
-    const answer = await this.queue.decide({
-      bootId: this.#bootId,
-      sequence,
-      isRepeated: false,
-      change,
-    });
-    if (answer?.case === 'refusal') {
-      logger.debug({ memberId, kind, code: answer.value }, 'postponed a change of the members');
-    }
-    return answer?.case === 'appended';
+    const { index } = this.#probe;
+    const hasStored = (id: bigint) => consensus.healthOf(id).storedIndex >= index;
+    return (
+      hasQuorum(configuration, hasStored) &&
+      wanted.every(({ id, isHealthy }) => !isHealthy || hasStored(id))
+    );
+  }
+
+  #changeTo(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): MemberChange {
+    const reason = reasonOf(wanted, members);
+    const isJoint = this.context.kv().commandVersion >= JOINT_CHANGE_VERSION;
+    const step = isJoint ? undefined : nextStep(members, wanted);
+    if (step) return { kind: step.isLearner ? 'promote' : 'demote', id: step.id, reason };
+    return { kind: 'moveVotes', voters: wanted.map(({ id }) => id), reason };
+  }
+
+  #append(change: MemberChange): void {
+    this.queue.append({ bootId: this.#bootId, sequence: ++this.#sequence, change });
   }
 
   #observe(): MemberHealth[] {
@@ -92,18 +136,36 @@ export class Autopilot {
       this.#watchingSince = now;
     }
     this.#watchedAt = now;
-    return members().map((member): MemberHealth => {
-      const { isHealthy, stalledMs, silentMs } = consensus.healthOf(member.id);
-      const needsSnapshot = consensus.followers.get(member.id)?.needsSnapshot === true;
-      // A learner stores nothing while it installs a snapshot, which can take long.
-      const silenceMs = member.isLearner ? silentMs : stalledMs;
+    const timeouts = (ms: number) => Math.min(ms, now - this.#watchingSince) / electionTimeoutMs;
+    // A member that has asked to announce its stop must not get a vote meanwhile.
+    const stops = this.queue.waitingChanges.filter(
+      (change) => change.kind === 'announce' && change.management?.isStopping,
+    );
+    const before = this.#healthyAt;
+    this.#healthyAt = new Map();
+    return stops.reduce(changedMembers, [...members()]).map((member) => {
+      const { id, isLearner, incarnation } = member;
+      const health = consensus.healthOf(id);
+      const canVote = incarnation !== undefined && !consensus.followers.get(id)?.needsSnapshot;
+      const healthyAt = health.isHealthy ? now - health.stalledMs : (before.get(id) ?? -Infinity);
+      this.#healthyAt.set(id, healthyAt);
       return {
         ...member,
-        isLeader: member.id === memberId,
-        silence: Math.min(silenceMs, now - this.#watchingSince) / electionTimeoutMs,
-        isAnswering: isHealthy,
-        isReady: isHealthy && !needsSnapshot && member.incarnation !== undefined,
+        isLeader: id === memberId,
+        isHealthy: health.isHealthy && (canVote || !isLearner),
+        unhealthyFor: timeouts(now - healthyAt),
+        stalledFor: timeouts(health.stalledMs),
+        silentFor: timeouts(health.silentMs),
       };
     });
   }
+}
+
+function reasonOf(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): string {
+  const demoted = movedVotes(members, wanted).filter(({ isLearner }) => !isLearner);
+  if (demoted.some(isStopping)) return 'a voter stops';
+  if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
+  const { length } = members.filter(({ isLearner }) => !isLearner);
+  if (length !== wanted.length) return `the cluster has ${length} of ${wanted.length} voters`;
+  return 'the voters are spread over more zones or hosts';
 }

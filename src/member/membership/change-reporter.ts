@@ -10,7 +10,7 @@ export interface MembershipChange {
   readonly memberId: bigint;
   /** Empty until the member has started for the first time. */
   readonly name: string;
-  /** For people, such as `it does not answer`. */
+  /** For people, such as `a voter stops`. */
   readonly reason: string;
 }
 

@@ -56,12 +56,12 @@ export const MAX_MANAGED_LEARNERS = 32;
  * Invariant: a change is checked against the members that are in force. For this, the queue appends
  * one change after the other, each after the one before was applied here, and checks and appends it
  * in the same turn of the event loop. A request that is repeated in the same term gets the same
- * answer.
+ * answer. While the autopilot moves votes, the queue waits.
  */
 export class ReconfigurationQueue {
   #term = 0;
   readonly #outcomes = new Map<string, Promise<ChangeAnswer | null>>();
-  #waiting = 0;
+  readonly #waiting = new Set<MemberChange>();
   /** Settles when the newest request in the queue has its answer. */
   #last: Promise<unknown> = Promise.resolve();
   /** The names of changes that were applied here. */
@@ -71,6 +71,8 @@ export class ReconfigurationQueue {
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'appendEmptyEntry' | 'changeConfiguration'>,
     private readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number },
+    /** See `Autopilot.isMovingVotes`. */
+    private readonly isMovingVotes: () => boolean,
   ) {}
 
   /**
@@ -84,17 +86,34 @@ export class ReconfigurationQueue {
     const name = nameOf(request);
     const known = this.#outcomes.get(name);
     if (known) return known;
-    if (this.#waiting >= MAX_WAITING_CHANGES) {
+    if (this.#waiting.size >= MAX_WAITING_CHANGES) {
       return Promise.resolve({ case: 'refusal', value: 'MEMBER_TOO_MANY_REQUESTS' });
     }
-    this.#waiting++;
+    this.#waiting.add(request.change);
     const outcome = this.#last
       .then(() => this.#decideNext(request, term))
-      .finally(() => this.#waiting--);
+      .finally(() => this.#waiting.delete(request.change));
     this.#last = Promise.allSettled([outcome]);
     this.#outcomes.set(name, outcome);
     forgetOldest(this.#outcomes);
     return outcome;
+  }
+
+  /** The changes that have no answer yet, in their order. */
+  get waitingChanges(): MemberChange[] {
+    return [...this.#waiting];
+  }
+
+  /** Appends a change without any check. `canAppend` must hold. */
+  append({ bootId, sequence, change }: Omit<ChangeRequest, 'isRepeated'>): LogPosition {
+    const next = configurationAfter(this.context.kv().members(), change);
+    const request = encodeMemberChange(change);
+    const payload = encodeCommand(CommandKind.changeMember, bootId, sequence, request);
+    const entry = this.node.changeConfiguration(next, payload);
+    if (typeof entry === 'string') {
+      throw new Error(`a change that was found possible was refused: ${entry}`);
+    }
+    return { index: entry.index, term: entry.term };
   }
 
   /** Called after each change that was applied here, whichever member asked for it. */
@@ -107,7 +126,7 @@ export class ReconfigurationQueue {
     const { consensus, clock } = this.context;
     let emptyIndex: number | null = null;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
-      if (this.canAppend) {
+      if (this.canAppend && !this.isMovingVotes()) {
         const answer = this.#attempt(request, emptyIndex);
         if (answer) return answer;
         emptyIndex ??= this.node.appendEmptyEntry();
@@ -134,7 +153,7 @@ export class ReconfigurationQueue {
    */
   #attempt(request: ChangeRequest, emptyIndex: number | null): ChangeAnswer | null {
     const kv = this.context.kv();
-    const { change, isRepeated, bootId, sequence } = request;
+    const { change, isRepeated } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (
       this.#applied.has(nameOf(request)) ||
@@ -154,17 +173,7 @@ export class ReconfigurationQueue {
     const next = configurationAfter(membership.members, change);
     // Without a voter nothing could be committed.
     if (next.voters.length === 0) return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
-    const payload = encodeCommand(
-      CommandKind.changeMember,
-      bootId,
-      sequence,
-      encodeMemberChange(change),
-    );
-    const entry = this.node.changeConfiguration(next, payload);
-    if (typeof entry === 'string') {
-      throw new Error(`a change that was found possible was refused: ${entry}`);
-    }
-    return { case: 'appended', value: { index: entry.index, term: entry.term } };
+    return { case: 'appended', value: this.append(request) };
   }
 
   /** @param provenIndex a member that has not stored this entry does not count as healthy */
@@ -181,8 +190,7 @@ export class ReconfigurationQueue {
         return isHealthy && storedIndex >= provenIndex;
       },
     };
-    // Only an operator may take a risk.
-    return checkReconfiguration(change, view, strictReconfigCheck || change.reason !== undefined);
+    return checkReconfiguration(change, view, strictReconfigCheck);
   }
 }
 

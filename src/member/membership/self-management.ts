@@ -1,15 +1,15 @@
-import { type MemberRecord, membersText } from '../../kv/members.js';
+import type { MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
-import { hasQuorum, type RaftNode } from '../../raft/node.js';
+import { hasQuorum, hasVote, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
 import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
 import type { MembershipApi } from '../api.js';
 import type { MemberContext } from '../context.js';
 import type { SelfManagementOptions } from '../options.js';
-import { nextChange } from './next-change.js';
-import { voterCountOf } from './voter-count.js';
+import { voterSettingsOf } from './voter-count.js';
+import { isStopping, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
  * A member with a persistent directory stops without a hand-over when a leader has changed nothing
@@ -24,7 +24,7 @@ const HAND_OVER_POLL_MS = 20;
  * autopilot may manage it, and later that it stops. It changes no vote itself: it waits for the
  * autopilot of the leader.
  *
- * Invariant: an announcement is a membership change, so the leader orders it with promotions. A
+ * Invariant: an announcement is a membership change, so the leader orders it with all others. A
  * learner that has applied the announcement of its stop will not get a vote.
  */
 export class SelfManagement {
@@ -63,17 +63,18 @@ export class SelfManagement {
 
   /** See `Member.handOver`. */
   async handOver(staysMember: boolean): Promise<void> {
-    const { selfManagement, consensus, logger } = this.context;
+    const { selfManagement, consensus, logger, kv } = this.context;
     this.#isStopping = true;
     this.#staysMember = staysMember;
-    if (selfManagement && this.#own) {
-      await this.#waitForAutopilot(selfManagement);
-      return;
-    }
-    if (consensus.isStopped || !consensus.isLeader || consensus.otherVoters.length === 0) return;
+    if (selfManagement && this.#own) await this.#waitForAutopilot(selfManagement);
+    if (consensus.isStopped || !consensus.isLeader) return;
+    const successor = consensus.bestSuccessor((voter) => {
+      const member = kv().member(voter);
+      return member === undefined || !isStopping(member);
+    });
     // With a transfer, the next leader takes over within a round trip, not an election timeout.
     try {
-      await this.node.transferLeadership();
+      if (successor !== null) await this.node.transferLeadership(successor);
     } catch (thrown) {
       logger.warn({ err: asError(thrown) }, 'failed to transfer the leadership');
     }
@@ -128,14 +129,14 @@ export class SelfManagement {
    * leader is no reason to give up, unless the processes of too many voters have ended.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
-    const { clock, consensus, electionTimeoutMs, logger, kv } = this.context;
+    const { clock, consensus, electionTimeoutMs, logger } = this.context;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
     const patienceMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
-    let [members, unchangedSince] = ['', clock.now()];
+    let [change, unchangedSince] = [0, clock.now()];
     while (!consensus.isStopped && !this.#hasHandedOver()) {
-      const [now, current] = [clock.now(), membersText(kv().members())];
+      const [now, current] = [clock.now(), consensus.log.configurationIndex];
       const hasLeader = consensus.hasActiveLeader();
-      if (!hasLeader || current !== members) [members, unchangedSince] = [current, now];
+      if (!hasLeader || current !== change) [change, unchangedSince] = [current, now];
       const isLate = now >= Math.min(deadline, unchangedSince + patienceMs);
       if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
         const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
@@ -155,25 +156,23 @@ export class SelfManagement {
   }
 
   /**
-   * A voter stays while the autopilot may still move a vote or the leadership, also that of another
-   * member, because each change needs a majority. Only the leader knows who is ready, so this
-   * assumes that all are.
+   * A voter stays while the autopilot may still move a vote, also that of another member, because
+   * each change needs a majority. Only the leader knows who is healthy, so this assumes that all
+   * are.
    */
   #hasHandedOver(): boolean {
-    const { consensus, kv } = this.context;
-    const own = this.#own;
-    if (own === undefined) return true;
-    if (!this.#isAnnounced) return false;
-    if (own.isLearner) return true;
-    const members = kv()
-      .members()
-      .map((member) => {
-        const isLeader = member.id === consensus.leaderId;
-        return { ...member, isLeader, silence: 0, isAnswering: true, isReady: true };
-      });
-    const leader = members.find(({ isLeader }) => isLeader);
-    if (leader === undefined) return false;
+    const { consensus, members, memberId, lastApplied } = this.context;
+    const { log, commitIndex, leaderId, isVoter, configuration } = consensus;
+    if (this.#own === undefined) return true;
+    if (!this.#isAnnounced || leaderId === null) return false;
+    // Its vote counts until the end of the joint change is committed.
+    if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
+    if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
+    const well = { isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
+    const all = members().map((one) => ({ ...one, ...well, isLeader: one.id === leaderId }));
     // A leader that is managed by hand has no autopilot.
-    return !leader.management || nextChange(members, voterCountOf(this.context)) === undefined;
+    if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
+    const wanted = wantedVoters(all, voterSettingsOf(this.context));
+    return wanted.length === 0 || movedVotes(all, wanted).length === 0;
   }
 }

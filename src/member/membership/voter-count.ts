@@ -1,4 +1,10 @@
 import type { MemberContext } from '../context.js';
+import type { VoterSettings } from './wanted-voters.js';
+
+/** The cluster gets its number of voters when the voters have published their options. */
+export function voterSettingsOf(context: MemberContext): VoterSettings {
+  return { voters: voterCountOf(context), knowsZones: context.kv().settings.voters !== 0 };
+}
 
 /**
  * How many voters a self-managed cluster should have.

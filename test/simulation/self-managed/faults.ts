@@ -99,7 +99,7 @@ const CRITICAL_STEPS = new Set([
   'log: bootstrapping a cluster',
   'log: joining a cluster',
   'log: receiving snapshot',
-  'log: transferring the leadership',
+  'log: the leader transfers leadership to this member',
   'log: this member has ended, joining again as a new one',
   'change: appended',
   'change: of the voters',

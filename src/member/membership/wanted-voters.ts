@@ -1,0 +1,150 @@
+import { hasAnyOf, type MemberRecord } from '../../kv/members.js';
+import { failureDomainOf, hostOf } from '../../lib/voters.js';
+import { majorityOf } from '../../raft/node.js';
+import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
+
+/*
+ * The rules of a self-managed cluster. They have no clock, disk or network. docs/decisions/0033
+ * gives their reasons. All times are in election timeouts.
+ */
+
+/** A voter that is not healthy for this long loses its vote, if a learner can take it. */
+const REPLACE_AFTER = 5;
+/** A silent learner is removed after this time if it will not return. */
+const REMOVE_GONE_AFTER = 1;
+const REMOVE_TEMPORARY_AFTER = 30;
+/** Long enough for a machine to restart. */
+const REMOVE_PERSISTENT_AFTER = 600;
+
+/** A member as the leader sees it. */
+export interface MemberHealth extends MemberRecord {
+  readonly isLeader: boolean;
+  /** It stores new entries. A learner must also have started, and have intact data. */
+  readonly isHealthy: boolean;
+  /** For how long it has not been healthy, has made no progress, and has not replied at all. */
+  readonly unhealthyFor: number;
+  readonly stalledFor: number;
+  readonly silentFor: number;
+}
+
+export interface VoterSettings {
+  /** How many members should vote. */
+  readonly voters: number;
+  /** False until the members have published their zones. */
+  readonly knowsZones: boolean;
+}
+
+/** The voters that the cluster should have now. None if all members leave. */
+export function wantedVoters(
+  members: readonly MemberHealth[],
+  { voters, knowsZones }: VoterSettings,
+): MemberHealth[] {
+  const candidates = members.filter(isCandidate);
+  const healthy = candidates.filter(({ isHealthy }) => isHealthy).length;
+  const limit = Math.min(voters, candidates.length, 2 * healthy - 1);
+  const wanted = candidates.filter(({ management }) => !management);
+  const costOf = (member: MemberHealth) => {
+    const near = wanted.filter(
+      (other) => knowsZones && failureDomainOf(other) === failureDomainOf(member),
+    );
+    const onHost = near.filter((other) => hostOf(other) === hostOf(member));
+    const { isHealthy, isLearner, isLeader } = member;
+    return [!isHealthy, isStopping(member), near.length, onHost.length, isLearner, !isLeader];
+  };
+  while (wanted.length % 2 === 0 || wanted.length + 2 <= limit) {
+    const others = candidates.filter((member) => !wanted.includes(member));
+    const best = cheapest(others, costOf);
+    if (best === undefined) break;
+    wanted.push(best);
+  }
+  return wanted;
+}
+
+/** Whether the leader should go from the present voters to `wanted` now. */
+export function isChangeDue(members: readonly MemberHealth[], wanted: MemberHealth[]): boolean {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const mayBeRestarting = (voter: MemberHealth) =>
+    !voter.isHealthy && voter.unhealthyFor < REPLACE_AFTER && !hasReturned(voter, members);
+  // A voter that is about to stop has no time to wait for another one.
+  const mustWait =
+    !voters.some(isStopping) &&
+    voters.some((voter) => !wanted.includes(voter) && mayBeRestarting(voter));
+  const canCommit = toleranceOf(voters) >= 0 && toleranceOf(wanted) >= 0;
+  return movedVotes(members, wanted).length > 0 && canCommit && !mustWait;
+}
+
+/** The members that get or lose a vote on the way to `wanted`. */
+export function movedVotes(
+  members: readonly MemberHealth[],
+  wanted: readonly MemberHealth[],
+): MemberHealth[] {
+  return members.filter((member) => member.isLearner === wanted.includes(member));
+}
+
+/** Without joint changes: the member whose promotion or demotion is the safest next step. */
+export function nextStep(
+  members: readonly MemberHealth[],
+  wanted: readonly MemberHealth[],
+): MemberHealth | undefined {
+  return cheapest(movedVotes(members, wanted), (moved) => {
+    const voters = members.filter((member) => member.isLearner === (member === moved));
+    return [-toleranceOf(voters), !moved.isLearner, moved.isLeader];
+  });
+}
+
+/** Why the cluster should remove `member` now. Null: it should not. */
+export function removalReason(
+  member: MemberHealth,
+  members: readonly MemberHealth[],
+): string | null {
+  const { isLearner, management, silentFor, stalledFor } = member;
+  if (!isLearner || !management) return null;
+  // One that still replies gets the longest time: it may be installing a large snapshot.
+  const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
+  if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
+    return 'it has made no progress for a long time';
+  }
+  if (silentFor < REMOVE_GONE_AFTER) return null;
+  if (isLeaving(member)) return 'it has left';
+  if (hasReturned(member, members)) return 'a new member has its name and address';
+  const learners = members.filter((other) => other.isLearner && other.management);
+  const isInTheWay = silentFor >= REPLACE_AFTER && learners.length >= MAX_MANAGED_LEARNERS;
+  return isInTheWay ? 'it does not answer, and no further replica could join' : null;
+}
+
+export function isStopping({ management }: MemberRecord): boolean {
+  return management?.isStopping === true;
+}
+
+/** A voter that is down stays a candidate. A member that is managed by hand keeps its role. */
+function isCandidate(member: MemberHealth): boolean {
+  if (!member.isLearner) return !isLeaving(member);
+  return member.management !== undefined && member.isHealthy && !isStopping(member);
+}
+
+/** It stops, and will not start again. */
+function isLeaving(member: MemberRecord): boolean {
+  return isStopping(member) && member.management?.isTemporary === true;
+}
+
+/** Whether its replica has joined again with a new id. The address alone may have been reused. */
+function hasReturned({ name, peerURLs }: MemberHealth, members: readonly MemberHealth[]): boolean {
+  const namesakes = members.filter((other) => other.isHealthy && other.name === name);
+  return name !== '' && hasAnyOf(namesakes, peerURLs);
+}
+
+function toleranceOf(voters: readonly MemberHealth[]): number {
+  return voters.filter(({ isHealthy }) => isHealthy).length - majorityOf(voters.length);
+}
+
+/** The first member with the lowest costs. The first cost that differs decides. */
+function cheapest(
+  members: readonly MemberHealth[],
+  costOf: (member: MemberHealth) => readonly (number | boolean)[],
+): MemberHealth | undefined {
+  return members.toSorted((a, b) => {
+    const others = costOf(b);
+    const differences = costOf(a).map((cost, at) => Number(cost) - Number(others[at]));
+    return differences.find((difference) => difference !== 0) ?? 0;
+  })[0];
+}
