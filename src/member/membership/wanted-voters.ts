@@ -1,6 +1,5 @@
 import { hasAnyOf, type MemberRecord } from '../../kv/members.js';
-import { failureDomainOf, hostOf } from '../../lib/voters.js';
-import { majorityOf } from '../../raft/node.js';
+import { failureDomainOf, hostOf, toleranceOf } from '../../lib/voters.js';
 import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
 
 /*
@@ -40,7 +39,7 @@ export function wantedVoters(
   { voters, knowsZones }: VoterSettings,
 ): MemberHealth[] {
   const candidates = members.filter(isCandidate);
-  const healthy = candidates.filter(({ isHealthy }) => isHealthy).length;
+  const healthy = candidates.filter(isHealthy).length;
   const limit = Math.min(voters, candidates.length, 2 * healthy - 1);
   const wanted = candidates.filter(({ management }) => !management);
   const costOf = (member: MemberHealth) => {
@@ -48,8 +47,8 @@ export function wantedVoters(
       (other) => knowsZones && failureDomainOf(other) === failureDomainOf(member),
     );
     const onHost = near.filter((other) => hostOf(other) === hostOf(member));
-    const { isHealthy, isLearner, isLeader } = member;
-    return [!isHealthy, isStopping(member), near.length, onHost.length, isLearner, !isLeader];
+    const fitness = [!member.isHealthy, isStopping(member)];
+    return [...fitness, near.length, onHost.length, member.isLearner, !member.isLeader];
   };
   while (wanted.length % 2 === 0 || wanted.length + 2 <= limit) {
     const others = candidates.filter((member) => !wanted.includes(member));
@@ -69,7 +68,7 @@ export function isChangeDue(members: readonly MemberHealth[], wanted: MemberHeal
   const mustWait =
     !voters.some(isStopping) &&
     voters.some((voter) => !wanted.includes(voter) && mayBeRestarting(voter));
-  const canCommit = toleranceOf(voters) >= 0 && toleranceOf(wanted) >= 0;
+  const canCommit = toleranceOf([voters, wanted], isHealthy) >= 0;
   return movedVotes(members, wanted).length > 0 && canCommit && !mustWait;
 }
 
@@ -88,7 +87,7 @@ export function nextStep(
 ): MemberHealth | undefined {
   return cheapest(movedVotes(members, wanted), (moved) => {
     const voters = members.filter((member) => member.isLearner === (member === moved));
-    return [-toleranceOf(voters), !moved.isLearner, moved.isLeader];
+    return [-toleranceOf([voters], isHealthy), !moved.isLearner, moved.isLeader];
   });
 }
 
@@ -133,8 +132,8 @@ function hasReturned({ name, peerURLs }: MemberHealth, members: readonly MemberH
   return name !== '' && hasAnyOf(namesakes, peerURLs);
 }
 
-function toleranceOf(voters: readonly MemberHealth[]): number {
-  return voters.filter(({ isHealthy }) => isHealthy).length - majorityOf(voters.length);
+function isHealthy(member: MemberHealth): boolean {
+  return member.isHealthy;
 }
 
 /** The first member with the lowest costs. The first cost that differs decides. */
