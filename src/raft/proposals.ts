@@ -10,7 +10,8 @@ const RESERVE_PART = 0.5;
  * @param usesReserve they come from clients that have not caused the overload
  */
 export function proposalRefusal(raft: Raft, usesReserve = false): Error | null {
-  if (raft.role !== 'leader' || raft.transfer.underWay) {
+  // A leader without a vote is about to step down, and its successor might lack further entries.
+  if (raft.role !== 'leader' || raft.transfer.underWay || !raft.isVoter) {
     return new NotLeaderError('this member does not take proposals now');
   }
   if (usesReserve) {
@@ -31,7 +32,7 @@ export function proposalRefusal(raft: Raft, usesReserve = false): Error | null {
 export function appendWaiting(raft: Raft): void {
   for (const proposal of raft.waiting.takeProposals()) {
     const refusal = proposalRefusal(raft, proposal.usesReserve);
-    // During a leadership transfer, proposals wait for its end.
+    // While the leadership moves, proposals wait.
     if (refusal instanceof NotLeaderError) {
       raft.waiting.addProposal(proposal);
     } else if (refusal) {

@@ -87,7 +87,7 @@ class Schedule {
     this.#perhaps(1, 'pause', () => cluster.pause(member(), random.pick([600, 3000])));
     this.#perhaps(1, 'transfer', () => this.#transfer(member()));
     this.#perhaps(2, 'change', () => this.#change(member()));
-    this.#perhaps(3, 'joint change', () => this.#changeVoters());
+    this.#perhaps(1, 'joint change', () => this.#changeVoters());
   }
 
   async next(): Promise<void> {
@@ -203,16 +203,17 @@ class Schedule {
   /** Asks the leader to give the votes to any of its members. */
   async #changeVoters(): Promise<void> {
     const { cluster, random } = this;
+    await cluster.deliverAll(); // otherwise a leader is seldom ready for a change
     const leader = cluster.soleLeader();
     if (!leader?.raft) return;
     const { voters, learners } = leader.raft.configuration;
     const members = cluster.all.filter(({ id }) => voters.includes(id) || learners.includes(id));
-    const wanted = random.shuffle(members).slice(0, random.between(1, members.length));
+    const wanted = random.shuffle(members).slice(0, random.pick([1, 2, 3, 5]));
     requestVoters(leader.raft, wanted);
     await cluster.drain();
     // Random events seldom strike while a change is under way.
-    if (random.chance(0.3)) await this.#splitAfterSomeMessages(leader, wanted);
-    else if (random.chance(0.4)) await this.#restartFromSnapshot();
+    if (random.chance(0.5)) await this.#splitAfterSomeMessages(leader, wanted);
+    else if (random.chance(0.5)) await this.#restartFromSnapshot();
   }
 
   /** Each side gets the time to elect a leader and to write. Then the first leader reads. */
@@ -225,7 +226,7 @@ class Schedule {
     // The clock of the leader stands still, so it does not step down.
     for (let round = 0; round < 2; round++) {
       for (const member of others) await cluster.pause(member, 1000);
-      await cluster.advance(100, others);
+      await cluster.advance(40, others);
       await cluster.deliverAll();
     }
     this.#read(leader);
