@@ -51,6 +51,17 @@ test('a single member is not ready while its disk hangs', async () => {
   assert.equal((await get(hosts[0], '/readyz')).status, 503);
 });
 
+test('a leader that has been suspended does not report a failure of the others', async () => {
+  const { sim, hosts } = await idleCluster();
+  const member = sim.member(hosts[0]);
+  await sim.finish('a check', member.recentHealth());
+  for (const host of hosts) sim.cluster.pause(host);
+  await sim.pass(2 * electionTimeoutMs);
+  const health = member.recentHealth();
+  for (const host of hosts) sim.cluster.resume(host);
+  assert.ok(((await sim.finish('the next check', health))?.tolerance ?? -1) >= 0);
+});
+
 test('an idle cluster writes only when it is asked, and probes share an entry', async () => {
   const { sim, hosts, get } = await idleCluster();
   const { log } = sim.member(hosts[0]).consensus;

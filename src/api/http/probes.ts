@@ -94,7 +94,7 @@ export function probes(
     if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
     if (isSerializable) return reasonOf('RANGE', livenessRead);
-    return (await reasonOf('COMMIT', commit)) || reasonOf('RANGE', linearizableRead);
+    return (await reasonOf('RANGE', linearizableRead)) || reasonOf('COMMIT', commit);
   };
   const health: Probe = async (query) => {
     const reason = await unwell(query);

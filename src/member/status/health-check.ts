@@ -15,8 +15,8 @@ const POLL_MS = 5;
  * its last one is too old. An idle cluster that nobody asks writes nothing.
  */
 export class HealthCheck {
-  #latest: { readonly term: number; readonly at: number; readonly ended: Promise<void> } | null =
-    null;
+  /** The latest empty entry, and when (clock, ms) it was appended. */
+  #entry = { term: 0, index: 0, at: -Infinity };
 
   constructor(
     private readonly context: MemberContext,
@@ -25,30 +25,26 @@ export class HealthCheck {
 
   /** Takes an election timeout at most. Undefined unless this member leads. */
   async run(maxAgeMs: number): Promise<ClusterHealth | undefined> {
-    const { clock, consensus } = this.context;
-    const [term, at] = [consensus.term, clock.now()];
-    if (this.#latest?.term !== term || at - this.#latest.at >= maxAgeMs) {
-      const index = this.node.appendEmptyEntry();
-      if (index !== null) this.#latest = { term, at, ended: this.#untilStored(index) };
-    }
-    await this.#latest?.ended;
-    return clusterHealthOf(consensus);
-  }
-
-  /** Waits until each member that matters has stored the entry, or has had the time for it. */
-  async #untilStored(index: number): Promise<void> {
     const { clock, consensus, electionTimeoutMs } = this.context;
+    const [term, at] = [consensus.term, clock.now()];
+    if (this.#entry.term !== term || at - this.#entry.at >= maxAgeMs) {
+      const index = this.node.appendEmptyEntry();
+      if (index !== null) this.#entry = { term, index, at };
+    }
+    const entry = this.#entry;
     const limitMs = STALLED_AFTER * electionTimeoutMs;
-    const deadline = clock.now() + limitMs;
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.healthOf(id);
       // Just after an election, no follower is healthy yet.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
-      return storedIndex < index && (isHealthy || isUndecided);
+      return storedIndex < entry.index && (isHealthy || isUndecided);
     };
-    while (consensus.isLeader && !consensus.isStopped && clock.now() < deadline) {
-      if (!membersIn(consensus).some(isAwaited)) return;
-      await clock.sleep(POLL_MS);
+    for (; ; await clock.sleep(POLL_MS)) {
+      const health = clusterHealthOf(consensus);
+      if (health === undefined || clock.now() >= at + limitMs) return health;
+      const isComplete = clock.now() >= entry.at + limitMs || !membersIn(consensus).some(isAwaited);
+      // A pause of this process looks like a failure of all others, until it reads their replies.
+      if (isComplete && health.tolerance >= 0) return health;
     }
   }
 }
