@@ -51,10 +51,14 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
   await shows('status', /^zone c: 1 voter; the cluster survives its loss$/m);
   await shows('doctor', /^warning +voters +the cluster is set to 3 voters, .* is 5 at r3; /m);
 
+  // As a changed value of the chart does.
+  for (const replica of [second, first]) await restart(replica, ['--voters=5']);
+  await shows('status -w json', /"wantedVoters":5/);
+
   for (const line of ['user add root:pw', 'user add app:pw', 'auth enable']) {
     assert.equal((await run(line)).code, 0);
   }
   assert.match((await run('member set-voters 5 --user=app:pw')).text, /permission denied/);
-  const { text } = await run('member set-voters 5 --user=root:pw');
-  assert.match(text, /\(was 3\)\nThe cluster has 3 members: start 2 more\n$/);
+  const { text } = await run('member set-voters 7 --user=root:pw');
+  assert.match(text, /\(was 5\)\nThe cluster has 3 members: start 4 more\n$/);
 });

@@ -207,6 +207,8 @@ test('openTxn rejects a transaction that can write', async () => {
   assert.throws(() => machine.openTxn(writing), /must be proposed as a command/);
 });
 
+const NO_OPTIONS = { zone: '', votersOption: 0 };
+
 test('members from the bootstrap publish their attributes, and are still there after a restart', async () => {
   const driver = await Driver.start();
   const [one, two] = [2n ** 64n - 1n, 7n];
@@ -220,6 +222,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       isLearner: false,
       commandVersion: 0,
       management: undefined,
+      ...NO_OPTIONS,
     },
     {
       id: two,
@@ -230,6 +233,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       commandVersion: 0,
       incarnation: undefined,
       management: undefined,
+      ...NO_OPTIONS,
     },
   ]);
   const publish = (id: bigint, name: string): void => {
@@ -250,6 +254,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       commandVersion: 0,
       incarnation: undefined,
       management: undefined,
+      ...NO_OPTIONS,
     },
     {
       id: one,
@@ -260,6 +265,7 @@ test('members from the bootstrap publish their attributes, and are still there a
       commandVersion: 0,
       incarnation,
       management: undefined,
+      ...NO_OPTIONS,
     },
   ];
   assert.deepEqual(driver.machine.members(), expected);
@@ -319,7 +325,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   assert.deepEqual(driver.machine.members(), expected);
   await driver.machine.flush();
   const { machine } = await driver.restart();
-  assert.deepEqual(machine.members(), expected);
+  assert.deepEqual(machine.members(), [{ ...expected[0], ...NO_OPTIONS }]);
   assert.deepEqual([...machine.removedMembers], [one]);
   assert.equal(contentHash(machine), contentHash(driver.machine));
   assert.throws(
