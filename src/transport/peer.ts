@@ -169,7 +169,7 @@ export class Peer {
       originId,
       request: { case: 'status', value: { healthMaxAgeMs: 0 } },
     });
-    const isAlive = await Promise.race([reply, sleep(KEEPALIVE_MS, null, { ref: false })]);
+    const isAlive = await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })]);
     return isAlive ? published : undefined;
   }
 

@@ -58,6 +58,13 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
   });
 }
 
+test('a second cluster needs an operator, but is no alarm that stops writes', () => {
+  const views = cluster({}).map((view) => ({ ...view, secondClusterUrl: 'http://other:2380' }));
+  assert.equal(verdict(views).state, 'degraded');
+  const errors = judgeCluster({ views, remedy: '' }).filter(({ level }) => level === 'error');
+  assert.ok(errors.some(({ found }) => found.includes('second cluster answers at http://other')));
+});
+
 test('status tells how many more failures the cluster tolerates', () => {
   const full = { errors: ['memberID:2 alarm:NOSPACE'] };
   for (const [views, state, line] of [

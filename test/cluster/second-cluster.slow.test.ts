@@ -5,13 +5,18 @@ import { cpSync, existsSync, rmSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { raftkv } from '../cli/raftkv.js';
+import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce } from './harness.js';
 import { type Replica, scenario, type Three } from './replicas.js';
 import { keysOf, put } from './restore.js';
 
-const endpointsOf = (replicas: readonly Replica[]) =>
-  `--endpoints=${replicas.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join()}`;
+/** Runs a command against these replicas. */
+function command(name: string, replicas: readonly Replica[], flags: readonly string[] = []) {
+  const endpoints = replicas.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join();
+  const timeouts = ['--dial-timeout=1m', '--command-timeout=1m'];
+  return raftkv([name, `--endpoints=${endpoints}`, ...timeouts, ...flags]);
+}
 
 /** Resolves to the reason. Fails if the replica becomes a member instead. */
 async function reasonOf(replica: Replica, expected: RegExp): Promise<string> {
@@ -41,15 +46,14 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   for (const replica of empty) await reasonOf(replica, /has seen cluster/);
   assert.equal((await empty[0].probe('/livez')).status, 200);
   const fileOf = ({ dataDir }: Replica) => join(dataDir, 'seen-cluster');
-  const waiting = await raftkv(['status', endpointsOf(empty)]);
+  const waiting = await command('status', empty);
   assert.equal(waiting.code, 5);
   assert.ok(waiting.stderr.includes(`delete ${fileOf(empty[2])} to allow`), waiting.stderr);
-  const { stdout } = await raftkv([
+  const { stdout } = await command(
     'doctor',
-    ...empty[0].args,
-    `--join=${empty[0].address}`,
-    `--listen-peer-urls=${empty[0].peerUrl}`,
-  ]);
+    [empty[0]],
+    [...empty[0].args, `--join=${empty[0].address}`, `--listen-peer-urls=${empty[0].peerUrl}`],
+  );
   assert.match(stdout, /^error +cluster .*has seen cluster/m);
   assert.doesNotMatch(stdout, /^error +port/m);
 
@@ -58,16 +62,23 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   await Promise.all(empty.map((replica) => replica.ready()));
   replicas.all = [...old, ...empty];
   await replicas.run(old);
-  const leader = await replicas.leader();
-  await leader.logs(/discovery shows a second cluster/);
-  assert.match((await leader.probe('/metrics')).text, /^raftkv_second_cluster 1$/m);
-  const status = await raftkv(['status', endpointsOf(old)]);
-  assert.equal(status.code, 6);
-  assert.match(status.stdout, /alarm: a second cluster answers at http/);
-  assert.match((await raftkv(['doctor', endpointsOf(old)])).stdout, /^error .*second cluster/m);
-  await put(leader, 'writes go on');
-  for (const path of ['/health', '/readyz']) assert.equal((await leader.probe(path)).status, 200);
-  assert.equal((await callOnce(leader.clientPort, methods.status, {}))['errors'], undefined);
+  // Only a leader reports it, and a busy machine can change the leader.
+  await until('status has the alarm', async () => {
+    const { code, stdout } = await command('status', old);
+    return code === 6 && stdout.includes('alarm: a second cluster answers at http');
+  });
+  await until('the metric has it', async () => {
+    const { text } = await (await replicas.leader()).probe('/metrics');
+    return /^raftkv_second_cluster 1$/m.test(text);
+  });
+  assert.match(replicas.log, /discovery shows a second cluster/);
+  await until('the leader serves, and shows no error to the tools of etcd', async () => {
+    const leader = await replicas.leader();
+    await put(leader, 'key');
+    const { errors } = await callOnce(leader.clientPort, methods.status, {});
+    const probes = await Promise.all(['/health', '/readyz'].map((path) => leader.probe(path)));
+    return errors === undefined && probes.every(({ status }) => status === 200);
+  });
 });
 
 scenario('copies of all machines displace no running member', [], async (replicas) => {

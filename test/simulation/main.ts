@@ -4,6 +4,7 @@ import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { DISK_FAULTS } from './nemesis.js';
 import { drawMembership, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
+import { runBootstrapSeed } from './self-managed/run-bootstrap.js';
 import { runSelfManagedSeed } from './self-managed/run-seed.js';
 
 const USAGE = `npm run sim -- [options]
@@ -15,6 +16,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --minutes N      run seeds for N minutes
   --trace          print every event
   --self-managed   replicas that bootstrap a cluster, and come and go. Not with the next options
+  --bootstrap      the beginning of static and self-managed clusters, also from backups. Likewise
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}
@@ -29,6 +31,7 @@ const { values: options } = parseArgs({
     minutes: { type: 'string' },
     trace: { type: 'boolean' },
     'self-managed': { type: 'boolean' },
+    bootstrap: { type: 'boolean' },
     members: { type: 'string' },
     membership: { type: 'boolean' },
     'disk-fault': { type: 'string' },
@@ -60,6 +63,7 @@ async function main(): Promise<void> {
   const untilMs = performance.now() + Number(options.minutes ?? Infinity) * 60_000;
   const flags = [
     isSelfManaged && '--self-managed',
+    options.bootstrap && '--bootstrap',
     members && `--members ${members}`,
     membership && '--membership',
     diskFault && `--disk-fault "${diskFault}"`,
@@ -78,9 +82,9 @@ async function main(): Promise<void> {
       console.log(`${seed - first} seeds: ${failures} failed`);
     }
     const run = { seed, counts, trace: options.trace ? console.log : undefined };
-    await (
-      isSelfManaged ? runSelfManagedSeed(run) : runSeed({ ...run, profile: profileOf(seed) })
-    ).catch(onFailure);
+    if (options.bootstrap) await runBootstrapSeed(run).catch(onFailure);
+    else if (isSelfManaged) await runSelfManagedSeed(run).catch(onFailure);
+    else await runSeed({ ...run, profile: profileOf(seed) }).catch(onFailure);
   }
   if (!options.trace) {
     for (const [what, times] of [...counts].sort()) console.log(String(times).padStart(9), what);

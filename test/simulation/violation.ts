@@ -36,6 +36,8 @@ export type InvariantName =
   | 'progress'
   // Replicas that discover each other do not found two clusters.
   | 'one cluster'
+  // A cluster with `--restore-from` begins with the newest intact backup of any member.
+  | 'newest backup'
   // Neither an automatic change nor a graceful stop costs the majority.
   | 'live majority'
   // No step of an automatic change lowers the number of further failures that a cluster survives.

@@ -1,3 +1,4 @@
+import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
 import { Member } from '../../../src/member/member.js';
 import type { NewIdentity } from '../../../src/bootstrap/joining-member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
@@ -15,6 +16,7 @@ type Sight = ReadonlyMap<Replica, MemberProcess | null>;
 
 /** A cluster that a replica has bootstrapped. Until it commits an entry, it is only an attempt. */
 export class Cluster {
+  readonly id: bigint;
   readonly invariants: Invariants;
   readonly oracle: Oracle;
   readonly processes = new Map<bigint, MemberProcess>();
@@ -25,15 +27,24 @@ export class Cluster {
   /** The numbers of voters that a person has chosen, at the bootstrap or later. */
   readonly askedVoters: Set<number>;
   readonly removedByHand = new Set<bigint>();
+  /** Of the backup that it was restored from. 0: it began empty. */
+  backupRevision = 0;
   checkedChanges = 0;
   elections = 0;
 
-  constructor({ scheduler, profile }: World, { initialMembers, firstRevision = 1 }: NewIdentity) {
+  constructor({ scheduler, profile }: World, identity: NewIdentity) {
+    const { clusterId, initialMembers, firstRevision = 1 } = identity;
+    this.id = clusterId;
     this.invariants = new Invariants((violation) => scheduler.fail(violation));
     this.oracle = new Oracle(scheduler, 1, firstRevision);
     this.#first = { voters: initialMembers.map(({ id }) => id), learners: [] };
     this.firstRevision = firstRevision;
     this.askedVoters = new Set([profile.voters]);
+  }
+
+  /** The index after which its log begins. */
+  get firstIndex(): number {
+    return this.backupRevision === 0 ? 0 : FIRST_ENTRY.index;
   }
 
   /** The latest committed configuration. */
@@ -76,8 +87,8 @@ export class Clusters {
 
   /** Those of which a replica has entries. No replica gives them up. */
   get withData(): Cluster[] {
-    return [...this.#all.values()].filter(({ remaining }) =>
-      remaining.some(({ disk }) => disk.lastIndex > 0),
+    return [...this.#all.values()].filter(({ remaining, firstIndex }) =>
+      remaining.some(({ disk }) => disk.lastIndex > firstIndex),
     );
   }
 
@@ -91,6 +102,10 @@ export class Clusters {
     const cluster = this.#all.get(identity.clusterId) ?? new Cluster(this.world, identity);
     this.#all.set(identity.clusterId, cluster);
     if (identity.initialMembers.length > 0) {
+      const hasSeenOther = [...replica.seenClusters].some((id) => id !== identity.clusterId);
+      const text = () => `${replica.name} bootstraps a cluster, although it has seen another one`;
+      const isAllowed = !hasSeenOther || this.established.includes(cluster);
+      this.world.guard(() => assertInvariant(isAllowed, 'one cluster', text));
       cluster.initialMembers.set(replica, this.#sights.get(replica) ?? new Map());
     }
     return cluster;
@@ -122,7 +137,7 @@ export class Clusters {
       cluster.elections = leaders.size;
       void writeAfterElection(this.world, process.replica);
     }
-    if (highestCommit === 0 || this.established.includes(cluster)) return;
+    if (highestCommit <= cluster.firstIndex || this.established.includes(cluster)) return;
     for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
     this.established.push(cluster);
     this.world.count(

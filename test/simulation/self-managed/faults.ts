@@ -98,6 +98,7 @@ export const FAULTS = {
 const CRITICAL_STEPS = new Set([
   'log: bootstrapping a cluster',
   'log: joining a cluster',
+  'restore: begun',
   'log: receiving snapshot',
   'log: the leader transfers leadership to this member',
   'log: this member has ended, joining again as a new one',

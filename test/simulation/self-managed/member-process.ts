@@ -54,7 +54,7 @@ export class MemberProcess extends Machine {
 
   /** Whether a request of `from` reaches this member. A model of the checks in src/transport. */
   accepts(from: MemberProcess): boolean {
-    if (from.member === null || this.member === null) return false;
+    if (from.member === null || this.member === null || from.cluster !== this.cluster) return false;
     const isConnected = this.#connections.get(from) === `${this.boot} ${from.boot}`;
     if (this.member.removedIds.has(from.id)) {
       if (isConnected || from.#hasAddressOf(this)) this.#tellOfRemoval(from);

@@ -43,6 +43,21 @@ const mutations: readonly Mutation[] = [
     mutateJoiningMember: ignoreLeaderless,
   },
   {
+    name: 'a replica that forgets the cluster that it has seen',
+    violates: 'one cluster',
+    profile: {
+      voters: 1,
+      faults: { 'lost disk': 2_000, 'hidden addresses': 100 },
+      isReckless: true,
+    },
+    mutateJoiningMember: (parts) => {
+      return {
+        ...parts,
+        disk: { path: '', readFile: async () => null, writeFile: async () => {} },
+      };
+    },
+  },
+  {
     name: 'a bootstrap at a revision that does not come from the clock',
     violates: 'rising revisions',
     profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },

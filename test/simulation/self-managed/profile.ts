@@ -13,6 +13,10 @@ export interface Profile {
   readonly replicas: number;
   /** Each replica draws one. The empty name is no zone. */
   readonly zones: readonly string[];
+  /** The replicas run with `--initial-cluster` instead of `--join`. */
+  readonly isStatic?: boolean;
+  /** They run with `--restore-from`. */
+  readonly hasBackups?: boolean;
   /** The data directories end with their processes. */
   readonly isTemporary: boolean;
   /** Probability that a replica has another address after a restart. */

@@ -1,7 +1,20 @@
 import { raisedRevision } from '../../../src/kv/raise-revision.js';
 import type { Logger } from '../../../src/lib/logger.js';
+import type { PeerAddress } from '../../../src/raft/ports.js';
 import { Member } from '../../../src/member/member.js';
-import { JoiningMember, type NewIdentity } from '../../../src/bootstrap/joining-member.js';
+import type { Policy } from '../../../src/bootstrap/decision.js';
+import { StaticMember } from '../../../src/bootstrap/static-member.js';
+import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
+import { identifyCluster } from '../../../src/config/initial-cluster.js';
+import type { Restorer } from '../../../src/backup/restore/offers.js';
+import type { Disk } from '../../../src/storage/disk.js';
+import type { Clock } from '../../../src/lib/clock.js';
+import {
+  JoiningMember,
+  type NewIdentity,
+  recordSeenCluster,
+  SEEN_CLUSTER_FILE,
+} from '../../../src/bootstrap/joining-member.js';
 import {
   admitReplica,
   describeMember,
@@ -14,9 +27,10 @@ import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../../src/testing/simulation/volume.js';
-import type { JoinHandler } from '../../../src/transport/join.js';
+import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js';
 import { raftOf } from '../raft-of.js';
 import { InvariantViolation } from '../violation.js';
+import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { Condition, HangingDisk } from './conditions.js';
 import { MemberProcess } from './member-process.js';
 import type { World } from './world.js';
@@ -25,8 +39,8 @@ import type { World } from './world.js';
 const EPOCH_MS = 1.8e12;
 
 /**
- * A process with `--join` and its disk. It connects the rules in src/member/membership to the
- * simulation, as src/server/replica.ts and server.ts connect them to the machine.
+ * A process with `--join` and its disk. It connects the rules in src/bootstrap to the simulation, as
+ * src/server connects them to the machine. In a static cluster it has `--initial-cluster` instead.
  */
 export class Replica extends Machine {
   /** Empty before its first start. */
@@ -40,6 +54,10 @@ export class Replica extends Machine {
   /** Empty: it has none. */
   readonly zone: string;
   readonly diskHang: Condition;
+  /** In its `--restore-from`. */
+  readonly backups: readonly Backup[];
+  /** The ids of the clusters with entries that it has waited for, since it has its disk. */
+  readonly seenClusters = new Set<bigint>();
   /** The member that its data directory belongs to. */
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
@@ -61,6 +79,7 @@ export class Replica extends Machine {
     this.#volume = new Volume(this.#random);
     this.zone = this.#random.pick(world.profile.zones);
     this.diskHang = new Condition(world.scheduler);
+    this.backups = world.profile.hasBackups ? drawBackups(this.#random) : [];
   }
 
   /** The small files on its disk. */
@@ -100,7 +119,7 @@ export class Replica extends Machine {
       {
         logger: this.#logger,
         start: (start) => this.#startMember(start),
-        setAside: async () => this.loseData(),
+        setAside: (isKept) => this.#setAside(isKept),
         onRejoined: () => undefined,
         onFailure,
       },
@@ -139,6 +158,13 @@ export class Replica extends Machine {
   loseData(): void {
     this.#volume = new Volume(this.#random);
     this.process = null;
+    this.seenClusters.clear();
+  }
+
+  /** Allows it to bootstrap a cluster again. */
+  forgetCluster(): void {
+    this.#volume.files.delete(SEEN_CLUSTER_FILE);
+    this.seenClusters.clear();
   }
 
   pause(): void {
@@ -157,12 +183,25 @@ export class Replica extends Machine {
     this.process?.condition.set(this.process.status !== 'up');
   }
 
+  async #setAside(isKept: boolean): Promise<void> {
+    const seen = this.files.get(SEEN_CLUSTER_FILE);
+    const clusterId = this.process?.cluster.id ?? 0n;
+    this.#volume = new Volume(this.#random);
+    this.process = null;
+    const writeFile = async (name: string, content: Buffer) => {
+      this.#volume.files.set(name, content);
+    };
+    if (seen) await writeFile(SEEN_CLUSTER_FILE, seen);
+    if (isKept) await recordSeenCluster({ writeFile }, clusterId);
+  }
+
   async #startMember({ onFailure, signal }: MemberStart) {
     const { scheduler, profile, network, addresses, options } = this.world;
     const identity = await this.#identity(signal);
     const process = this.#processOf(identity);
     process.start();
     const clock = this.#clockOf(process);
+    let checks: StaticMember | undefined;
     const member = await Member.start(this.#optionsOf(identity), {
       clock,
       random: this.#random.fork(`start ${process.boot} of ${process.name}`),
@@ -172,7 +211,10 @@ export class Replica extends Machine {
       logger: this.world.loggerOf(process.name),
       onPeers: (peers) => (process.listed = peers),
       onFailure,
+      beforeBootstrap: async () => checks?.awaitInitialMembers(),
       beforeStart: async (starting) => {
+        const describe = (url: string) => addresses.describe(process, url);
+        if (profile.isStatic) checks = new StaticMember(starting, describe, clock);
         options.mutate?.(starting);
         this.world.clusters.observe(process, starting);
         network.identify(process.id, process, starting.incarnations);
@@ -184,17 +226,18 @@ export class Replica extends Machine {
     process.member = member;
     network.attach(process.id, process, member.peerHandler);
     this.handler = this.#handlerOf(process, member);
-    void this.world.spawn(
-      runRediscovery({
+    if (!profile.isStatic) {
+      const parts = {
         member,
         peerURLs: [this.url],
         voters: profile.voters,
         clock,
         logger: this.#logger,
         discovery: addresses.discovery(process, this),
-        onFound: (peers) => (process.found = peers),
-      }),
-    );
+        onFound: (peers: readonly PeerAddress[]) => (process.found = peers),
+      };
+      void this.world.spawn(runRediscovery(parts));
+    }
     const stop = async (): Promise<void> => {
       await member.handOver();
       this.handler = null;
@@ -218,18 +261,29 @@ export class Replica extends Machine {
     await assertNoData(disk);
     this.process = null;
     const { mutateJoiningMember = (parts) => parts } = options;
+    const clock = this.#clockOf(this);
+    const discovery = this.#discovery();
+    const answered = new Set<bigint>();
+    const describe: Discovery['describe'] = async (url) => {
+      const answer = await discovery.describe(url);
+      if (answer.cluster && isEstablished(answer.cluster)) answered.add(answer.cluster.clusterId);
+      return answer;
+    };
     const joining = new JoiningMember(
       mutateJoiningMember({
         peerURLs: [this.url],
-        policy: { kind: 'selfManaged', voters: profile.voters, allowsBootstrap: true },
+        policy: this.#policy(),
         disk,
-        restorer: null,
-        onWait: async () => undefined,
-        clock: this.#clockOf(this),
-        firstRevision: () => raisedRevision(0, EPOCH_MS + scheduler.nowMs, this.#logger),
+        restorer: profile.hasBackups ? this.#restorer(disk, clock) : null,
+        onWait: async () => {
+          for (const id of answered) this.seenClusters.add(id);
+          answered.clear();
+        },
+        clock,
+        firstRevision: () => this.#raisedRevision(),
         random: this.#random,
         logger: this.#logger,
-        discovery: addresses.discovery(this, this),
+        discovery: { ...discovery, describe },
         admit: (url, args) => addresses.admit(this, url, args),
       }),
     );
@@ -238,6 +292,42 @@ export class Replica extends Machine {
       admit: () => Promise.reject(new Error('it is no member yet')),
     };
     return joining.run(signal).finally(() => (this.handler = null));
+  }
+
+  #policy(): Policy {
+    const { profile, replicas } = this.world;
+    if (!profile.isStatic) {
+      return { kind: 'selfManaged', voters: profile.voters, allowsBootstrap: true };
+    }
+    const listed = replicas.map(({ name, url }) => ({ name, peerURLs: [url] }));
+    const cluster = identifyCluster(listed, 'token');
+    const memberId = cluster.members.find(({ name }) => name === this.name)?.id ?? 0n;
+    return { ...cluster, kind: 'static', state: 'new', memberId };
+  }
+
+  #discovery(): Discovery {
+    const { profile, replicas, addresses } = this.world;
+    const discovery = addresses.discovery(this, this);
+    const others = replicas.filter((replica) => replica !== this).map(({ url }) => url);
+    return profile.isStatic ? listOf(others, discovery.describe) : discovery;
+  }
+
+  #restorer(disk: Disk, clock: Clock): Restorer {
+    return new SimRestorer(this.backups, {
+      disk,
+      read: () => clock.sleep(this.#random.logUniform(1, 1_000)),
+      onRestore: ({ members, ...ids }, { revision }) => {
+        const firstRevision = this.#raisedRevision();
+        const identity = { ...ids, initialMembers: members, joinedMembers: [], firstRevision };
+        this.#processOf(identity).cluster.backupRevision = revision;
+        this.world.count('restore: begun');
+        return firstRevision;
+      },
+    });
+  }
+
+  #raisedRevision(): number {
+    return raisedRevision(0, EPOCH_MS + this.world.scheduler.nowMs, this.#logger);
   }
 
   #processOf(identity: NewIdentity): MemberProcess {
@@ -251,20 +341,24 @@ export class Replica extends Machine {
   }
 
   #optionsOf(identity: NewIdentity): MemberOptions {
-    const { voters, isTemporary, raft } = this.world.profile;
+    const { voters, isTemporary, isStatic, raft } = this.world.profile;
     return {
       ...defaultMemberOptions,
       ...identity,
       name: this.name,
       clientURLs: [],
       raft,
-      selfManagement: { voters, leavesOnStop: isTemporary },
+      ...(!isStatic && { selfManagement: { voters, leavesOnStop: isTemporary } }),
     };
   }
 
   #handlerOf(process: MemberProcess, member: Member): JoinHandler {
     return {
-      describe: () => describeMember(member, [this.url]),
+      describe: () => {
+        const isSilent = this.world.profile.isStatic && member.members().length === 0;
+        if (isSilent) throw new Error(NO_CLUSTER_YET);
+        return describeMember(member, [this.url]);
+      },
       admit: (args) =>
         admitReplica(member, args, (url) => this.world.addresses.describe(process, url)),
     };

@@ -57,7 +57,7 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
   }
 }
 
-function heal(world: World): void {
+export function heal(world: World): void {
   const { links, addresses } = world;
   world.scheduler.note('healed');
   world.phase = 'healed';
@@ -76,7 +76,7 @@ function heal(world: World): void {
  * Waits until the cluster has all its voters and stays unchanged, and each replica has served a
  * client. Resolves to false if the majority is lost, or there are two clusters.
  */
-async function recovers(world: World): Promise<boolean> {
+export async function recovers(world: World): Promise<boolean> {
   const { scheduler, clusters, profile } = world;
   const deadlineMs = scheduler.nowMs + RECOVERY_MS;
   const quietMs = QUIET_TIMEOUTS * profile.raft.electionTimeoutMs;
@@ -85,6 +85,8 @@ async function recovers(world: World): Promise<boolean> {
   for (; ; await world.pass(100)) {
     const [cluster, ...others] = clusters.withData;
     if (others.length > 0 || cluster?.hasMajority() === false) return false;
+    // As an operator does when all data are lost.
+    if (cluster === undefined) for (const replica of world.replicas) replica.forgetCluster();
     if (cluster && cluster.invariants.changes.length !== changes) {
       [changes, changedMs] = [cluster.invariants.changes.length, scheduler.nowMs];
     }

@@ -1,0 +1,64 @@
+import type { EtcdBackup } from '../../../src/backup/format/reader.js';
+import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
+import { type ClusterMember, restoreMember } from '../../../src/backup/restore/new-member.js';
+import type { Restorer } from '../../../src/backup/restore/offers.js';
+import { emptyStateAt } from '../../../src/kv/load.js';
+import type { RestoreOffer } from '../../../src/rpc/generated/raftkv.join.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { Disk } from '../../../src/storage/disk.js';
+
+/** A backup without keys. */
+export interface Backup {
+  readonly revision: number;
+  readonly isDamaged: boolean;
+}
+
+/** What the folder of one replica holds, the newest first. */
+export function drawBackups(random: SeededRandom): Backup[] {
+  const intact = { revision: random.between(2, 5), isDamaged: false };
+  const damaged = { revision: intact.revision + random.between(1, 3), isDamaged: true };
+  return random.pick([[], [intact], [intact], [damaged, intact]]);
+}
+
+export interface RestorerParts {
+  readonly disk: Disk;
+  /** Reading a folder or a file takes time. */
+  readonly read: () => Promise<void>;
+  /** Called before the data are written. Returns the revision at which the cluster begins. */
+  readonly onRestore: (cluster: ClusterMember, backup: Backup) => number;
+}
+
+/** The `--restore-from` of one process. A model of src/backup/restore/source.ts. */
+export class SimRestorer implements Restorer {
+  offer: RestoreOffer = { backup: undefined, problem: 'not read yet', isUnknown: true };
+
+  constructor(
+    private backups: readonly Backup[],
+    private readonly parts: RestorerParts,
+  ) {}
+
+  async refresh(): Promise<void> {
+    if (this.offer.isUnknown) await this.parts.read();
+    const [backup] = this.backups.map(({ revision }) => {
+      return { location: `r${revision}.db`, time: 0, series: 'lost', revision, isNamed: false };
+    });
+    this.offer = { backup, problem: '', isUnknown: false };
+  }
+
+  async restore(cluster: ClusterMember): Promise<boolean> {
+    const { disk, read, onRestore } = this.parts;
+    const [backup, ...older] = this.backups as [Backup];
+    await read();
+    if (backup.isDamaged) {
+      this.backups = older;
+      await this.refresh();
+      return false;
+    }
+    const { index: appliedIndex, term: appliedTerm } = FIRST_ENTRY;
+    const state = { ...emptyStateAt(backup.revision), appliedIndex, appliedTerm };
+    const content = { writes: () => [], state: () => state } as unknown as EtcdBackup;
+    const bumpRevision = onRestore(cluster, backup) - backup.revision;
+    await restoreMember(disk, content, { ...cluster, bumpRevision });
+    return true;
+  }
+}
