@@ -4,6 +4,8 @@ import type { MemberRecord } from '../kv/members.js';
 import { formatId } from '../lib/ids.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
+import { wantedVoters } from '../member/membership/wanted-voters.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
 import { majorityOf } from '../raft/node.js';
 import {
   type Decision,
@@ -150,8 +152,7 @@ function bootstrap({ own, answers }: Knowledge, { voters }: SelfManagedPolicy): 
         `${proposal.join(', ')}; see the log there`,
     );
   }
-  const others = answers.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
-  const members = [own, ...others].slice(0, voters).map(initialMemberOf);
+  const members = firstVoters(own, answers, voters);
   if (beginning.kind === 'empty') {
     if (bootstrapper) return waitFor(`${first} is about to bootstrap the cluster`);
     return { kind: 'bootstrap', members };
@@ -159,6 +160,21 @@ function bootstrap({ own, answers }: Knowledge, { voters }: SelfManagedPolicy): 
   const { location } = beginning.backup;
   if (bootstrapper) return waitFor(`${first} restores ${location}`);
   return { kind: 'restore', members, location };
+}
+
+/** Those that a leader would choose, so that no vote has to move after the bootstrap. */
+function firstVoters(own: Replica, others: readonly Answer[], voters: number): MemberRecord[] {
+  const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
+  const healthy = { isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
+  const candidates = [own, ...sorted].map((replica) => {
+    return {
+      ...initialMemberOf(replica),
+      ...healthy,
+      zone: replica.zone,
+      isLeader: replica === own,
+    };
+  });
+  return wantedVoters(candidates, { voters, knowsZones: true }).map(initialMemberOf);
 }
 
 /**

@@ -19,7 +19,7 @@ const STATIC: Policy = {
   memberId: 1n,
   clusterId: 7n,
 };
-const SELF_MANAGED: Policy = { kind: 'selfManaged', voters: 3, allowsBootstrap: true };
+const SELF_MANAGED = { kind: 'selfManaged', voters: 3, allowsBootstrap: true } as const;
 const backup = { location: 'backup.db', time: 0, series: '', revision: 0, isNamed: true };
 const OFFER = { backup, problem: '', isUnknown: false };
 
@@ -77,4 +77,17 @@ test('an address is a load balancer when the replica at it has changed twice', (
   assert.match(after('bcb'), /^lb is a load balancer/);
   assert.match(after('ccb'), /start more replicas\. If lb is a load balancer/);
   assert.match(reasonOf(SELF_MANAGED, [empty('b')]), /or lower the number of voters$/);
+});
+
+test('the first voters are the bootstrapper and replicas of other zones, in an odd number', () => {
+  const proposal = [...'abcdef'];
+  const [own, ...others] = proposal.map((url, place): Answer => {
+    return { ...empty(url), zone: 'xxyyzz'.charAt(place), proposal, bootstrapperId: 1n };
+  }) as [Answer, ...Answer[]];
+  const votersOf = (voters: number) => {
+    const decision = decideBeside({ ...SELF_MANAGED, voters }, others, { own });
+    assert.ok(decision.kind === 'bootstrap');
+    return decision.members.flatMap(({ peerURLs }) => peerURLs).join('');
+  };
+  assert.deepEqual([1, 2, 3, 5].map(votersOf), ['a', 'a', 'ace', 'acebd']);
 });

@@ -61,7 +61,9 @@ function cluster(...sketches: readonly Sketch[]): MemberView[] {
 test('a second cluster needs an operator, but is no alarm that stops writes', () => {
   const views = cluster({}).map((view) => ({ ...view, secondClusterUrl: 'http://other:2380' }));
   assert.equal(verdict(views).state, 'degraded');
-  const errors = judgeCluster({ views, remedy: '' }).filter(({ level }) => level === 'error');
+  const errors = judgeCluster({ views, remedy: '', wantedVoters: 0 }).filter(
+    ({ level }) => level === 'error',
+  );
   assert.ok(errors.some(({ found }) => found.includes('second cluster answers at http://other')));
 });
 
