@@ -1,6 +1,6 @@
 /*
  * A Fastify service with several replicas that need no other server to coordinate: a scheduled job
- * runs on one of them, and all have the same feature flags. Run three of them:
+ * runs on one of them, they share the tenants, and all have the same feature flags. Run three:
  *
  *   export PEERS=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
  *   PORT=3001 PEER_URL=http://127.0.0.1:7001 npx tsx examples/service.ts &
@@ -12,11 +12,14 @@
  * On several machines all replicas have the same settings: PEERS=api-headless:2380 and PEER_SECRET.
  * The secret (openssl rand -hex 32) authenticates the replicas and encrypts their traffic.
  */
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import Fastify from 'fastify';
 import { schedule } from 'node-cron';
 import { json, startNode } from 'raftkv';
 
-const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET, SCHEDULE = '* * * * *' } = process.env;
+const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET } = process.env;
+const { SCHEDULE = '* * * * *', REPORT_MS = 20_000, TENANTS = 'a,b,c,d,e,f' } = process.env;
 
 const app = Fastify({ logger: true });
 
@@ -32,7 +35,9 @@ const coordinator = node.coordinator();
 
 // Requests read the flags from memory. A watch keeps the copy of each replica up to date.
 const storedFlags = coordinator.namespace('flags/', { codec: json<boolean>() });
-const flags = await storedFlags.mirror('');
+const flags = await storedFlags.mirror('', {
+  onStale: (isStale) => app.log.warn(isStale ? 'the flags may be old' : 'the flags are up to date'),
+});
 
 app.get('/checkout', () => ({ checkout: flags.get('new-checkout') ? 'new' : 'old' }));
 app.put<{ Params: { name: string }; Body: boolean }>(
@@ -41,14 +46,31 @@ app.put<{ Params: { name: string }; Body: boolean }>(
   ({ params, body }) => storedFlags.put(params.name, body),
 );
 
-// All replicas have the schedule. The scheduled time is the same for all, so it names the run.
-const job = schedule(SCHEDULE, async ({ date }) => {
-  const run = `reports/${date.toISOString()}`;
-  try {
-    await coordinator.once(run, () => app.log.info({ run }, 'sent the report'));
-  } catch (err) {
-    app.log.warn({ err, run }, 'the report is left to another replica');
-  }
+// One replica runs each tick. If a deploy or a crash interrupts it, another one runs it again.
+const reports = coordinator.job(
+  'reports',
+  async ({ tick, signal }) => {
+    app.log.info({ tick }, 'sending the report');
+    await sleep(Number(REPORT_MS), undefined, { signal });
+    app.log.info({ tick }, 'sent the report');
+  },
+  { onError: (err, tick) => app.log.warn({ err, tick }, 'the report has failed') },
+);
+
+// All replicas have the schedule. The scheduled time is the same for all, so it names the tick.
+const task = schedule(SCHEDULE, async ({ date }) => {
+  await reports.trigger(date);
+  await catchUp();
+});
+// Optional: if no replica runs at the time of the next three ticks, they run after the next start.
+const catchUp = (): Promise<void> => reports.expect(task.getNextRuns(3));
+await catchUp();
+
+// Each tenant has one replica. It moves to another one only after this work has ended.
+coordinator.assign('tenants', TENANTS.split(','), async ({ item: tenant, signal, token }) => {
+  app.log.info({ tenant, token }, 'serving the tenant');
+  await once(signal, 'abort');
+  app.log.info({ tenant, token }, 'released the tenant');
 });
 
 // The port opens only now, so a deploy waits until this replica is a full member.
@@ -56,8 +78,8 @@ app.get('/readyz', () => 'ok');
 await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' });
 
 async function stop(): Promise<void> {
-  await job.stop();
+  await task.stop();
   await app.close(); // waits for requests
-  await node.close(); // waits for a running job, and hands the vote to another replica
+  await node.close(); // aborts the work, waits until it has stopped, and hands the vote on
 }
 process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());

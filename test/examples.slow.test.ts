@@ -45,7 +45,7 @@ for (const [example, lines] of Object.entries(EXPECTED)) {
   });
 }
 
-test('examples/service.ts shares its flags, runs each job once, and stops cleanly', async (t) => {
+test('examples/service.ts shares flags and tenants, runs each tick once, and stops cleanly', async (t) => {
   const ports: { http: number; peer: number }[] = [];
   while (ports.length < 3) ports.push({ http: await freePort(), peer: await freePort() });
   const replicas = ports.map(({ http, peer }) => {
@@ -54,6 +54,7 @@ test('examples/service.ts shares its flags, runs each job once, and stops cleanl
       PEER_URL: `http://127.0.0.1:${peer}`,
       PORT: String(http),
       SCHEDULE: '* * * * * *',
+      REPORT_MS: '100',
     };
     const program = [process.execPath, '--import', 'tsx'] as const;
     const replica = new Running([join(root, 'examples', 'service.ts')], settings, { program });
@@ -71,8 +72,12 @@ test('examples/service.ts shares its flags, runs each job once, and stops cleanl
     await until('the flag arrives', async () => (await checkout()).includes('new'));
   }
 
+  const tenantsOf = ({ stdout }: Running) =>
+    stdout.split('serving the tenant').length - stdout.split('released the tenant').length;
+  await until('each has two tenants', () => replicas.every((one) => tenantsOf(one) === 2));
+
   const runs = () =>
-    replicas.flatMap(({ stdout }) => stdout.match(/"run":"[^"]+","msg":"sent the report"/g) ?? []);
+    replicas.flatMap(({ stdout }) => stdout.match(/"tick":"[^"]+","msg":"sent the report"/g) ?? []);
   for (const replica of replicas) {
     const before = runs().length;
     await until('the job has run again', () => runs().length > before);

@@ -1,4 +1,5 @@
 import { type Clock, SystemClock } from '../lib/clock.js';
+import { callChannel } from '../lib/diagnostics.js';
 import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
@@ -82,7 +83,9 @@ export class ClusterClient extends Client {
     request: Input<Request>,
     options?: CallOptions,
   ): Promise<Answer<Response>> {
-    return this.#calls.call(method, request, options);
+    if (!callChannel.hasSubscribers) return this.#calls.call(method, request, options);
+    const call = () => this.#calls.call(method, request, options);
+    return callChannel.tracePromise(call, { method: method.path, request });
   }
 
   /**

@@ -13,10 +13,12 @@ import { isObject, problemWith, rule } from '../lib/options.js';
  * };
  * const lastRuns = coordinator.namespace('last-runs/', { codec: dates });
  * ```
+ *
+ * @typeParam Input what can be written, if that is more than `T`: fields with defaults are optional
  */
-export interface Codec<T> {
-  /** Returns what is stored. A string is stored as UTF-8. Throws if `value` is no `T`. */
-  readonly encode: (value: T) => string | Uint8Array;
+export interface Codec<T, Input = T> {
+  /** Returns what is stored. A string is stored as UTF-8. Throws if `value` is invalid. */
+  readonly encode: (value: Input) => string | Uint8Array;
   /** Returns the value. Throws if the bytes are no `T`. */
   readonly decode: (stored: Uint8Array) => T;
 }
@@ -99,7 +101,8 @@ export const bytes: Codec<Uint8Array> = {
 export function json<T = unknown>(): Codec<T>;
 /**
  * Values stored as JSON. The schema checks each value that is written or read. It must be
- * synchronous, and accept its own output, because that is what the application writes back.
+ * synchronous, and accept its own output, because that is what is stored. So a write can omit the
+ * fields that have defaults.
  *
  * @example
  * ```ts
@@ -107,7 +110,7 @@ export function json<T = unknown>(): Codec<T>;
  * const flags = coordinator.namespace('flags/', { codec: json(Flag) });
  * ```
  */
-export function json<Input, T extends Input>(schema: StandardSchema<Input, T>): Codec<T>;
+export function json<Input, T extends Input>(schema: StandardSchema<Input, T>): Codec<T, Input>;
 export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): Codec<unknown> {
   if (schemas.length === 0) {
     return { encode: stringify, decode: (stored) => JSON.parse(utf8(stored)) as unknown };
@@ -116,7 +119,8 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
   if (!isSchema(schema)) throw new TypeError(problemWith('the schema', schema, SCHEMA) ?? '');
   return {
     encode(value) {
-      const stored = stringify(value);
+      // A default can be the time or a random ID, so it must be stored.
+      const stored = stringify(validate(schema, JSON.parse(stringify(value))));
       // Checks what readers will get: JSON turns a Date into a string, and NaN into null.
       validate(schema, JSON.parse(stored));
       return stored;
@@ -132,8 +136,15 @@ export const CODEC = rule('a codec, such as json(), or a Standard Schema', (valu
   return isSchema(value) || (typeof encode === 'function' && typeof decode === 'function');
 });
 
+/** A codec as those see it who only read. */
+export type Decoder<T> = Pick<Codec<T>, 'decode'>;
+/** A codec as those see it who only write. */
+export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
+
 /** A schema stands for `json(schema)`, also if it has `encode` and `decode`, as those of zod. */
-export function toCodec<T>(codec: Codec<T> | StandardSchema<unknown, T>): Codec<T> {
+export function toCodec<T, Input>(
+  codec: Codec<T, Input> | StandardSchema<unknown, T>,
+): Codec<T, Input> {
   return '~standard' in codec ? json(codec) : codec;
 }
 

@@ -5,6 +5,7 @@ import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
 import { onAnyAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
+import type { ProcessInfo } from '../lib/this-process.js';
 import type { Closing } from './closing.js';
 import { closed } from './errors.js';
 import type { Call } from './types.js';
@@ -17,6 +18,7 @@ export interface Context {
   readonly prefix: string;
   readonly clock: Clock;
   readonly random: Random;
+  readonly process: ProcessInfo;
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;

@@ -5,6 +5,7 @@ import { formatPaddedId } from '../lib/ids.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
+import { type ProcessInfo, thisProcess } from '../lib/this-process.js';
 import { CALL, checkArgument, checkOptions } from './arguments.js';
 import { Closing } from './closing.js';
 import { CODEC, type Codec, type StandardSchema, text, toCodec } from './codecs.js';
@@ -25,6 +26,7 @@ import {
 } from './kv.js';
 import { Lease } from './lease.js';
 import { NamespacedClient } from './namespaced-client.js';
+import { type AssignedItem, Assignment, type AssignOptions } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
 import {
@@ -34,9 +36,11 @@ import {
   type LeaderTerm,
   type LeadOptions,
 } from './recipes/election.js';
+import { Job, type JobOptions, type JobRun } from './recipes/job.js';
 import {
   type Lock,
   lock,
+  lockHolder,
   type LockOptions,
   ReadWriteLock,
   Semaphore,
@@ -45,12 +49,14 @@ import {
   withLock,
 } from './recipes/lock.js';
 import { type LiveMap, mirror, type MirrorOptions } from './recipes/mirror.js';
-import { type Claim, once, type OnceOptions, type OnceResult } from './recipes/once.js';
+import { claimHolder, once, type OnceOptions, type OnceResult } from './recipes/once.js';
+import { candidatesOf } from './recipes/own-keys.js';
 import { Queue } from './recipes/queue.js';
 import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
 import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
+import type { Claim } from './recipes/work.js';
 import { type Transaction, txn, type TxnResult } from './txn.js';
-import type { Call, Cancellable, ClusterStatus, Entry, Key, Prefix } from './types.js';
+import type { Call, Cancellable, ClusterStatus, Entry, Holder, Key, Prefix } from './types.js';
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
@@ -81,6 +87,8 @@ export interface CreateCoordinatorOptions extends CoordinatorOptions {
   readonly clock?: Clock;
   /** Default: the random numbers of the system. */
   readonly random?: Random;
+  /** @internal */
+  readonly process?: ProcessInfo;
 }
 
 /** The options of {@link Coordinator.namespace}. */
@@ -100,6 +108,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
     ownsClient = false,
     clock = new BootClock(),
     random = new SystemRandom(),
+    process = thisProcess(),
     ...settings
   } = options;
   checkOptions('a coordinator', settings, COORDINATOR);
@@ -110,6 +119,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
     prefix: '',
     clock,
     random,
+    process,
     defaultTimeoutMs,
     deadlines: new Deadlines(clock),
     closing,
@@ -146,17 +156,18 @@ function below(context: Context, prefix: string): Context {
  * classes have `retryable` and `maybeApplied`. All times are in milliseconds.
  *
  * @typeParam T the type of the values. {@link Coordinator.namespace} selects another one
+ * @typeParam Input what can be written: with a schema, the fields that have defaults are optional
  */
-export class Coordinator<in out T = string> implements AsyncDisposable {
+export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
   /** For calls that wait, or start work that continues. They end when closing begins. */
   readonly #context: Context;
   /** For reads and writes, which work can use while closing waits for it. */
   readonly #keys: Context;
-  readonly #codec: Codec<T>;
+  readonly #codec: Codec<T, Input>;
   readonly #close: () => Promise<void>;
 
   /** @internal */
-  constructor(context: Context, codec: Codec<T>, close: () => Promise<void>) {
+  constructor(context: Context, codec: Codec<T, Input>, close: () => Promise<void>) {
     this.#context = context;
     this.#keys = untilClosed(context);
     this.#codec = codec;
@@ -209,7 +220,7 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    * await coordinator.put('sessions/anna', token, { ttlMs: 60_000 });
    * ```
    */
-  put(key: Key, value: T, options?: PutOptions): Promise<PutResult> {
+  put(key: Key, value: Input, options?: PutOptions): Promise<PutResult> {
     return put(this.#keys, this.#codec, key, value, options);
   }
 
@@ -230,7 +241,11 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    * await teams.update('blue', (names = []) => [...names, 'anna']);
    * ```
    */
-  update(key: Key, change: (old: T | undefined) => T | Promise<T>, call?: Call): Promise<Entry<T>> {
+  update(
+    key: Key,
+    change: (old: T | undefined) => Input | Promise<Input>,
+    call?: Call,
+  ): Promise<Entry<T>> {
     return update(this.#keys, this.#codec, key, change, call);
   }
 
@@ -247,7 +262,7 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    * });
    * ```
    */
-  txn(transaction: Transaction<T>, call?: Call): Promise<TxnResult<T>> {
+  txn(transaction: Transaction<Input>, call?: Call): Promise<TxnResult<T>> {
     return txn(this.#keys, this.#codec, transaction, call);
   }
 
@@ -274,6 +289,7 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
 
   /**
    * Keeps a copy of all keys with a prefix in memory. Resolves when it has the existing keys.
+   * {@link LiveMap.isStale} tells whether it is cut off or behind.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if that takes longer than `timeoutMs`
    * @example
@@ -297,13 +313,13 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
   }
 
   /** Writes a key that exists as long as this process runs, and restores it after an outage. */
-  register(key: Key, value: T, options?: RegisterOptions): Promise<Registration<T>> {
+  register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
     return register(this.#context, this.#codec, key, value, options);
   }
 
   /**
-   * Waits until this client owns the lock. Clients get it in the order of their calls. Do not store
-   * other keys below `<name>/`: they block the lock.
+   * Waits until this client owns the lock. Clients get it in the order of their calls. Names are
+   * flat: other keys and locks below `<name>/` do not block it.
    *
    * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`
    * @example
@@ -355,7 +371,8 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    *
    * Only work that has returned counts as done. If it throws, this call rejects with its error. If
    * it throws or its process dies, a waiting or later call runs it again, so `work` must tolerate
-   * the remains of an earlier attempt.
+   * the remains of an earlier attempt. Work that stops early must throw. For work that must be
+   * completed although no call waits, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
@@ -371,6 +388,63 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
     options?: OnceOptions,
   ): Promise<OnceResult<R>> {
     return once(this.#context, key, work, options);
+  }
+
+  /**
+   * Takes part in a job whose ticks a schedule triggers. One replica runs `work` for each tick,
+   * like {@link Coordinator.once}. A tick stays pending until `work` has returned: if it throws, is
+   * aborted or its process dies, a replica with this job runs it again, also one that starts later.
+   *
+   * @example
+   * ```ts
+   * const invoices = coordinator.job('invoices', ({ tick, signal }) => send(tick, { signal }));
+   * schedule('0 3 * * *', ({ date }) => invoices.trigger(date));
+   * ```
+   */
+  job(name: string, work: (run: JobRun) => unknown, options?: JobOptions): Job {
+    return new Job(this.#context, name, work, options);
+  }
+
+  /**
+   * Spreads items evenly over the replicas that call this with the same name, and runs `work` for
+   * each item that this replica owns. An item has at most one owner. When it must move, its signal
+   * fires, and the next owner begins after `work` has ended. Work that throws runs again after a
+   * pause. Work that returns keeps its item.
+   *
+   * @param items at most 100,000 strings. {@link Assignment.update} replaces them
+   * @example
+   * ```ts
+   * coordinator.assign('tenants', tenantIds, ({ item, signal }) => syncTenant(item, { signal }));
+   * ```
+   */
+  assign(
+    name: string,
+    items: Iterable<string>,
+    work: (assigned: AssignedItem) => unknown,
+    options?: AssignOptions,
+  ): Assignment {
+    return new Assignment(this.#context, name, items, work, options);
+  }
+
+  /**
+   * Who holds the lock, leads the election, or runs the work of `once` with this name. For a
+   * semaphore, the oldest owner.
+   *
+   * @returns `undefined` if nobody does
+   * @example
+   * ```ts
+   * const holder = await coordinator.holder('locks/invoices');
+   * if (holder) console.log(`process ${holder.pid} on ${holder.host}`, holder.since);
+   * ```
+   */
+  async holder(name: string, call: Call = {}): Promise<Holder | undefined> {
+    checkArgument('the name of holder', name, is.string);
+    checkOptions('holder', call, CALL);
+    const context = this.#keys;
+    return run(context, call, async (operation) => {
+      const owner = await lockHolder(context, operation, candidatesOf(name));
+      return owner ?? claimHolder(context, operation, name);
+    });
   }
 
   /**
@@ -412,13 +486,13 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
     return new ReadWriteLock(this.#context, name);
   }
 
-  /** The barrier in the key `name`. */
-  barrier(name: string): Barrier {
-    return new Barrier(this.#context, name);
+  /** The barrier in this key. */
+  barrier(key: string): Barrier {
+    return new Barrier(this.#context, key);
   }
 
   /** The queue in the keys below `<name>/`. Its items are values of this namespace. */
-  queue(name: string): Queue<T> {
+  queue(name: string): Queue<T, Input> {
     return new Queue(this.#context, this.#codec, name);
   }
 
@@ -426,12 +500,12 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    * A view that adds a prefix to all keys and names. It has the same codec, and is closed with this
    * coordinator: its own `close` has no effect.
    */
-  namespace(prefix: string): Coordinator<T>;
+  namespace(prefix: string): Coordinator<T, Input>;
   /** A view whose codec is `json(schema)`. */
-  namespace<Input, U extends Input>(
+  namespace<UInput, U extends UInput>(
     prefix: string,
-    options: NamespaceOptions<StandardSchema<Input, U>>,
-  ): Coordinator<U>;
+    options: NamespaceOptions<StandardSchema<UInput, U>>,
+  ): Coordinator<U, UInput>;
   /**
    * A view with a prefix, which can be empty, and with values of the type of `codec`.
    *
@@ -442,11 +516,14 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
    * await flags.put('new-checkout', { isOn: true });
    * ```
    */
-  namespace<U>(prefix: string, options: NamespaceOptions<Codec<U>>): Coordinator<U>;
-  namespace<U>(
+  namespace<U, UInput = U>(
     prefix: string,
-    options?: NamespaceOptions<Codec<U> | StandardSchema<unknown, U>>,
-  ): Coordinator<T> | Coordinator<U> {
+    options: NamespaceOptions<Codec<U, UInput>>,
+  ): Coordinator<U, UInput>;
+  namespace<U, UInput>(
+    prefix: string,
+    options?: NamespaceOptions<Codec<U, UInput> | StandardSchema<unknown, U>>,
+  ): Coordinator<T, Input> | Coordinator<U, UInput> {
     checkArgument('the prefix of namespace', prefix, is.string);
     checkOptions('namespace', options, { codec: is.defined(CODEC) });
     const context = below(this.#context, prefix);
@@ -479,9 +556,9 @@ export class Coordinator<in out T = string> implements AsyncDisposable {
   }
 
   /**
-   * Ends watches and waiting calls, and aborts the signals of locks, terms and claims. Then waits
-   * up to `closeGraceMs` until their work has ended and the locks are released; the work can still
-   * read and write keys. Finally revokes all leases, which takes at most two seconds.
+   * Ends watches and waiting calls, and aborts the signals of locks, terms, claims and items. Then
+   * waits up to `closeGraceMs` until their work has ended and the locks are released; the work can
+   * still read and write keys. Finally revokes all leases, which takes at most two seconds.
    *
    * Never rejects, and can be called twice. Do not await it inside of `work`, which it waits for.
    */

@@ -1,4 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
+import type { Holder } from './types.js';
 
 /**
  * The kinds of errors of a coordinator.
@@ -10,6 +11,7 @@ import { RaftkvError } from '../lib/errors.js';
  * | COORDINATION_CONFLICT     | `ifRevision`, `ifAbsent` or a registration failed: not applied |
  * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
+ * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
  * | COORDINATION_BAD_VALUE    | the codec rejects a value                                      |
  * | COORDINATION_BAD_ARGUMENT | an unknown option, or an invalid argument                      |
  */
@@ -19,6 +21,7 @@ export type CoordinationErrorCode =
   | 'COORDINATION_CONFLICT'
   | 'COORDINATION_LOCK_TIMEOUT'
   | 'COORDINATION_LEASE_LOST'
+  | 'COORDINATION_REASSIGNED'
   | 'COORDINATION_BAD_VALUE'
   | 'COORDINATION_BAD_ARGUMENT';
 
@@ -30,6 +33,8 @@ export class CoordinationError extends RaftkvError {
   readonly retryable: boolean;
   /** The write may have been applied despite the error: read before you write again. */
   readonly maybeApplied: boolean;
+  /** For a timeout of a lock or of `once`: who holds it, if the cluster could tell. */
+  declare readonly holder?: Holder;
 
   /** @internal */
   constructor(
@@ -39,12 +44,14 @@ export class CoordinationError extends RaftkvError {
       readonly retryable?: boolean;
       readonly maybeApplied?: boolean;
       readonly cause?: unknown;
+      readonly holder?: Holder;
     } = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
     this.retryable = details.retryable ?? false;
     this.maybeApplied = details.maybeApplied ?? false;
+    if (details.holder) this.holder = details.holder;
   }
 }
 
@@ -63,8 +70,8 @@ export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
 }
 
-export function isLeaseLost(thrown: unknown): boolean {
-  return thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LEASE_LOST';
+export function hasCode(thrown: unknown, code: CoordinationErrorCode): thrown is CoordinationError {
+  return thrown instanceof CoordinationError && thrown.code === code;
 }
 
 export function badArgument(why: string): CoordinationError {

@@ -1,4 +1,5 @@
 /** What `raftkv` and `raftkv/client` both export: the coordinator's types, codecs and error. */
+export type { CallMessage, LeaseMessage, LockMessage } from '../lib/diagnostics.js';
 export {
   bytes,
   type Codec,
@@ -12,9 +13,11 @@ export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordi
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
+export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.js';
 export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';
 export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
+export type { Job, JobOptions, JobRun } from './recipes/job.js';
 export type {
   Lock,
   LockOptions,
@@ -23,7 +26,7 @@ export type {
   TryLockOptions,
 } from './recipes/lock.js';
 export type { LiveMap, MirrorOptions } from './recipes/mirror.js';
-export type { Claim, OnceOptions, OnceResult } from './recipes/once.js';
+export type { OnceOptions, OnceResult } from './recipes/once.js';
 export type { Queue } from './recipes/queue.js';
 export type { RegisterOptions, Registration } from './recipes/registration.js';
 export type {
@@ -35,5 +38,6 @@ export type {
   WatchEvent,
   WatchOptions,
 } from './recipes/watch.js';
+export type { Claim } from './recipes/work.js';
 export type { Comparison, OperationResult, Transaction, TxnOperation, TxnResult } from './txn.js';
 export type * from './types.js';

@@ -1,11 +1,10 @@
 import { ClientError } from '../client/errors.js';
 import { compare, kvsOf, opGet, opPut } from '../client/messages.js';
-import { pagesOf } from '../client/ranges.js';
+import { pagesOf, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
-import { formatPaddedId } from '../lib/ids.js';
 import { is, type Rules } from '../lib/options.js';
 import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
-import type { Codec } from './codecs.js';
+import type { Codec, Decoder, Encoder } from './codecs.js';
 import { type Context, Operation, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import { grantOnce, LEASE, type Lease, leaseIdOf, rethrowAsLost, revoke } from './lease.js';
@@ -94,7 +93,7 @@ const DEFAULT_PAGE_SIZE = 1_000;
 
 export async function get<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Decoder<T>,
   key: Key,
   options: ReadOptions = {},
 ): Promise<Entry<T> | undefined> {
@@ -109,7 +108,7 @@ export async function get<T>(
 
 export async function list<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Decoder<T>,
   prefix: Key,
   options: ListOptions = {},
 ): Promise<Entry<T>[]> {
@@ -129,7 +128,7 @@ export async function keys(
 
 export function scan<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Decoder<T>,
   prefix: Key,
   options: ListOptions = {},
 ): AsyncIterable<Entry<T>> {
@@ -178,7 +177,7 @@ async function* readAll<Item>(
 
 export async function put<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Encoder<T>,
   key: Key,
   value: T,
   options: PutOptions = {},
@@ -240,11 +239,11 @@ export async function remove(
   return { deleted, revision: header.revision };
 }
 
-export async function update<T>(
+export async function update<T, Input>(
   context: Context,
-  codec: Codec<T>,
+  codec: Codec<T, Input>,
   key: Key,
-  change: (old: T | undefined) => T | Promise<T>,
+  change: (old: T | undefined) => Input | Promise<Input>,
   call: Call = {},
 ): Promise<Entry<T>> {
   checkArgument('the key of update', key, is.bytes);
@@ -257,36 +256,30 @@ export async function update<T>(
  * Compares and swaps until no other client has written in between. The key keeps its lease. Errors
  * with `maybeApplied` are not retried, because `change` could be applied twice.
  */
-export async function swap<T>(
+export async function swap<T, Input>(
   { client }: Context,
   operation: Operation,
-  codec: Codec<T>,
+  codec: Codec<T, Input>,
   key: Key,
-  change: (old: T | undefined) => T | Promise<T>,
+  change: (old: T | undefined) => Input | Promise<Input>,
 ): Promise<Entry<T>> {
   let [old] = (await client.get(key, {}, operation.request)).kvs;
   for (;;) {
-    const value = await change(old && decodeValue(old, codec));
-    const response = await client.txn(
+    const value = encodeValue(key, await change(old && decodeValue(old, codec)), codec);
+    const { succeeded, header, responses } = await client.txn(
       {
         compare: [compare(key, 'modRevision', '=', old?.modRevision ?? 0)],
-        success: [opPut(key, encodeValue(key, value, codec), { ignoreLease: old !== undefined })],
+        success: [opPut(key, value, { ignoreLease: old !== undefined })],
         failure: [opGet(key)],
       },
       operation.request,
     );
-    if (!response.succeeded) {
-      [old] = kvsOf(response.responses[0]);
-      continue;
+    if (succeeded) {
+      const { revision: modRevision } = header;
+      const { createRevision = modRevision, version = 0, lease = 0n } = old ?? {};
+      const written = { key: toBuffer(key), value: toBuffer(value), lease };
+      return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
     }
-    const { revision } = response.header;
-    const entry = {
-      key: keyText(key),
-      value,
-      revision,
-      createRevision: old?.createRevision ?? revision,
-    };
-    const lease = old === undefined || old.lease === 0n ? {} : { lease: formatPaddedId(old.lease) };
-    return { ...entry, version: (old?.version ?? 0) + 1, ...lease };
+    [old] = kvsOf(responses[0]);
   }
 }

@@ -1,7 +1,8 @@
+import { leaseLostChannel } from '../lib/diagnostics.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { rule } from '../lib/options.js';
 import { type Context, isLeaseNotFound, type Operation } from './context.js';
-import { leaseLost } from './errors.js';
+import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
  * The fraction of the TTL after which the client considers a lease lost. The client counts from
@@ -118,7 +119,13 @@ export class Lease implements AsyncDisposable {
    */
   lose(why: string, cause?: unknown): void {
     if (this.#over.signal.aborted) return;
-    this.#over.abort(leaseLost(why, cause));
+    const error = leaseLost(why, cause);
+    this.#abort(error);
+    if (leaseLostChannel.hasSubscribers) leaseLostChannel.publish({ lease: this.id, error });
+  }
+
+  #abort(reason: CoordinationError): void {
+    this.#over.abort(reason);
     this.#context.deadlines.delete(this);
     this.#context.closing.open.delete(this);
   }
@@ -128,7 +135,7 @@ export class Lease implements AsyncDisposable {
     // Sent before the listeners of the signal run: another client may be waiting for the keys of
     // this lease.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
-    this.lose(`lease ${this.id} was closed`);
+    if (!wasLost) this.#abort(leaseLost(`lease ${this.id} was closed`));
     // Do not wait after a loss, because the cluster may be unavailable.
     if (!wasLost) await revoked;
   }

@@ -2,7 +2,7 @@ import { compare, kvsOf, opDelete, opGet, opPut, type Relation } from '../client
 import type { Txn, TxnResponse } from '../client/types.js';
 import { is, isObject, type Rule, type Rules } from '../lib/options.js';
 import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
-import type { Codec } from './codecs.js';
+import type { Codec, Decoder, Encoder } from './codecs.js';
 import { type Context, run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import { LEASE, type Lease, leaseIdOf, rethrowAsLost } from './lease.js';
@@ -119,10 +119,10 @@ const OPERATIONS: Forms = {
   get: { get: is.defined(KEY_OR_PREFIX) },
 };
 
-export async function txn<T>(
+export async function txn<T, Input>(
   context: Context,
-  codec: Codec<T>,
-  transaction: Transaction<T>,
+  codec: Codec<T, Input>,
+  transaction: Transaction<Input>,
   call: Call = {},
 ): Promise<TxnResult<T>> {
   checkArgument('the transaction', transaction, is.object);
@@ -153,7 +153,7 @@ export async function txn<T>(
   }
 }
 
-function resultsOf<T>({ responses }: TxnResponse, codec: Codec<T>): OperationResult<T>[] {
+function resultsOf<T>({ responses }: TxnResponse, codec: Decoder<T>): OperationResult<T>[] {
   return responses.map((result) => ({
     entries: kvsOf(result).map((kv) => toEntry(kv, codec)),
     deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
@@ -170,7 +170,7 @@ function checkForm(what: string, part: unknown, forms: Forms): void {
   checkOptions(`${what} with ${name}`, part, rules);
 }
 
-function toCompare<T>(comparison: Comparison<T>, codec: Codec<T>) {
+function toCompare<T>(comparison: Comparison<T>, codec: Encoder<T>) {
   checkForm('a comparison', comparison, COMPARISONS);
   const { key } = comparison;
   checkArgument('the key of a comparison', key, is.bytes);
@@ -186,7 +186,7 @@ function toCompare<T>(comparison: Comparison<T>, codec: Codec<T>) {
   return compare(key, 'createRevision', relation, comparison.createRevision);
 }
 
-function toOperation<T>(operation: TxnOperation<T>, codec: Codec<T>) {
+function toOperation<T>(operation: TxnOperation<T>, codec: Encoder<T>) {
   checkForm('an operation', operation, OPERATIONS);
   if ('put' in operation) {
     const { put: key, value, lease } = operation;

@@ -38,6 +38,23 @@ export interface Entry<T> {
   readonly lease?: string;
 }
 
+/**
+ * Who holds a lock, leads an election, or runs the work of `once`. `host`, `pid` and `since` are
+ * what the holder says about itself. They are absent if it is another program, such as etcdctl.
+ */
+export interface Holder {
+  /** Its fencing token. */
+  readonly token: number;
+  /** The ID of its lease as 16 hexadecimal digits. */
+  readonly lease: string;
+  /** The name of its machine or container. */
+  readonly host?: string;
+  /** The ID of its process. */
+  readonly pid?: number;
+  /** When it became the holder, by its own clock. */
+  readonly since?: Date;
+}
+
 /** The cluster as one member sees it. IDs have 16 hexadecimal digits. */
 export interface ClusterStatus {
   /** The ID of the cluster. */

@@ -4,12 +4,12 @@ import type { Bytes, GetRequestOptions, KeyValue } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { isBytes } from '../lib/options.js';
-import type { Codec } from './codecs.js';
+import type { Decoder, Encoder } from './codecs.js';
 import { CoordinationError } from './errors.js';
 import type { Entry, Key, Prefix } from './types.js';
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
-export function encodeValue<T>(key: Key, value: T, codec: Codec<T>): Bytes {
+export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
   try {
     const stored = codec.encode(value);
     if (isBytes(stored)) return stored;
@@ -20,7 +20,7 @@ export function encodeValue<T>(key: Key, value: T, codec: Codec<T>): Bytes {
 }
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
-export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Codec<T>): T {
+export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Decoder<T>): T {
   try {
     return codec.decode(value);
   } catch (cause) {
@@ -35,7 +35,7 @@ function badValue(what: string, cause: unknown): CoordinationError {
 }
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function toEntry<T>(kv: KeyValue, codec: Codec<T>): Entry<T> {
+export function toEntry<T>(kv: KeyValue, codec: Decoder<T>): Entry<T> {
   const entry = {
     key: kv.key.toString('utf8'),
     value: decodeValue(kv, codec),

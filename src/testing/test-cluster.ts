@@ -197,11 +197,13 @@ export class TestCluster implements AsyncDisposable {
   coordinator(member?: MemberName, options: CoordinatorOptions = {}): Coordinator {
     const client = this.#connect(member);
     const random = this.#fork('coordinator');
+    const host = member === undefined ? 'client' : this.#member(member).name;
     const coordinator = createCoordinator({
       ...options,
       client,
       clock: this.clock,
       random,
+      process: { host, pid: this.#coordinators.size + 1, unixMs: () => this.now },
       ownsClient: true,
     });
     this.#coordinators.add(coordinator);

@@ -1,7 +1,7 @@
 // Command lines and what they print, in this process and with one member.
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type EmbeddedNode, startNode } from '../../src/index.js';
@@ -412,4 +412,17 @@ test('defrag shows its progress on a terminal only, and erases it', async () => 
   assert.ok(stderr.endsWith('\r\x1b[K'));
   assert.match(stdout, /^Finished defragmenting/);
   assert.equal((await command(['defrag'], { environment })).stderr, '');
+});
+
+test('holder', async () => {
+  await using coordinator = node.coordinator();
+  await using lock = await coordinator.lock('held');
+  const { since } = (await coordinator.holder('held')) ?? {};
+  const { token, lease } = lock;
+  const [host, { pid }] = [hostname(), process];
+  await assertPrints({
+    'holder held': `host: ${host}\npid: ${pid}\nsince: ${since?.toISOString()}\ntoken: ${token}\nlease: ${lease.id}\n`,
+    'holder held -w json': `${JSON.stringify({ host, pid, since, token, lease: lease.id })}\n`,
+  });
+  await assertFails({ 'holder free': [1, /nobody holds free/] });
 });

@@ -99,9 +99,8 @@ test('lock passes SIGTERM to its command, and then releases the lock', { skip },
 test('lock without a command holds the lock until it is interrupted', { skip }, async () => {
   await printed('put', 'h/plain', 'x');
   const holder = start(['lock', 'h']);
-  await holder.said(/^waiting for key h\/plain: it has no lease/);
-  await printed('del', 'h/plain');
   const [key] = await holder.said(/^h\/[0-9a-f]+\n/m);
+  await printed('del', 'h/plain');
   const waiting = start(['lock', 'h']);
   await until('the second one waits', async () => (await keysBelow('h/')).length === 2);
   waiting.signal('SIGINT');

@@ -247,6 +247,10 @@ test('shows who holds a lock and who waits', options, async () => {
   const card = page.getByRole('article').filter({ hasText: 'locks/job' });
   await card.getByText('holds the lock').waitFor();
   await card.getByText('waits', { exact: true }).waitFor();
+  await card.locator('.holder').getByText(`Process ${process.pid} on `).waitFor();
+  const claim = page.getByRole('article').filter({ hasText: 'reports/today' });
+  await client.once('reports/today', () => claim.getByText('runs the work').waitFor());
+  assert.equal(await page.getByText('locks/job@').count(), 0);
   await lock.release();
   await card.getByText('waits', { exact: true }).waitFor({ state: 'detached' });
   await (await waiting).release();

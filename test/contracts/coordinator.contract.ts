@@ -9,6 +9,7 @@ import { electionContract } from './coordinator/elections.js';
 import { keyContract } from './coordinator/keys.js';
 import { leaseContract } from './coordinator/leases.js';
 import { lockContract } from './coordinator/locks.js';
+import { nameContract } from './coordinator/names.js';
 import { recipeContract } from './coordinator/recipes.js';
 import { watchContract } from './coordinator/watches.js';
 
@@ -69,6 +70,7 @@ export function coordinatorContract(
       lockContract,
       electionContract,
       recipeContract,
+      nameContract,
       closingContract,
     ]) {
       contract(behaves);

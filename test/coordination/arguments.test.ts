@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, opPut, RemoteClient } from '../../src/client.js';
 import { testCluster } from '../../src/testing/index.js';
+import { settle } from '../manual-clock.js';
 import { world } from './support.js';
 
 /* What the compiler does not see: callers in JavaScript. `as never` stands for them. */
@@ -17,6 +18,8 @@ async function allFail(calls: readonly (() => unknown)[], error: object): Promis
 test('an unknown option is an error in every call, before a request is sent', async () => {
   const { coordinator: c, channel } = world().join();
   const [map, registration] = [await c.mirror('m'), await c.register('r', 'v')];
+  const job = c.job('j', work);
+  await settle();
   channel.requests.length = 0;
   await allFail(
     [
@@ -43,6 +46,11 @@ test('an unknown option is an error in every call, before a request is sent', as
       () => c.tryLock('k', UNKNOWN),
       () => c.withLock('k', work, UNKNOWN),
       () => c.once('k', work, UNKNOWN),
+      () => c.job('k', work, UNKNOWN),
+      () => job.trigger(new Date(0), UNKNOWN),
+      () => job.expect([], UNKNOWN),
+      () => c.assign('k', [], work, UNKNOWN),
+      () => c.holder('k', UNKNOWN),
       () => c.lead('k', work, UNKNOWN),
       () => c.leader('k', UNKNOWN),
       () => c.semaphore('k', 2).acquire(UNKNOWN),
@@ -88,6 +96,11 @@ test('an argument that could be misread is an error, before a request is sent', 
       () => c.lead('k', {} as never, work as never),
       () => c.once(missing, work),
       () => c.once('k', work, { keepMs: Infinity }),
+      () => c.assign('k', 'abc', work),
+      () => c.assign('k', [1 as never], work),
+      () => c.assign('k', ['\ud800'], work),
+      () => c.assign('k', new Array<string>(100_001).fill('a'), work),
+      () => c.mirror('k', { staleAfterMs: 0 }),
       () => c.readWriteLock(missing),
       () => c.counter('k').add(0.5),
       () => c.namespace('k', { codec: 'json' as never }),

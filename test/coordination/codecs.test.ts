@@ -11,7 +11,7 @@ const Flag = z.object({ isOn: z.boolean(), percent: z.number().max(100).default(
 const BAD_VALUE = { code: 'COORDINATION_BAD_VALUE', maybeApplied: false };
 
 type Same<A, B> = [A, B] extends [B, A] ? (0 extends 1 & A ? false : true) : false;
-type ValueOf<C> = C extends Coordinator<infer T> ? T : never;
+type ValueOf<C> = C extends Coordinator<infer T, never> ? T : never;
 
 /** Compiles only if the values of the coordinator have exactly this type. */
 function holds<Expected>() {
@@ -84,6 +84,26 @@ test('a schema checks every value that is read, and fills in its defaults', asyn
   assert.deepEqual(await flags.keys(''), ['bad', 'good']);
   await using map = await flags.mirror('', { onUnreadable: () => undefined });
   assert.deepEqual([[...map.keys()], [...map.unreadable.keys()]], [['good'], ['bad']]);
+});
+
+test('a write can omit the fields that have defaults, and stores them', async () => {
+  const { cluster, join } = world();
+  let made = 0;
+  const Order = z.object({ item: z.string(), id: z.number().default(() => ++made) });
+  const orders = join().coordinator.namespace('', { codec: json(Order) });
+  await orders.put('a', { item: 'tea' });
+  assert.equal(cluster.valueOf('a'), '{"item":"tea","id":1}');
+  const { value } = await orders.update('a', () => ({ item: 'milk' }));
+  assert.deepEqual([value, (await orders.get('a'))?.value.id], [{ item: 'milk', id: 2 }, 2]);
+  const then = [{ put: 'b', value: { item: 'rice' } }];
+  assert.equal((await orders.txn({ if: [{ key: 'a', value }], then })).succeeded, true);
+  await (await orders.register('c', { item: 'salt' })).update({ item: 'oil' });
+  await orders.namespace('inner/').queue('q').add({ item: 'jam' });
+  await orders.namespace('', { codec: Order }).put('d', { item: 'figs' });
+  // @ts-expect-error: it has no default
+  await assert.rejects(orders.put('e', { id: 1 }), BAD_VALUE);
+  const annotated: Coordinator<z.output<typeof Order>> = orders;
+  void annotated;
 });
 
 test('a transaction that has written says so if it cannot decode what it has read', async () => {

@@ -92,15 +92,17 @@ export class FakeCluster {
   }
 
   txn(input: Input<TxnRequest>): TxnResponse {
-    const { compare, success, failure } = KVService.Txn.request.decode(
-      KVService.Txn.request.encode(input),
-    );
+    const response = this.#txn(KVService.Txn.request.decode(KVService.Txn.request.encode(input)));
+    this.#commit();
+    return { ...response, header: this.header };
+  }
+
+  #txn({ compare, success, failure }: TxnRequest): TxnResponse {
     const succeeded = compare.every((one) => this.#holds(one));
     const responses = (succeeded ? success : failure).map((one) => ({
       response: this.#execute(one),
     }));
-    this.#commit();
-    return { header: this.header, succeeded, responses };
+    return { header: undefined, succeeded, responses };
   }
 
   grant(ttlSeconds: number): { readonly ID: bigint; readonly TTL: number } {
@@ -163,6 +165,8 @@ export class FakeCluster {
 
   #execute({ request }: RequestOp): TxnResponse['responses'][number]['response'] {
     switch (request?.case) {
+      case 'requestTxn':
+        return { case: 'responseTxn', value: this.#txn(request.value) };
       case 'requestRange':
         return { case: 'responseRange', value: this.range(request.value) };
       case 'requestDeleteRange': {

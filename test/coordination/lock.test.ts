@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Lock } from '../../src/coordination/recipes/lock.js';
 import { settle } from '../manual-clock.js';
+import type { FakeCluster } from './fake-cluster.js';
 import { codeOf, watched, world } from './support.js';
+
+const queued = (cluster: FakeCluster) => cluster.keys().filter((key) => key.startsWith('jobs/'));
+/** Its key in the queue, and its label. */
+const keysOf = ({ key }: Lock) => [key, key.replace('/', '@')];
 
 test('clients get a lock in the order of their requests, with increasing tokens', async () => {
   const { cluster, join } = world();
@@ -13,7 +18,7 @@ test('clients get a lock in the order of their requests, with increasing tokens'
     waiting.push(watched(party.lock('jobs')));
     await settle();
   }
-  assert.equal(cluster.keys().length, 5);
+  assert.equal(queued(cluster).length, 5);
   assert.match(first.key, /^jobs\/[1-9a-f][0-9a-f]*$/);
   let holder = first;
   for (const next of waiting) {
@@ -54,7 +59,7 @@ test('waitMs 0 makes one attempt and leaves no key behind', async () => {
     code: 'COORDINATION_LOCK_TIMEOUT',
     retryable: true,
   });
-  assert.deepEqual(cluster.keys(), [lock.key]);
+  assert.deepEqual(cluster.keys(), keysOf(lock));
   await lock.release();
   assert.ok(await other.lock('jobs', { waitMs: 0 }));
 });
@@ -82,7 +87,7 @@ test('a wait ends after waitMs', async () => {
   assert.equal(waiting.isPending, true);
   await clock.run(2);
   assert.equal(codeOf(waiting.error), 'COORDINATION_LOCK_TIMEOUT');
-  assert.equal(cluster.keys().length, 1);
+  assert.equal(queued(cluster).length, 1);
 });
 
 test('an aborted wait deletes its key', async () => {
@@ -91,11 +96,11 @@ test('an aborted wait deletes its key', async () => {
   const abort = new AbortController();
   const waiting = watched(join().coordinator.lock('jobs', { signal: abort.signal }));
   await settle();
-  assert.equal(cluster.keys().length, 2);
+  assert.equal(queued(cluster).length, 2);
   abort.abort(new Error('no time'));
   await settle();
   assert.equal((waiting.error as Error).message, 'no time');
-  assert.equal(cluster.keys().length, 1);
+  assert.equal(queued(cluster).length, 1);
 });
 
 test('finds its key again if the response to its creation was lost', async () => {
@@ -106,7 +111,7 @@ test('finds its key again if the response to its creation was lost', async () =>
   const seen = watched(coordinator.lock('jobs'));
   await clock.run(100);
   assert.equal(seen.value?.token, 2);
-  assert.deepEqual(cluster.keys(), [seen.value.key]);
+  assert.deepEqual(cluster.keys(), keysOf(seen.value));
 });
 
 test('a lock is lost at once when another client deletes its key', async () => {
@@ -154,7 +159,7 @@ test('a client does not get the lock after a pause longer than its lease', async
   // The old key still exists and is the oldest. The new key is behind it.
   assert.ok((waiting.value?.token ?? 0) > first.token);
   assert.equal(waiting.value?.signal.aborted, false);
-  assert.deepEqual(cluster.keys(), [waiting.value.key]);
+  assert.deepEqual(cluster.keys(), keysOf(waiting.value));
 });
 
 test('a wait ends when the application closes the client', async () => {
@@ -185,7 +190,7 @@ test('close() without a grace time releases locks and rejects waiting calls', as
   assert.equal(lock.signal.aborted, true);
   await settle();
   assert.ok(other.value !== undefined);
-  assert.deepEqual(cluster.keys(), [other.value.key]);
+  assert.deepEqual(cluster.keys(), keysOf(other.value));
   await assert.rejects(coordinator.lock('jobs'), { code: 'COORDINATION_CLOSED' });
 });
 
@@ -211,40 +216,4 @@ test('readers share a read-write lock, writers own it alone, and no reader overt
   await writer.value?.release();
   await settle();
   assert.equal(late.isPending, false);
-});
-
-test('a lock timeout names the blocking key, and says if it has no lease', async () => {
-  const { clock, cluster, join } = world();
-  cluster.put('jobs/data', 'x');
-  const told: string[] = [];
-  const waiting = watched(
-    join().coordinator.lock('jobs', { waitMs: 1_000, onPlainKey: (key) => told.push(key) }),
-  );
-  await clock.run(1_001);
-  const named = 'key jobs/data is in front, and has no lease: it stays until a client deletes it';
-  assert.equal((waiting.error as Error).message, `jobs was not free within 1000 ms: ${named}`);
-  assert.deepEqual(told, ['jobs/data']);
-  await assert.rejects(join().coordinator.lock('jobs', { waitMs: 0 }), {
-    message: new RegExp(named),
-  });
-  const lock = await join().coordinator.lock('others');
-  await assert.rejects(join().coordinator.lock('others', { waitMs: 0 }), {
-    message: `others was not free within 0 ms: key ${lock.key} is in front`,
-  });
-});
-
-test('all waiting clients get a report of a blocking key without a lease', async () => {
-  const { cluster, join } = world();
-  cluster.put('jobs/data', 'x');
-  const told: string[] = [];
-  const another = watched(join().coordinator.lock('jobs'));
-  await settle();
-  const behind = watched(join().coordinator.lock('jobs', { onPlainKey: (key) => told.push(key) }));
-  await settle();
-  assert.deepEqual(told, ['jobs/data']);
-  await join().coordinator.delete('jobs/data');
-  await settle();
-  await another.value?.release();
-  await settle();
-  assert.equal(behind.isPending, false);
 });

@@ -114,6 +114,22 @@ test('close() waits for the work and its record, so no other client repeats it',
   assert.deepEqual([first.value?.ran, other.value?.ran, closing.isPending], [true, false, false]);
 });
 
+test('the signal of a claim fires after a failure, but not after a success', async () => {
+  const { coordinator } = world().join();
+  const signals: AbortSignal[] = [];
+  await coordinator.once('a', ({ signal }) => signals.push(signal));
+  const failing = coordinator.once('b', ({ signal }) => {
+    signals.push(signal);
+    throw new Error('of the work');
+  });
+  await assert.rejects(failing, /of the work/);
+  await coordinator.close();
+  assert.deepEqual(
+    signals.map(({ aborted }) => aborted),
+    [false, true],
+  );
+});
+
 test('does not mistake another value for its record', async () => {
   const { cluster, join } = world();
   cluster.put('k', 'data');

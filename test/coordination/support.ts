@@ -27,6 +27,7 @@ export function world(): World {
   const cluster = new FakeCluster(clock);
   clock.onStep = () => cluster.expire();
   let next = 0;
+  let pid = 0;
   const random = { below: (bound: number) => ++next % bound };
   return {
     clock,
@@ -34,10 +35,18 @@ export function world(): World {
     join(options) {
       const channel = new FakeChannel(cluster, clock);
       const client = new ClusterClient([channel], { clock, random });
+      const process = { host: 'fake', pid: ++pid, unixMs: () => clock.now() };
       return {
         channel,
         client,
-        coordinator: createCoordinator({ client, clock, random, ownsClient: true, ...options }),
+        coordinator: createCoordinator({
+          client,
+          clock,
+          random,
+          process,
+          ownsClient: true,
+          ...options,
+        }),
       };
     },
   };

@@ -8,7 +8,7 @@ import { configCommands } from './config.js';
 import { dev } from './dev.js';
 import { keyCommands } from './keys.js';
 import { leaseCommands } from './lease.js';
-import { elect, lock } from './lock.js';
+import { elect, holder, lock } from './lock.js';
 import { replaceMember } from './member-replace.js';
 import { repair } from './repair.js';
 import { snapshotCommands } from './snapshot.js';
@@ -43,6 +43,7 @@ export const commands: readonly Command[] = [
   ...leaseCommands,
   lock,
   elect,
+  holder,
   status,
   repair,
   ...accessCommands,

@@ -1,15 +1,15 @@
 import { isatty } from 'node:tty';
-import { prefixRange } from '../../client/ranges.js';
 import type { RemoteClient } from '../../client/remote-client.js';
-import { oldestIn } from '../../coordination/values.js';
+import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withCoordinator, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { parsed, toggle } from '../flags.js';
+import { jsonLine } from '../print.js';
 import { interruption, type Program, startProgram } from '../processes.js';
-import { note } from '../stdio.js';
+import { note, writeOut } from '../stdio.js';
 import { ttlSecondsOf } from '../values.js';
 import { keyLines } from './keys.js';
 
@@ -22,13 +22,9 @@ const GRACE_PART = 0.08;
 const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
   new Promise((resolve) => void onAbort(AbortSignal.any(signals), resolve));
 
-/**
- * Prints the oldest key below `name/`: the owner of a lock or the leader. Returns false if stdout
- * is closed.
- */
+/** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
 async function printOwner(client: RemoteClient, name: string, globals: Globals): Promise<boolean> {
-  const range = prefixRange(`${name}/`);
-  const response = await client.get(range.key, oldestIn(range, 1));
+  const response = await readOldest(client, candidatesOf(name), 1);
   return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
 }
 
@@ -45,9 +41,7 @@ export const lock = defineCommand({
     `the exit code is then ${ExitCode.lockLost}. After a kill -9 of raftkv, the ` +
     'command continues to run while another client can acquire the lock. To be safe, ' +
     'the resource should reject an ' +
-    'ETCD_LOCK_REV lower than the highest it has seen. ' +
-    'Do not store other keys below the name of the lock: a key without a ' +
-    'lease blocks the lock until it is deleted.',
+    'ETCD_LOCK_REV lower than the highest it has seen.',
   flags: {
     ttl: parsed(
       ttlSecondsOf,
@@ -68,11 +62,9 @@ export const lock = defineCommand({
       // A terminal sends SIGINT to the command too.
       if (signal !== 'SIGINT' || ![0, 1, 2].some(isatty)) program?.process.kill(signal);
     });
-    const onPlainKey = (key: string): void =>
-      note(`waiting for key ${key}: it has no lease and blocks the lock until it is deleted`);
     try {
       return await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
-        const held = await coordinator.lock(name, { ttlMs, signal: interrupted, onPlainKey });
+        const held = await coordinator.lock(name, { ttlMs, signal: interrupted });
         const lost = held.signal;
         const message = (): string =>
           `lock ${name} is lost or at risk (${(lost.reason as Error).message})`;
@@ -107,6 +99,34 @@ export const lock = defineCommand({
     }
   },
 });
+
+export const holder = defineCommand({
+  usage: 'holder <name>',
+  description:
+    'Shows who holds a lock, leads an election, or runs the work of `once`: ' +
+    'its host and process, since when, its fencing token and its lease. ' +
+    'For clients of etcd, only token and lease are known. Fails if there is no holder.',
+  examples: ['raftkv holder locks/nightly', 'raftkv holder main -w json'],
+  async run({ args: [name = ''], globals }) {
+    const never = new AbortController().signal;
+    const found = await withCoordinator(globals, never, (coordinator) => coordinator.holder(name));
+    if (found === undefined) throw commandError(`nobody holds ${name}`);
+    const { host, pid, since, token, lease } = found;
+    const fields = Object.entries({ host, pid, since: since?.toISOString(), token, lease }).filter(
+      ([, value]) => value !== undefined,
+    );
+    await writeOut(
+      globals.format === 'json'
+        ? jsonLine(Object.fromEntries(fields))
+        : fields.map(([field, value]) => `${field}: ${printable(String(value))}\n`),
+    );
+  },
+});
+
+/** The holder chooses the name of its host, which must not control the terminal. */
+function printable(text: string): string {
+  return text.replace(/\p{Cc}/gu, '?');
+}
 
 export const elect = defineCommand({
   usage: 'elect <name> [proposal]',

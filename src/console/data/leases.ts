@@ -1,5 +1,5 @@
 import { call } from './api.js';
-import type { Bytes } from './bytes.js';
+import { type Bytes, decodeText } from './bytes.js';
 import { hexId } from './cluster.js';
 import { type KeyEntry, readKey } from './keys.js';
 
@@ -63,10 +63,21 @@ async function inParallel<Item, Result>(
 export interface Participant {
   readonly entry: KeyEntry;
   readonly lease: LeaseDetails;
+  /** Null: the client has written none, as those of etcd. */
+  readonly label: Label | null;
+}
+
+/** What a client of raftkv says about itself, in the key `<name>@<id of its lease>`. */
+interface Label {
+  readonly host: string;
+  readonly pid: number;
+  readonly since: Date;
 }
 
 /** The participants of a lock or an election, in order. The first one holds the lock, or leads. */
 export interface LockQueue {
+  /** `once`: the only participant runs the work. */
+  readonly kind: 'lock' | 'election' | 'once';
   readonly name: Bytes;
   readonly participants: readonly Participant[];
 }
@@ -121,16 +132,13 @@ export class CoordinationReader {
     const attached = [...this.#leases.values()].flatMap((lease) =>
       lease.keys.map((key) => ({ key, lease })),
     );
-    const queued = await inParallel(attached.filter(isQueued), async ({ key, lease }) => ({
-      ...(await readKey(key, signal)),
-      lease,
-    }));
+    const queued = await inParallel(attached.filter(isParticipant), (one) =>
+      readParticipant(one, signal),
+    );
     return {
-      queues: queuesOf(
-        queued.flatMap(({ entry, lease }) => (entry === null ? [] : [{ entry, lease }])),
-      ),
+      queues: queuesOf(queued.filter((one) => one !== null)),
       registrations: attached
-        .filter((one) => !isQueued(one))
+        .filter((one) => !isParticipant(one) && !isBookkeeping(one))
         .sort((a, b) => (a.key < b.key ? -1 : 1)),
       unread: unread.length,
     };
@@ -141,20 +149,67 @@ function isQueued({ key, lease }: Registration): boolean {
   return key.endsWith(`/${hexId(lease.id)}`);
 }
 
+/** The name of a lock or an election, or the key of `once`. */
+function nameOf(one: Registration): Bytes {
+  return isQueued(one) ? one.key.slice(0, one.key.lastIndexOf('/')) : one.key;
+}
+
+function labelKeyOf(one: Registration): Bytes | undefined {
+  const key = `${nameOf(one)}@${hexId(one.lease.id)}`;
+  return one.lease.keys.includes(key) ? key : undefined;
+}
+
+/** Labels, and the keys of `assign`. */
+function isBookkeeping({ key, lease }: Registration): boolean {
+  return key.endsWith(`@${hexId(lease.id)}`) || /\/@(?:items|replicas)\//.test(key);
+}
+
+/** The claim of `once` is a key with a label, and its lease has no other keys. */
+function isParticipant(one: Registration): boolean {
+  if (isBookkeeping(one)) return false;
+  return isQueued(one) || (one.lease.keys.length === 2 && labelKeyOf(one) !== undefined);
+}
+
 function hasLock(lease: LeaseDetails): boolean {
-  return lease.keys.some((key) => isQueued({ key, lease }));
+  return lease.keys.some((key) => isParticipant({ key, lease }));
+}
+
+/** Null if it has left meanwhile. */
+async function readParticipant(
+  one: Registration,
+  signal: AbortSignal,
+): Promise<Participant | null> {
+  const labelKey = labelKeyOf(one);
+  const { entry } = await readKey(one.key, signal);
+  const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
+  return entry && { entry, lease: one.lease, label: label && parseLabel(label.value) };
+}
+
+function parseLabel(value: Bytes): Label | null {
+  try {
+    const { host, pid, since } = JSON.parse(decodeText(value) ?? '') as Record<string, unknown>;
+    const date = new Date(String(since));
+    const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(date.getTime());
+    return isValid ? { host, pid, since: date } : null;
+  } catch {
+    return null;
+  }
 }
 
 function queuesOf(participants: readonly Participant[]): readonly LockQueue[] {
-  const queues = new Map<Bytes, Participant[]>();
-  for (const one of participants) {
-    const name = one.entry.key.slice(0, one.entry.key.lastIndexOf('/'));
-    queues.set(name, [...(queues.get(name) ?? []), one]);
+  const queues = new Map<string, LockQueue>();
+  const oldestFirst = [...participants].sort(
+    (a, b) => a.entry.createRevision - b.entry.createRevision,
+  );
+  for (const one of oldestFirst) {
+    const attached = { key: one.entry.key, lease: one.lease };
+    const name = nameOf(attached);
+    // A lock and a claim can have the same name.
+    const id = isQueued(attached) ? `${name}/` : `${name}@`;
+    const queueKind = one.entry.value === '' ? 'lock' : 'election';
+    const kind = isQueued(attached) ? queueKind : 'once';
+    const queue = queues.get(id) ?? { kind, name, participants: [] };
+    queues.set(id, { ...queue, participants: [...queue.participants, one] });
   }
-  return [...queues]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, waiting]) => ({
-      name,
-      participants: waiting.sort((a, b) => a.entry.createRevision - b.entry.createRevision),
-    }));
+  return [...queues.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }

@@ -13,8 +13,10 @@ import { Link, linkTo } from '../router.js';
 
 const REFRESH_MS = 2_000;
 
-/** When this page has first seen a key. The cluster stores no times. */
+/** When this page has first seen a key. Clients of etcd store no times. */
 const firstSeen = new Map<string, number>();
+
+const HOLDS = { lock: 'holds the lock', election: 'leads', once: 'runs the work' };
 
 export function LocksPage() {
   const [reader] = useState(() => new CoordinationReader());
@@ -35,7 +37,7 @@ export function LocksPage() {
         </p>
       )}
       {queues.map((queue) => (
-        <QueueCard key={queue.name} queue={queue} onRelease={setReleased} />
+        <QueueCard key={`${queue.kind} ${queue.name}`} queue={queue} onRelease={setReleased} />
       ))}
       <h2>Services</h2>
       <p class="muted">
@@ -70,26 +72,25 @@ interface QueueCardProps {
   readonly onRelease: (participant: Participant) => void;
 }
 
-function QueueCard({ queue: { name, participants }, onRelease }: QueueCardProps) {
+function QueueCard({ queue: { kind, name, participants }, onRelease }: QueueCardProps) {
   const [holder, ...waiting] = participants;
   if (!holder) return null;
-  const isElection = holder.entry.value !== '';
   return (
     <article class="card">
       <header>
         <h3>{showKeyStart(name)}</h3>
-        <span class="tag">{isElection ? 'election' : 'lock'}</span>
+        <span class="tag">{kind}</span>
       </header>
       <ol class="queue">
         <li class="holder">
-          <span class="tag accent">{isElection ? 'leads' : 'holds the lock'}</span>
-          <Client key={holder.entry.key} participant={holder} />
+          <span class="tag accent">{HOLDS[kind]}</span>
+          <Client key={holder.entry.key} kind={kind} participant={holder} />
           {!isReadOnly && <button onClick={() => onRelease(holder)}>Release</button>}
         </li>
         {waiting.map((one) => (
           <li key={one.entry.key}>
             <span class="tag">waits</span>
-            <Client participant={one} />
+            <Client kind={kind} participant={one} />
           </li>
         ))}
       </ol>
@@ -97,21 +98,29 @@ function QueueCard({ queue: { name, participants }, onRelease }: QueueCardProps)
   );
 }
 
-function Client({ participant: { entry, lease } }: { readonly participant: Participant }) {
+interface ClientProps {
+  readonly kind: LockQueue['kind'];
+  readonly participant: Participant;
+}
+
+function Client({ kind, participant: { entry, lease, label } }: ClientProps) {
   const [seenAt] = useState(() => {
     const known = firstSeen.get(entry.key) ?? Date.now();
     firstSeen.set(entry.key, known);
     return known;
   });
   const seconds = (Date.now() - seenAt) / 1000;
+  const seenFor = seconds >= 10 ? ` (more than ${duration(seconds)})` : '';
+  const since = label?.since.toLocaleString() ?? `revision ${entry.createRevision}${seenFor}`;
+  const client = label ? `Process ${label.pid} on ${label.host}` : `Client ${hexId(lease.id)}`;
+  const leasePage = linkTo('leases', { lease: hexId(lease.id) });
+  const hasValue = kind !== 'once' && entry.value !== '';
   return (
     <span>
-      {entry.value === '' ? `Client ${hexId(lease.id)}` : summary(entry.value)}{' '}
+      {hasValue ? `${summary(entry.value)} · ${client}` : client}{' '}
       <span class="muted">
-        since revision {entry.createRevision}
-        {seconds >= 10 ? ` (more than ${duration(seconds)})` : ''},{' '}
-        <Link to={linkTo('leases', { lease: hexId(lease.id) })}>lease</Link> ends in{' '}
-        {duration(lease.remainingSeconds)} unless renewed
+        since {since}, <Link to={leasePage}>lease</Link> ends in {duration(lease.remainingSeconds)}{' '}
+        unless renewed
       </span>
     </span>
   );

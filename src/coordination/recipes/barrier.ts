@@ -16,7 +16,7 @@ export class Barrier {
     private readonly context: Context,
     private readonly name: string,
   ) {
-    checkArgument('the name of barrier', name, is.string);
+    checkArgument('the key of barrier', name, is.string);
   }
 
   /** Creates the key, unless it exists. */

@@ -1,14 +1,16 @@
 import { opPut } from '../../client/messages.js';
+import type { KeyValueEvent } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Context, iterate, type Operation, run, untilClosed } from '../context.js';
-import { CoordinationError, leaseLost } from '../errors.js';
+import { leaseLost } from '../errors.js';
 import type { Call, Cancellable } from '../types.js';
-import { isCreatedAt, oldestIn, prefixRange } from '../values.js';
-import { acquire, type Lock } from './lock.js';
-import { exclusive } from './lock-queue.js';
+import { isCreatedAt, prefixRange } from '../values.js';
+import { acquire, exclusiveLock, type Lock } from './lock.js';
+import { candidatesOf, isOwn, readOldest } from './own-keys.js';
 import { untilEvent } from './watch.js';
+import { isAbort } from './work.js';
 
 /** The options of {@link Coordinator.lead}. */
 export interface LeadOptions {
@@ -41,7 +43,7 @@ export async function lead(
   while (!isCancelled()) {
     let lock: Lock;
     try {
-      lock = await acquire(context, name, exclusive(name), value, options);
+      lock = await acquire(context, { ...exclusiveLock(name), kind: 'term', value }, options);
     } catch (thrown) {
       if (isCancelled()) return;
       throw thrown;
@@ -51,25 +53,13 @@ export async function lead(
       if (!term.signal.aborted) await work(term);
       if (!lock.lease.signal.aborted) return;
     } catch (thrown) {
-      const isExpected = isCancelled() && isAbort(thrown, term.signal.reason);
+      const isExpected = isCancelled() && isAbort(thrown, term.signal);
       if (!isExpected && !lock.lease.signal.aborted) throw thrown;
     } finally {
       // The release ends the term too.
       await lock.release();
     }
   }
-}
-
-/**
- * Aborted work throws the reason of the signal, an AbortError as Node's APIs do, or the error of a
- * call that the closing coordinator has ended.
- */
-function isAbort(thrown: unknown, reason: unknown): boolean {
-  if (thrown === reason) return true;
-  if (thrown instanceof CoordinationError) return thrown.code === 'COORDINATION_CLOSED';
-  // Libraries wrap the reason in errors of their own.
-  const { name, cause } = Object(thrown) as Partial<Error>;
-  return name === 'AbortError' || cause === reason;
 }
 
 /** The leadership of this client, until it is lost. */
@@ -162,22 +152,20 @@ async function* observe(
   operation: Operation,
   name: string,
 ): AsyncGenerator<ElectedLeader | undefined, void, void> {
-  const range = prefixRange(exclusive(name).prefix);
-  const oldest = oldestIn(range, 1);
+  const candidates = candidatesOf(name);
   /** The revision of the last yielded value. 0: no leader. */
   let yielded: number | null = null;
   for (;;) {
-    const { header, kvs } = await context.client.get(range.key, oldest, operation.request);
+    const { header, kvs } = await readOldest(context.client, candidates, 1, operation.request);
     const [first] = kvs;
     if (yielded !== (first?.modRevision ?? 0)) {
       yield first && { value: first.value.toString('utf8'), token: first.createRevision };
     }
     yielded = first?.modRevision ?? 0;
     // The next candidate leads when the key of the leader is deleted.
-    const changed = first ? { key: first.key } : range;
-    await untilEvent(context, operation, changed, {
-      startRevision: header.revision + 1,
-      noDelete: first === undefined,
-    });
+    const changed = first ? { key: first.key } : prefixRange(candidates.prefix);
+    const filter = { startRevision: header.revision + 1, noDelete: first === undefined };
+    const isWanted = ({ kv }: KeyValueEvent) => first !== undefined || isOwn(candidates, kv);
+    await untilEvent(context, operation, changed, filter, isWanted);
   }
 }

@@ -22,6 +22,12 @@ export interface QueueStore {
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
+   * The keys that block a key with this create revision, the newest first. Without this method
+   * every older key with the prefix does, as in etcd.
+   * @param found some of the older keys with the prefix: as many as there are permits, or all
+   */
+  blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
+  /**
    * Resolves after a deletion in `range` for which `isLast` returns true, from `startRevision` on.
    * Also resolves when the start revision was compacted.
    */
@@ -61,8 +67,6 @@ export interface QueuedKey {
 export interface QueuePosition extends QueuedKey {
   readonly isOwner: boolean;
   readonly revision: number;
-  /** The oldest of the older keys: as many as there are permits. */
-  readonly older: readonly KeyValue[];
   /** The key as it was found. Null: it was created. */
   readonly found: KeyValue | null;
 }
@@ -75,40 +79,40 @@ export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
 /**
  * Creates the key at the end of the queue, or finds it there: a repeated call does not create it
  * again.
+ * @param also executed together with the creation
  */
 export async function enqueue(
-  store: Pick<QueueStore, 'txn'>,
+  store: QueueStore,
   rule: QueueRules,
   lease: bigint,
   value: Bytes,
+  also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
-    success: [opPut(key, value, { lease }), oldest],
+    success: [opPut(key, value, { lease }), oldest, ...also],
     failure: [opGet(key), oldest],
   });
   const found = succeeded ? null : (kvsOf(responses[0])[0] ?? null);
   const { revision } = header;
   const createRevision = found?.createRevision ?? revision;
   const older = kvsOf(responses[1]).filter((kv) => kv.createRevision < createRevision);
-  return { key, createRevision, isOwner: older.length < rule.permits, revision, older, found };
+  const blockers = store.blockers ? await store.blockers(older, createRevision) : older;
+  return { key, createRevision, isOwner: blockers.length < rule.permits, revision, found };
 }
 
 /**
  * Waits until the key owns the lock. Returns the revision at which this was read, or null if the
- * key was deleted meanwhile. With one permit, it waits only for the previous key; `readsAll` reads
- * all older keys nevertheless. `onWaiting` is called with the older keys, the newest first.
+ * key was deleted meanwhile. With one permit, it waits only for the previous key.
  */
 export async function waitForOwnership(
   store: QueueStore,
   rule: QueueRules,
   { key, createRevision }: QueuedKey,
-  onWaiting: (older: readonly KeyValue[]) => void = () => undefined,
-  readsAll = false,
 ): Promise<number | null> {
-  const limit = rule.permits === 1 && !readsAll ? 1 : 0;
+  const limit = rule.permits;
   const older = { sortOrder: 'DESCEND', limit, maxCreateRevision: createRevision - 1 } as const;
   for (;;) {
     const { header, succeeded, responses } = await store.txn({
@@ -116,10 +120,10 @@ export async function waitForOwnership(
       success: [readKeys(rule, { ...older, serializable: store.isUpToDate })],
     });
     if (!succeeded) return null;
-    const found = kvsOf(responses[0]);
+    const newest = kvsOf(responses[0]);
+    const found = store.blockers ? await store.blockers(newest, createRevision) : newest;
     const [previous] = found;
     if (previous === undefined || found.length < rule.permits) return header.revision;
-    onWaiting(found);
     const waitedFor = new Set(
       (rule.permits === 1 ? [previous] : found).map((kv) => kv.key.toString('latin1')),
     );

@@ -1,25 +1,35 @@
 import type { Bytes, KeyValue } from '../../client/types.js';
+import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Context, isLeaseNotFound, Operation, run, untilClosed, within } from '../context.js';
-import { CoordinationError, isLeaseLost, leaseLost } from '../errors.js';
+import { CoordinationError, hasCode, leaseLost } from '../errors.js';
 import { DEFAULT_TTL_MS, Lease } from '../lease.js';
-import type { Call } from '../types.js';
+import type { Call, Holder } from '../types.js';
+import { isCreatedAt } from '../values.js';
+import { putLabel, readHolder, withHolder, withLabel } from './holder.js';
 import {
   enqueue,
-  exclusive,
   type QueuePosition,
   type QueueRules,
   type QueueStore,
   waitForOwnership,
 } from './lock-queue.js';
+import {
+  candidatesOf,
+  isOwn,
+  namesLease,
+  type OwnKeys,
+  readOldest,
+  scanOldest,
+} from './own-keys.js';
 import { untilEvent } from './watch.js';
 
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
  * and Go's `concurrency` package, and read-write locks the same as Go's recipe, so that different
- * clients can share them.
+ * clients can share them. Unlike those, they wait only for keys of the same lock.
  */
 
 /** The options of {@link Coordinator.tryLock}. `signal` has no effect on a lock that is owned. */
@@ -41,15 +51,30 @@ export interface LockOptions extends TryLockOptions {
    * no limit.
    */
   readonly waitMs?: number | undefined;
-  /**
-   * Called for each key without a lease that blocks the lock. No client owns such a key, and it
-   * does not expire.
-   */
-  readonly onPlainKey?: ((key: string) => void) | undefined;
 }
 
 const TRY_LOCK: Rules<TryLockOptions> = { ttlMs: is.positive, ...CALL };
-const LOCK: Rules<LockOptions> = { waitMs: is.number, onPlainKey: is.function, ...TRY_LOCK };
+const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
+
+/** Go's read-write lock names its keys by the time in nanoseconds. */
+const GO_TIME = /^\d{19}$/;
+
+/** What a client asks for. */
+export interface Wanted {
+  readonly kind: LockMessage['kind'];
+  readonly name: string;
+  /** The key of the client is `<queue>/<lease id>`. Default: `name`. */
+  readonly queue?: string;
+  readonly value?: Bytes;
+  /** The client waits for the older ones of these keys ... */
+  readonly blockers: OwnKeys;
+  /** ... until fewer than this number remain. */
+  readonly permits: number;
+}
+
+export function exclusiveLock(name: string): Wanted {
+  return { kind: 'lock', name, blockers: candidatesOf(name), permits: 1 };
+}
 
 /** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
 export class Lock implements AsyncDisposable {
@@ -68,22 +93,32 @@ export class Lock implements AsyncDisposable {
 
   /**
    * @param position its key, and a revision at which it was read after the lease was granted
+   * @param askedAt when the client began to wait for it
    * @internal
    */
   constructor(
     context: Context,
-    name: string,
+    { kind, name }: Pick<Wanted, 'kind' | 'name'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
+    askedAt: number,
   ) {
     this.name = name;
     this.key = position.key.toString();
     this.token = position.createRevision;
     this.lease = lease;
-    const { closing } = context;
+    const { closing, clock } = context;
+    const acquiredAt = clock.now();
+    const publish = (channel: typeof lockEndedChannel, since: number): void => {
+      if (!channel.hasSubscribers) return;
+      const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
+      channel.publish({ ...held, durationMs: clock.now() - since });
+    };
+    publish(lockAcquiredChannel, askedAt);
     const removeListener = onAbort(closing.begun, () => this.#stop.abort(closing.begun.reason));
     onAbort(lease.signal, () => {
       removeListener();
+      publish(lockEndedChannel, acquiredAt);
       this.#stop.abort(lease.signal.reason);
     });
     closing.waitFor(this, lease.signal);
@@ -146,7 +181,7 @@ export class Lock implements AsyncDisposable {
 export async function lock(context: Context, name: string, options?: LockOptions): Promise<Lock> {
   checkArgument('the name of lock', name, is.string);
   checkOptions('lock', options, LOCK);
-  return acquire(context, name, exclusive(name), '', options);
+  return acquireOrExplain(context, exclusiveLock(name), options);
 }
 
 export async function tryLock(
@@ -157,9 +192,9 @@ export async function tryLock(
   checkArgument('the name of tryLock', name, is.string);
   checkOptions('tryLock', options, TRY_LOCK);
   try {
-    return await acquire(context, name, exclusive(name), '', { ...options, waitMs: 0 });
+    return await acquire(context, exclusiveLock(name), { ...options, waitMs: 0 });
   } catch (thrown) {
-    if (isLockTimeout(thrown)) return null;
+    if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) return null;
     throw thrown;
   }
 }
@@ -173,7 +208,7 @@ export async function withLock<R>(
   checkArgument('the name of withLock', name, is.string);
   checkArgument('the second argument of withLock', work, is.function);
   checkOptions('withLock', options, LOCK);
-  const held = await acquire(context, name, exclusive(name), '', options);
+  const held = await acquireOrExplain(context, exclusiveLock(name), options);
   try {
     const result = await work(held);
     const lost = held.lease.signal;
@@ -202,7 +237,7 @@ export class Semaphore {
   async acquire(options?: LockOptions): Promise<Lock> {
     checkOptions('acquire', options, LOCK);
     const { context, name, permits } = this;
-    return acquire(context, name, { ...exclusive(name), permits }, '', options);
+    return acquireOrExplain(context, { ...exclusiveLock(name), permits }, options);
   }
 }
 
@@ -219,22 +254,54 @@ export class ReadWriteLock {
   /** Acquires the lock together with other readers, like {@link Coordinator.lock}. */
   async read(options?: LockOptions): Promise<Lock> {
     checkOptions('read', options, LOCK);
-    const { context, name } = this;
-    const rules = { prefix: `${name}/read/`, blockedBy: `${name}/write/`, permits: 1 };
-    return acquire(context, name, rules, '', options);
+    return this.#acquire('read', `${this.name}/write/`, isReaderOrWriter, options);
   }
 
   /** Acquires the lock alone, like {@link Coordinator.lock}. */
   async write(options?: LockOptions): Promise<Lock> {
     checkOptions('write', options, LOCK);
+    const matches = (suffix: string, lease: bigint): boolean => {
+      const [, id] = /^(?:read|write)\/(.+)$/s.exec(suffix) ?? [];
+      return id !== undefined && isReaderOrWriter(id, lease);
+    };
+    return this.#acquire('write', `${this.name}/`, matches, options);
+  }
+
+  #acquire(mode: string, prefix: string, matches: OwnKeys['matches'], options?: LockOptions) {
     const { context, name } = this;
-    const rules = { prefix: `${name}/write/`, blockedBy: `${name}/`, permits: 1 };
-    return acquire(context, name, rules, '', options);
+    const keys = { queue: `${name}/${mode}`, blockers: { prefix, matches } };
+    return acquireOrExplain(context, { ...exclusiveLock(name), ...keys }, options);
   }
 }
 
-function isLockTimeout(thrown: unknown): boolean {
-  return thrown instanceof CoordinationError && thrown.code === 'COORDINATION_LOCK_TIMEOUT';
+function isReaderOrWriter(id: string, lease: bigint): boolean {
+  return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
+}
+
+/** The client with the oldest of these keys. */
+export async function lockHolder(
+  context: Context,
+  operation: Operation,
+  keys: OwnKeys,
+): Promise<Holder | undefined> {
+  const [owner] = (await readOldest(context.client, keys, 1, operation.request)).kvs;
+  const queue = owner?.key.toString('utf8', 0, owner.key.lastIndexOf('/')) ?? '';
+  return owner && readHolder(context, operation, queue, owner);
+}
+
+/** Like `acquire`, but a timeout names the holder. */
+async function acquireOrExplain(
+  context: Context,
+  wanted: Wanted,
+  options?: LockOptions,
+): Promise<Lock> {
+  try {
+    return await acquire(context, wanted, options);
+  } catch (thrown) {
+    if (!hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) throw thrown;
+    const find = (operation: Operation) => lockHolder(context, operation, wanted.blockers);
+    throw await withHolder(context, thrown, find);
+  }
 }
 
 /**
@@ -243,9 +310,7 @@ function isLockTimeout(thrown: unknown): boolean {
  */
 export async function acquire(
   context: Context,
-  name: string,
-  rules: QueueRules,
-  value: Bytes,
+  wanted: Wanted,
   options: LockOptions = {},
 ): Promise<Lock> {
   const {
@@ -254,89 +319,100 @@ export async function acquire(
     timeoutMs = context.defaultTimeoutMs,
     signal,
   } = options;
-  const until = context.clock.now() + waitMs;
+  const askedAt = context.clock.now();
+  const until = askedAt + waitMs;
   for (;;) {
     // `waitMs` includes times without a quorum.
     const call = { signal, timeoutMs: Math.max(timeoutMs, until - context.clock.now()) };
     const lease = await run(context, call, (operation) => Lease.grant(context, ttlMs, operation));
     try {
-      const takePlace = (operation: Operation) =>
-        enqueue(queueStore(context, operation), rules, lease.leaseId, value);
-      const position = await run(context, call, takePlace, lease.signal);
+      const join = (operation: Operation) => joinQueue(context, operation, wanted, lease);
+      const position = await run(context, call, join, lease.signal);
       const revision = position.isOwner
         ? position.revision
-        : await waitInQueue(context, name, rules, lease, position, { ...options, waitMs }, until);
+        : await waitInQueue(context, wanted, lease, position, { signal, waitMs }, until);
       lease.throwIfLost();
       context.signal.throwIfAborted();
-      return new Lock(context, name, lease, { ...position, revision });
+      return new Lock(context, wanted, lease, { ...position, revision }, askedAt);
     } catch (thrown) {
       const leaving = lease.close();
       // The next attempt must not find this key.
-      if (isLockTimeout(thrown)) await leaving;
+      if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
       // The caller's signal can have the same reason: the loss of another lease.
       const isCancelled = signal?.aborted === true || context.signal.aborted;
-      if (isCancelled || !(isLeaseLost(thrown) || isLeaseNotFound(thrown))) throw thrown;
+      const isLost = hasCode(thrown, 'COORDINATION_LEASE_LOST') || isLeaseNotFound(thrown);
+      if (isCancelled || !isLost) throw thrown;
     }
   }
+}
+
+function joinQueue(
+  context: Context,
+  operation: Operation,
+  wanted: Wanted,
+  { leaseId }: Lease,
+): Promise<QueuePosition> {
+  const { name, queue = name, value = '' } = wanted;
+  const store = queueStore(context, operation, wanted);
+  return withLabel(putLabel(context, queue, leaseId), (label) =>
+    enqueue(store, rulesOf(wanted), leaseId, value, label),
+  );
 }
 
 /** Returns the revision at which the key was the oldest. */
 async function waitInQueue(
   context: Context,
-  name: string,
-  rules: QueueRules,
+  wanted: Wanted,
   lease: Lease,
   position: QueuePosition,
-  { signal, waitMs, onPlainKey }: LockOptions,
+  { signal, waitMs }: LockOptions,
   until: number,
 ): Promise<number> {
-  let blockers = position.older;
-  const reported = new Set<string>();
-  const onWaiting = (older: readonly KeyValue[]): void => {
-    blockers = older;
-    for (const key of older.filter(isPlain).map((kv) => kv.key.toString())) {
-      if (!reported.has(key)) onPlainKey?.(key);
-      reported.add(key);
-    }
-  };
+  const { name, queue = name } = wanted;
   const timeoutError = (): CoordinationError => {
-    const blocker = blockers.find(isPlain) ?? blockers[0];
-    const why =
-      blocker && isPlain(blocker) ? ', and has no lease: it stays until a client deletes it' : '';
-    const message =
-      `${name} was not free within ${waitMs} ms: ` +
-      `key ${blocker?.key.toString()} is in front${why}`;
+    const message = `${name} was not free within ${waitMs} ms`;
     return new CoordinationError('COORDINATION_LOCK_TIMEOUT', message, { retryable: true });
   };
   const untilOwner = (operation: Operation) =>
-    waitForOwnership(
-      queueStore(context, operation),
-      rules,
-      position,
-      onWaiting,
-      onPlainKey !== undefined,
-    );
+    waitForOwnership(queueStore(context, operation, wanted), rulesOf(wanted), position);
   const revision = await within(context, until - context.clock.now(), timeoutError, (late) =>
     run(context, { signal, timeoutMs: Infinity }, untilOwner, lease.signal, late),
   );
   if (revision === null) throw leaseLost(`key ${position.key.toString()} was deleted`);
+  // The label has the time at which the wait began. The owner neither waits for the new one nor
+  // depends on it.
+  const relabel = {
+    compare: [isCreatedAt(position.key, position.createRevision)],
+    success: putLabel(context, queue, lease.leaseId),
+  };
+  context.client.txn(relabel, { signal: lease.signal }).catch(() => undefined);
   return revision;
 }
 
+function rulesOf({ name, queue = name, blockers, permits }: Wanted): QueueRules {
+  return { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
+}
+
 /** The requests of the queue, as parts of `operation`. */
-function queueStore(context: Context, operation: Operation): QueueStore {
+function queueStore(context: Context, operation: Operation, wanted: Wanted): QueueStore {
+  const { client } = context;
+  const { blockers, permits } = wanted;
+  const isBlocker = (kv: KeyValue): boolean => isOwn(blockers, kv);
   return {
     isUpToDate: false, // requests may go to any member
-    txn: (txn) => context.client.txn(txn, operation.repeatable),
+    txn: (txn) => client.txn(txn, operation.repeatable),
+    async blockers(found, createRevision) {
+      if (found.length < permits) return found.filter(isBlocker);
+      // With several permits, the release of any older key can make room.
+      if (permits === 1 && found.every(isBlocker)) return found;
+      // Older keys only disappear, so a later revision is as good as that of `found`.
+      const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);
+      return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
+    },
     async untilDeleted(range, startRevision, isLast) {
       await untilEvent(context, operation, range, { startRevision, noPut: true }, ({ kv }) =>
         isLast(kv.key),
       );
     },
   };
-}
-
-/** A key without a lease remains until a client deletes it. */
-function isPlain({ lease }: KeyValue): boolean {
-  return lease === 0n;
 }

@@ -1,13 +1,13 @@
 import type { KeyValue, KeyValueEvent, Watcher } from '../../client/types.js';
 import { Condition } from '../../lib/condition.js';
 import { emitProcessWarning } from '../../lib/logger.js';
-import { is, type Rules } from '../../lib/options.js';
+import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import type { Codec } from '../codecs.js';
+import type { Decoder } from '../codecs.js';
 import { type Context, Operation, run } from '../context.js';
 import { CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
-import { prefixRange, toEntry } from '../values.js';
+import { keyText, prefixRange, toEntry } from '../values.js';
 import {
   type ChangeEvent,
   changes,
@@ -17,10 +17,14 @@ import {
   toEvent,
   toPut,
 } from './watch.js';
+import { callBack } from './work.js';
 
 /** The time between two progress requests of `waitFor`. It doubles up to the second value. */
 const FIRST_PROGRESS_INTERVAL_MS = 1;
 const MAX_PROGRESS_INTERVAL_MS = 100;
+const DEFAULT_STALE_AFTER_MS = 10_000;
+/** A mirror compares itself with the cluster this often within `staleAfterMs`. */
+const CHECKS_PER_PERIOD = 4;
 
 /** The options of {@link Coordinator.mirror}. `signal` and `timeoutMs` concern only its start. */
 export interface MirrorOptions extends Call {
@@ -29,23 +33,38 @@ export interface MirrorOptions extends Call {
    * contain its key. Default: emits a process warning.
    */
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
+  /**
+   * The map is stale when it may lack a write that is older than this, in milliseconds. It checks
+   * this with four small reads in that time. `Infinity` turns the checks off. Default: 10,000.
+   */
+  readonly staleAfterMs?: number | undefined;
+  /**
+   * Called when {@link LiveMap.isStale} changes while the map is open. Default: emits a process
+   * warning when it becomes true.
+   */
+  readonly onStale?: ((isStale: boolean) => void) | undefined;
 }
 
-const MIRROR: Rules<MirrorOptions> = { onUnreadable: is.function, ...CALL };
+const MIRROR: Rules<MirrorOptions> = {
+  onUnreadable: is.function,
+  staleAfterMs: rule('a number above 0', (value) => typeof value === 'number' && value > 0),
+  onStale: is.function,
+  ...CALL,
+};
 
 /** Opens a mirror and waits for its first snapshot. */
 export async function mirror<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Decoder<T>,
   prefix: Key,
   options: MirrorOptions = {},
 ): Promise<LiveMap<T>> {
   checkArgument('the prefix of mirror', prefix, is.bytes);
   checkOptions('mirror', options, MIRROR);
-  const { onUnreadable = warn, ...call } = options;
-  const map = new LiveMap(context, codec, prefix, onUnreadable);
+  const { signal, timeoutMs, staleAfterMs = DEFAULT_STALE_AFTER_MS } = options;
+  const map = new LiveMap(context, codec, prefix, { ...options, staleAfterMs });
   try {
-    await map.waitFor(0, call);
+    await map.waitFor(0, { signal, timeoutMs });
     return map;
   } catch (thrown) {
     await map.close();
@@ -66,8 +85,9 @@ function emptyContent<T>(): Content<T> {
 /** A copy of all keys with a prefix, which is updated continuously. */
 export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
-  readonly #codec: Codec<T>;
+  readonly #codec: Decoder<T>;
   readonly #onUnreadable: NonNullable<MirrorOptions['onUnreadable']>;
+  readonly #staleAfterMs: number;
   readonly #closed = new AbortController();
   readonly #over = new AbortController();
   readonly #changed = new Condition();
@@ -78,18 +98,38 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #incoming: Content<T> | null = emptyContent();
   #revision = 0;
   #watcher: Watcher | null = null;
+  /** The map has every write that was acknowledged before this time. */
+  #confirmedAt: number;
 
-  /** @internal */
-  constructor(
-    context: Context,
-    codec: Codec<T>,
-    prefix: Key,
-    onUnreadable: NonNullable<MirrorOptions['onUnreadable']>,
-  ) {
+  /**
+   * @param options without `staleAfterMs`, the map makes no checks
+   * @internal
+   */
+  constructor(context: Context, codec: Decoder<T>, prefix: Key, options: MirrorOptions = {}) {
+    const { onUnreadable = warn, staleAfterMs = Infinity } = options;
+    const { onStale = (isStale) => isStale && warnOfStale(context, prefix, staleAfterMs) } =
+      options;
     this.#context = context;
     this.#codec = codec;
     this.#onUnreadable = onUnreadable;
+    this.#staleAfterMs = staleAfterMs;
+    this.#confirmedAt = context.clock.now();
     this.#following = this.#follow(prefix);
+    if (staleAfterMs < Infinity) void this.#checkRepeatedly(prefixRange(prefix).key, onStale);
+  }
+
+  /**
+   * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago: it is cut
+   * off from the majority, or lags behind. It keeps its content, and catches up by itself. Also
+   * true after {@link LiveMap.signal} has fired.
+   */
+  get isStale(): boolean {
+    return this.#over.signal.aborted || this.#freshMs <= 0;
+  }
+
+  /** The time until the map is stale. */
+  get #freshMs(): number {
+    return this.#confirmedAt + this.#staleAfterMs - this.#context.clock.now();
   }
 
   /** The revision of the map. */
@@ -226,6 +266,41 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     }
   }
 
+  /** A watch that hears nothing cannot tell silence from a lost connection, so this asks. */
+  async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
+    const { clock } = this.#context;
+    const { signal } = this.#over;
+    const intervalMs = this.#staleAfterMs / CHECKS_PER_PERIOD;
+    let wasStale = false;
+    const report = (): void => {
+      if (signal.aborted || wasStale === this.isStale) return;
+      wasStale = !wasStale;
+      callBack(() => onStale(wasStale));
+    };
+    while (!signal.aborted) {
+      await clock.sleep(wasStale ? intervalMs : Math.min(intervalMs, this.#freshMs), signal);
+      report();
+      await this.#check(key, wasStale ? this.#staleAfterMs : this.#freshMs);
+      report();
+    }
+  }
+
+  /** Learns the latest revision with a linearizable read, and waits until the map has it. */
+  async #check(key: Key, timeoutMs: number): Promise<void> {
+    const { client, clock } = this.#context;
+    const sentAt = clock.now();
+    const catchUp = async (operation: Operation): Promise<void> => {
+      const { header } = await client.get(key, { countOnly: true }, operation.request);
+      await this.waitFor(header.revision, { timeoutMs: operation.leftMs });
+    };
+    try {
+      await run(this.#context, { timeoutMs }, catchUp, this.#over.signal);
+      this.#confirmedAt = sentAt;
+    } catch {
+      // Whatever the reason, the map is not confirmed, and `isStale` reports that.
+    }
+  }
+
   #applyStep(step: Step): void {
     if (step.type === 'page') {
       for (const kv of step.kvs) this.#addEntry(this.#incoming ?? this.#content, kv);
@@ -261,7 +336,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content = after;
     this.#incoming = null;
     this.#revision = revision;
-    for (const [key, error] of after.unreadable) this.#call(() => this.#onUnreadable(error, key));
+    for (const [key, error] of after.unreadable) callBack(() => this.#onUnreadable(error, key));
     this.#notify(events);
   }
 
@@ -285,7 +360,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #removeUnreadable(kv: KeyValue, error: CoordinationError): ChangeEvent<T> | null {
     const key = kv.key.toString('utf8');
     this.#content.unreadable.set(key, error);
-    this.#call(() => this.#onUnreadable(error, key));
+    callBack(() => this.#onUnreadable(error, key));
     const previous = this.#content.entries.get(key);
     return previous === undefined
       ? null
@@ -294,18 +369,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
 
   #notify(events: readonly ChangeEvent<T>[]): void {
     for (const event of events) {
-      for (const listener of [...this.#listeners]) this.#call(() => listener(event));
-    }
-  }
-
-  /** Errors of the application's callbacks become uncaught exceptions. They do not stop the map. */
-  #call(run: () => void): void {
-    try {
-      run();
-    } catch (thrown) {
-      queueMicrotask(() => {
-        throw thrown;
-      });
+      for (const listener of [...this.#listeners]) callBack(() => listener(event));
     }
   }
 }
@@ -321,4 +385,12 @@ function catchBadValue<R>(read: () => R): R | CoordinationError {
 
 function warn(error: CoordinationError, key: string): void {
   emitProcessWarning(`mirror leaves ${key} out: ${error.message}`, error.code);
+}
+
+function warnOfStale(context: Context, prefix: Key, staleAfterMs: number): void {
+  emitProcessWarning(
+    `the mirror of '${context.prefix}${keyText(prefix)}' may lack writes that are older than ` +
+      `${staleAfterMs} ms: check the connection to the cluster, and that it has a leader`,
+    'RAFTKV_MIRROR_STALE',
+  );
 }

@@ -1,15 +1,25 @@
 import { kvsOf, opGet, opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
-import { is, type Rules } from '../../lib/options.js';
+import { onAnyAbort } from '../../lib/on-abort.js';
+import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { CoordinationError, hasCode } from '../errors.js';
 import { DEFAULT_TTL_MS, grantOnce, Lease } from '../lease.js';
-import type { Call } from '../types.js';
+import type { Call, Holder } from '../types.js';
 import { isCreatedAt } from '../values.js';
+import {
+  type Operations,
+  putLabel,
+  readHolder,
+  readIfPermitted,
+  withHolder,
+  withLabel,
+} from './holder.js';
 import { Lock } from './lock.js';
 import { type ReadResult, waitUntil } from './watch.js';
+import { type Claim, createClaim } from './work.js';
 
 /*
  * One key holds the state of the work:
@@ -21,9 +31,9 @@ import { type ReadResult, waitUntil } from './watch.js';
  */
 
 const RUNNING = 'running';
-const DONE = 'done';
+export const DONE = 'done';
 /** Outlasts a key that is named after a date, in all time zones. */
-const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
+export const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The longest TTL of etcd. */
 const MAX_KEEP_MS = 9e12;
 
@@ -46,30 +56,11 @@ export interface OnceOptions extends Call {
   readonly waitMs?: number | undefined;
 }
 
-const ONCE: Rules<OnceOptions> = {
-  keepMs: {
-    expected: `a number above 0, at most ${MAX_KEEP_MS}`,
-    accepts: (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
-  },
-  ttlMs: is.positive,
-  waitMs: is.number,
-  ...CALL,
-};
-
-/** The right to run the work of {@link Coordinator.once}. */
-export interface Claim {
-  /** The key of `once`. */
-  readonly key: string;
-  /** The fencing token: greater than that of every earlier attempt. */
-  readonly token: number;
-  /**
-   * Fires when the work must stop: with `COORDINATION_LEASE_LOST` before another client can take
-   * over, and with `COORDINATION_CLOSED`. Work that stops early must throw.
-   */
-  readonly signal: AbortSignal;
-  /** See {@link Lease.throwIfLost}. */
-  throwIfLost(): void;
-}
+export const KEEP = rule(
+  `a number above 0, at most ${MAX_KEEP_MS}`,
+  (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
+);
+const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, waitMs: is.number, ...CALL };
 
 /** The result of {@link Coordinator.once}. In both cases the work is done. */
 export type OnceResult<R> =
@@ -93,39 +84,79 @@ export async function once<R>(
   checkArgument('the key of once', key, is.string);
   checkArgument('the work of once', work, is.function);
   checkOptions('once', options, ONCE);
-  const { ttlMs = DEFAULT_TTL_MS } = options;
-  const awaited = { what: `another client has not finished ${key}`, range: { key }, filter: {} };
-  const claim = await waitUntil(context, options, awaited, (operation) =>
-    claimOrRead(context, operation, key, ttlMs),
-  );
-  if (claim === null) return { ran: false };
+  return runOnce(context, key, work, options, {});
+}
+
+/** What a job adds to `once`. */
+interface Hooks {
+  /** Aborts the signal of the claim. */
+  readonly stop?: AbortSignal;
+  /** Executed atomically with the record. */
+  readonly onDone?: Operations;
+}
+
+export async function runOnce<R>(
+  context: Context,
+  key: string,
+  work: (claim: Claim) => R | Promise<R>,
+  options: OnceOptions,
+  { stop, onDone = [] }: Hooks,
+): Promise<OnceResult<R>> {
+  const lock = await claimUnlessDone(context, key, options);
+  if (lock === null) return { ran: false };
+  const stopped = new AbortController();
+  const removeListeners = onAnyAbort([lock.signal, stop], ({ reason }) => stopped.abort(reason));
   try {
-    const value = await work(claim);
-    const { signal } = claim.lease;
+    const value = await work(createClaim(key, lock.token, lock.lease, stopped.signal));
+    // After a success there is nothing to stop. After a failure, the release fires the signal.
+    removeListeners();
+    const { signal } = lock.lease;
     const wasLost = signal.aborted;
     const reason: unknown = signal.reason;
     // Also after a loss. Otherwise work that blocks the event loop would run on every client.
-    const wasClaimed = await recordAsDone(context, claim, options);
+    const wasClaimed = await recordAsDone(context, lock, options, onDone);
     if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);
     return { ran: true, value };
   } finally {
-    await claim.release();
+    await lock.release();
+    removeListeners();
   }
 }
 
-/** Finds the claim of this client, or null if the work is done. */
-async function claimOrRead(
+/** The client that runs the work of this key. */
+export async function claimHolder(
   context: Context,
   operation: Operation,
   key: string,
-  ttlMs: number,
-): Promise<ReadResult<Lock | null>> {
-  for (;;) {
-    const { header, kvs } = await context.client.get(key, {}, operation.request);
-    const [kv] = kvs;
-    if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: header.revision };
-    const claim = await tryToClaim(context, operation, key, ttlMs);
-    if (claim !== null) return { found: claim };
+): Promise<Holder | undefined> {
+  const kv = await readIfPermitted(context, operation, key);
+  const isClaim = kv !== undefined && kv.lease !== 0n && kv.value.toString() === RUNNING;
+  return isClaim ? readHolder(context, operation, key, kv) : undefined;
+}
+
+/** Waits for the claim of this client. Null: the work is done. */
+async function claimUnlessDone(
+  context: Context,
+  key: string,
+  options: OnceOptions,
+): Promise<Lock | null> {
+  const { ttlMs = DEFAULT_TTL_MS } = options;
+  const askedAt = context.clock.now();
+  const claimOrRead = async (operation: Operation): Promise<ReadResult<Lock | null>> => {
+    for (;;) {
+      const { header, kvs } = await context.client.get(key, {}, operation.request);
+      const [kv] = kvs;
+      if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: header.revision };
+      const claim = await tryToClaim(context, operation, key, ttlMs, askedAt);
+      if (claim !== null) return { found: claim };
+    }
+  };
+  const awaited = { what: `another client has not finished ${key}`, range: { key }, filter: {} };
+  try {
+    return await waitUntil(context, options, awaited, claimOrRead);
+  } catch (thrown) {
+    if (!hasCode(thrown, 'COORDINATION_TIMEOUT')) throw thrown;
+    throw await withHolder(context, thrown, (operation) => claimHolder(context, operation, key));
   }
 }
 
@@ -144,19 +175,23 @@ async function tryToClaim(
   operation: Operation,
   key: string,
   ttlMs: number,
+  askedAt: number,
 ): Promise<Lock | null> {
   const lease = await Lease.grant(context, ttlMs, operation);
   try {
     const create = opPut(key, RUNNING, { lease: lease.leaseId });
-    const { header, responses } = await context.client.txn(
-      { compare: [isCreatedAt(key, 0)], success: [create, opGet(key)], failure: [opGet(key)] },
-      operation.repeatable,
-    );
+    const send = (label: Operations) => {
+      const success = [create, ...label, opGet(key)];
+      const txn = { compare: [isCreatedAt(key, 0)], success, failure: [opGet(key)] };
+      return context.client.txn(txn, operation.repeatable);
+    };
+    const { header, responses } = await withLabel(putLabel(context, key, lease.leaseId), send);
     operation.signal.throwIfAborted();
     // The lease identifies the claim, also if the request was repeated after a lost response.
     const [kv] = kvsOf(responses.at(-1));
     if (kv?.lease === lease.leaseId && !lease.signal.aborted) {
-      return new Lock(context, key, lease, { ...kv, revision: header.revision });
+      const position = { ...kv, revision: header.revision };
+      return new Lock(context, { kind: 'claim', name: key }, lease, position, askedAt);
     }
   } catch (thrown) {
     if (!isLeaseNotFound(thrown)) {
@@ -176,15 +211,16 @@ async function tryToClaim(
  */
 async function recordAsDone(
   context: Context,
-  { key, token }: Claim,
+  { key, token }: Lock,
   options: OnceOptions,
+  also: Operations,
 ): Promise<boolean> {
   const { keepMs = DEFAULT_KEEP_MS, waitMs = Infinity } = options;
   const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
   try {
     return await run(untilClosed(context), { timeoutMs }, async (operation) => {
       const lease = await grantOnce(context, keepMs, operation);
-      const record = [opPut(key, DONE, { lease })];
+      const record = [opPut(key, DONE, { lease }), ...also];
       // The record keeps the create revision, so a repeated request has the same result.
       const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
       return (await context.client.txn(txn, operation.repeatable)).succeeded;

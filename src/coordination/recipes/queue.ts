@@ -1,13 +1,14 @@
 import { ClientError } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
-import type { KeyValue } from '../../client/types.js';
+import type { KeyValue, KeyValueEvent } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import type { Codec } from '../codecs.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
 import type { Call } from '../types.js';
-import { decodeValue, encodeValue, isCreatedAt, oldestIn, prefixRange } from '../values.js';
+import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
+import { isOwn, type OwnKeys, readOldest } from './own-keys.js';
 import { WAIT, type WaitOptions, waitUntil } from './watch.js';
 
 /**
@@ -16,22 +17,27 @@ import { WAIT, type WaitOptions, waitUntil } from './watch.js';
  */
 const READ_ITEMS = 16;
 
+/** The key of a lock can have the same form, but it has a lease. */
+function isItem(suffix: string, lease: bigint): boolean {
+  return lease === 0n && /^[0-9a-f]{16}$/.test(suffix);
+}
+
 /**
  * A first-in, first-out queue. Each item is delivered at most once: it is lost if its receiver
  * crashes. Items are keys `<name>/<16 random hexadecimal digits>`, ordered by create revision.
  */
-export class Queue<in out T> {
+export class Queue<out T, in Input = T> {
   /** @internal */
   constructor(
     private readonly context: Context,
-    private readonly codec: Codec<T>,
+    private readonly codec: Codec<T, Input>,
     private readonly name: string,
   ) {
     checkArgument('the name of queue', name, is.string);
   }
 
   /** Appends an item. After an error with `maybeApplied`, it may be in the queue. */
-  async add(item: T, call: Call = {}): Promise<void> {
+  async add(item: Input, call: Call = {}): Promise<void> {
     checkOptions('add', call, CALL);
     const { client, random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
@@ -50,12 +56,17 @@ export class Queue<in out T> {
    */
   async take(options: WaitOptions = {}): Promise<T> {
     checkOptions('take', options, WAIT);
-    const range = prefixRange(`${this.name}/`);
-    const oldest = oldestIn(range, READ_ITEMS);
-    const awaited = { what: `queue ${this.name} had nothing`, range, filter: { noDelete: true } };
+    const items: OwnKeys = { prefix: `${this.name}/`, matches: isItem };
+    const awaited = {
+      what: `queue ${this.name} had nothing`,
+      range: prefixRange(items.prefix),
+      filter: { noDelete: true },
+      isWanted: ({ kv }: KeyValueEvent) => isOwn(items, kv),
+    };
+    const { client } = this.context;
     return waitUntil<T>(this.context, options, awaited, async (operation) => {
       for (;;) {
-        const { header, kvs } = await this.context.client.get(range.key, oldest, operation.request);
+        const { header, kvs } = await readOldest(client, items, READ_ITEMS, operation.request);
         if (kvs.length === 0) return { nothingAt: header.revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.

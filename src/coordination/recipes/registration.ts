@@ -3,7 +3,7 @@ import { compare, opPut } from '../../client/messages.js';
 import type { Bytes, KeyValueEvent } from '../../client/types.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import type { Codec } from '../codecs.js';
+import type { Encoder } from '../codecs.js';
 import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import { DEFAULT_TTL_MS, Lease } from '../lease.js';
@@ -27,7 +27,7 @@ const REGISTER: Rules<RegisterOptions> = { ttlMs: is.positive, ...CALL };
 
 export async function register<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Encoder<T>,
   key: Key,
   value: T,
   options: RegisterOptions = {},
@@ -56,7 +56,7 @@ export async function register<T>(
 
 interface RegisteredValue<T> {
   bytes: Bytes;
-  readonly codec: Codec<T>;
+  readonly codec: Encoder<T>;
   readonly ttlMs: number;
 }
 
@@ -64,7 +64,7 @@ interface RegisteredValue<T> {
  * A key that exists as long as this process. The latest registration of a key wins, so a restarted
  * process takes over its old key. A registration ends when another client puts its key.
  */
-export class Registration<in out T = string> implements AsyncDisposable {
+export class Registration<in T = string> implements AsyncDisposable {
   /** The key, without the prefix of the namespace. */
   readonly key: string;
   readonly #context: Context;

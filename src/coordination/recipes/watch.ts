@@ -3,7 +3,7 @@ import { pagesOf } from '../../client/ranges.js';
 import type { KeyValue, KeyValueEvent, Watcher, WatchRequestOptions } from '../../client/types.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions, PREFIX_OR_KEY } from '../arguments.js';
-import type { Codec } from '../codecs.js';
+import type { Decoder } from '../codecs.js';
 import { type Context, iterate, type Operation, run, within } from '../context.js';
 import { timedOut } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
@@ -82,7 +82,7 @@ export interface SyncEvent {
 
 export function watch<T>(
   context: Context,
-  codec: Codec<T>,
+  codec: Decoder<T>,
   target: Key | SingleKey,
   options: WatchOptions = {},
 ): AsyncIterable<WatchEvent<T>> {
@@ -112,7 +112,7 @@ export function toPut<T>(entry: Entry<T>): PutEvent<T> {
 export type ChangeEvent<T> = PutEvent<T> | DeleteEvent<T>;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Codec<T>): ChangeEvent<T> {
+export function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Decoder<T>): ChangeEvent<T> {
   const previous = prevKv && { previous: toEntry(prevKv, codec) };
   return type === 'put'
     ? { ...toPut(toEntry(kv, codec)), ...previous }
@@ -230,6 +230,7 @@ export async function waitUntil<T>(
     readonly what: string;
     readonly range: KeySelector;
     readonly filter: WatchRequestOptions;
+    readonly isWanted?: (event: KeyValueEvent) => boolean;
   },
   read: (operation: Operation) => Promise<ReadResult<T>>,
 ): Promise<T> {
@@ -241,7 +242,8 @@ export async function waitUntil<T>(
     const result = await run(context, { signal, timeoutMs: Math.max(timeoutMs, leftMs()) }, read);
     if ('found' in result) return result.found;
     const filter = { ...awaited.filter, startRevision: result.nothingAt + 1 };
-    const event = (operation: Operation) => untilEvent(context, operation, awaited.range, filter);
+    const event = (operation: Operation) =>
+      untilEvent(context, operation, awaited.range, filter, awaited.isWanted);
     await within(context, leftMs(), timeoutError, (late) => run(context, { signal }, event, late));
   }
 }

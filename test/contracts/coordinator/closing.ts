@@ -21,6 +21,9 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
     isClosed(coordinator.list('k')),
     isClosed(coordinator.counter('k').add()),
     isClosed(coordinator.once('k', () => 0)),
+    isClosed(coordinator.holder('k')),
+    isClosed(Promise.resolve().then(() => coordinator.job('k', () => 0))),
+    isClosed(Promise.resolve().then(() => coordinator.assign('k', [], () => 0))),
     isClosed(coordinator.tryLock('k')),
     isClosed(coordinator.lock('k')),
     isClosed(coordinator.withLock('k', () => Promise.resolve())),
@@ -102,7 +105,8 @@ export function closingContract(behaves: Behaves): void {
       for (const { signal } of [lock, lease, registration, map]) assert.equal(signal.aborted, true);
       assert.equal((termReason as { code: string }).code, 'COORDINATION_CLOSED');
       const left = await keysUnder(raw, `${name}/`);
-      assert.deepEqual(left, [kept.key.slice(name.length + 1)]);
+      const id = kept.lease.leaseId.toString(16);
+      assert.deepEqual(left, [`kept/${id}`, `kept@${id}`]);
       await everythingIsClosed(whole);
       assert.equal(await coordinator.get('other'), undefined);
     },

@@ -76,7 +76,7 @@ export function lockContract(behaves: Behaves): void {
     const acquiring = Array.from({ length: 6 }, async () => {
       owners.push(await (await semaphore()).acquire());
     });
-    await until('all have come', async () => (await keysUnder(raw, name)).length === 6);
+    await until('all have come', async () => (await keysUnder(raw, `${name}/`)).length === 6);
     for (let released = 0; released < 3; released++) {
       await until('all permits are taken', () => owners.length >= 3 + released);
       const oneMore = (await semaphore()).acquire({ waitMs: 50 });

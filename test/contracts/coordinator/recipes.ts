@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { json } from '../../../src/coordination/index.js';
 import type { Behaves } from '../coordinator.contract.js';
 
-/** Barriers, counters, queues and work that runs once. */
+/** Barriers, counters, queues, work that runs once, jobs and assignments. */
 export function recipeContract(behaves: Behaves): void {
   behaves('a barrier blocks all waiting clients until it is lifted', async ({ join, name }) => {
     const [one, two] = [(await join()).barrier(name), (await join()).barrier(name)];
@@ -45,6 +45,42 @@ export function recipeContract(behaves: Behaves): void {
     };
     const results = parties.map((party) => party.once(name, work).then(({ ran }) => ran, String));
     assert.deepEqual((await Promise.all(results)).sort(), ['Error: of the work', false, true]);
+  });
+
+  behaves('a later replica completes the tick of a closed one', async ({ join, name, until }) => {
+    const tick = new Date(0);
+    const runs: string[] = [];
+    const first = (await join()).job(name, async ({ signal }) => {
+      runs.push('begun');
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      signal.throwIfAborted();
+    });
+    await first.trigger(tick);
+    await until('the run has begun', () => runs.length === 1);
+    await first.close();
+    const later = await join();
+    later.job(name, (run) => runs.push(run.tick.toISOString()));
+    const pending = () => later.keys(`${name}/@pending/`);
+    await until('the tick is done', async () => (await pending()).length === 0);
+    await first.trigger(tick);
+    assert.deepEqual([runs, await pending()], [['begun', tick.toISOString()], []]);
+  });
+
+  behaves('assign spreads items over those who take part', async ({ join, name, until }) => {
+    const items = Array.from({ length: 150 }, (_, index) => `tenant/${index}`);
+    const takePart = async () => {
+      const owned = new Set<string>();
+      const assignment = (await join()).assign(name, items, ({ item, signal }) => {
+        owned.add(item);
+        signal.addEventListener('abort', () => owned.delete(item));
+      });
+      return { owned, assignment };
+    };
+    const [one, other] = [await takePart(), await takePart()];
+    await until('each has half', () => one.owned.size === 75 && other.owned.size === 75);
+    assert.equal(new Set([...one.owned, ...other.owned]).size, 150);
+    await one.assignment.close();
+    await until('the other has all', () => other.owned.size === 150);
   });
 
   behaves('a counter returns each sum once', async ({ join, name }) => {

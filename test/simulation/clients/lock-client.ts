@@ -61,7 +61,8 @@ class Application extends Machine {
       cluster.hosts.map((host) => new SimChannel(connection, host)),
       { clock, random },
     );
-    this.#coordinator = createCoordinator({ client, clock, random, ownsClient: true });
+    const process = { host: this.name, pid: 1, unixMs: () => scheduler.nowMs };
+    this.#coordinator = createCoordinator({ client, clock, random, process, ownsClient: true });
   }
 
   async run(): Promise<void> {

@@ -1,0 +1,355 @@
+import { opDelete, opPut, opTxn } from '../../client/messages.js';
+import { Condition } from '../../lib/condition.js';
+import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
+import { is, rule, type Rules } from '../../lib/options.js';
+import { checkArgument, checkOptions } from '../arguments.js';
+import { text } from '../codecs.js';
+import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
+import { badArgument, CoordinationError, leaseLost } from '../errors.js';
+import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import type { Entry } from '../types.js';
+import { isCreatedAt } from '../values.js';
+import { labelOf, type Operations } from './holder.js';
+import { LiveMap } from './mirror.js';
+import { decodeList, encodeList, type Item, type Replica, shareOf, toItems } from './shares.js';
+import { type Claim, createClaim, retry, warnOfFailure } from './work.js';
+
+/*
+ * Each replica has one lease, with these keys:
+ *
+ *   <name>/@replicas/<lease id>   the items that the replica lists
+ *   <name>/@items/<item>          the replica owns the item. The create revision is its token
+ *
+ * Invariant: a replica creates the key of an item only if it does not exist, works only while it
+ * has the key, and deletes it only after the work has ended. shares.ts decides which ones it wants.
+ */
+
+/** The list of a replica must fit into one request. */
+const MAX_ITEMS = 100_000;
+const MAX_ITEM_LENGTH = 1_000;
+/** Half of the operations that a transaction can have by default. Nested ones count too. */
+const ITEMS_PER_TXN = 64;
+/** Collects changes, because each round reads all items. */
+const ROUND_PAUSE_MS = 20;
+const MAX_RETRY_PAUSE_MS = 60_000;
+
+/** The options of {@link Coordinator.assign}. */
+export interface AssignOptions {
+  /**
+   * How long the items of a replica wait after it has crashed, in milliseconds. The server has a
+   * minimum. Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Called when the work of an item throws, and without an item when the cluster refuses a request.
+   * Both are repeated after a pause. Default: emits a process warning.
+   */
+  readonly onError?: ((error: Error, item: string | undefined) => void) | undefined;
+}
+
+const ASSIGN: Rules<AssignOptions> = { ttlMs: is.positive, onError: is.function };
+
+const ITEMS = rule(
+  'an array or another iterable of strings',
+  (value) => typeof value === 'object' && Symbol.iterator in Object(value),
+);
+/** Half of a surrogate pair would come back from the cluster as another character. */
+const ITEM = rule(
+  `a well-formed string of at most ${MAX_ITEM_LENGTH} characters`,
+  (value) => typeof value === 'string' && value.length <= MAX_ITEM_LENGTH && !/\p{Cs}/u.test(value),
+);
+
+/**
+ * An item that this replica owns. Its signal also fires with `COORDINATION_REASSIGNED`, when the
+ * item must go to another replica or is no longer listed.
+ */
+export interface AssignedItem extends Claim {
+  /** One of the items of `assign`. */
+  readonly item: string;
+}
+
+/** What all sessions of an assignment share. */
+interface Settings {
+  readonly name: string;
+  readonly work: (assigned: AssignedItem) => unknown;
+  readonly onError: NonNullable<AssignOptions['onError']>;
+  /** Fires when the assignment or its coordinator is closed. */
+  readonly closed: AbortSignal;
+  items: readonly Item[];
+}
+
+/** This replica's part in spreading items. It works on its share until it is closed. */
+export class Assignment implements AsyncDisposable {
+  readonly #settings: Settings;
+  readonly #closed = new AbortController();
+  readonly #finished: Promise<void>;
+  #session: Session | null = null;
+
+  /** @internal */
+  constructor(
+    context: Context,
+    name: string,
+    items: Iterable<string>,
+    work: (assigned: AssignedItem) => unknown,
+    options: AssignOptions = {},
+  ) {
+    checkArgument('the name of assign', name, is.string);
+    checkArgument('the work of assign', work, is.function);
+    checkOptions('assign', options, ASSIGN);
+    context.signal.throwIfAborted();
+    const warn = (error: Error, item: string | undefined): void =>
+      warnOfFailure(item === undefined ? `assignment ${name}` : `item ${item} of ${name}`, error);
+    const { ttlMs = DEFAULT_TTL_MS, onError = warn } = options;
+    const { signal } = this.#closed;
+    this.#settings = { name, work, onError, closed: signal, items: checkedItems(items) };
+    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
+    const retries = {
+      signal,
+      maxPauseMs: MAX_RETRY_PAUSE_MS,
+      onError: (error: Error) => onError(error, undefined),
+    };
+    this.#finished = retry(context, retries, () => this.#takePart(context, ttlMs)).finally(
+      removeListener,
+    );
+  }
+
+  /**
+   * Replaces the items that this replica lists. An item has an owner as long as any replica lists
+   * it.
+   */
+  update(items: Iterable<string>): void {
+    this.#settings.items = checkedItems(items);
+    this.#session?.wake();
+  }
+
+  /** Aborts all work of this replica, and hands each item on when its work has ended. */
+  async close(): Promise<void> {
+    const message = `assignment ${this.#settings.name} is closed`;
+    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', message));
+    await this.#finished;
+  }
+
+  /** Calls {@link Assignment.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Continues with a new lease when one is lost. */
+  async #takePart(context: Context, ttlMs: number): Promise<void> {
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      const lease = await run(context, { signal, timeoutMs: Infinity }, (operation) =>
+        Lease.grant(context, ttlMs, operation),
+      );
+      this.#session = new Session(untilClosed(context), this.#settings, lease);
+      await this.#session.run();
+    }
+  }
+}
+
+function checkedItems(items: Iterable<string>): Item[] {
+  checkArgument('the items of assign', items, ITEMS);
+  const names = [...items];
+  if (names.length > MAX_ITEMS) {
+    throw badArgument(`assign has ${names.length} items, but at most ${MAX_ITEMS}: group them`);
+  }
+  for (const name of names) checkArgument('an item of assign', name, ITEM);
+  return toItems(names);
+}
+
+/** An item whose key this replica has created. */
+interface Owned {
+  readonly token: number;
+  readonly stop: AbortController;
+  /** `stop` has fired, and the work has ended. */
+  isStopped: boolean;
+}
+
+/** A replica during one lease. */
+class Session {
+  readonly #context: Context;
+  readonly #settings: Settings;
+  readonly #lease: Lease;
+  readonly #replicaPrefix: string;
+  readonly #itemPrefix: string;
+  readonly #keys: LiveMap<string>;
+  /** An entry stays until `#keys` shows that its key is gone, so no released item starts again. */
+  readonly #owned = new Map<string, Owned>();
+  readonly #lists = new WeakMap<Entry<string>, Replica>();
+  readonly #changed = new Condition();
+  #hasChanged = true;
+  /** The items that this replica has published last. */
+  #listed: readonly Item[];
+
+  constructor(context: Context, settings: Settings, lease: Lease) {
+    this.#context = context;
+    this.#settings = settings;
+    this.#lease = lease;
+    this.#listed = settings.items;
+    this.#replicaPrefix = `${settings.name}/@replicas/`;
+    this.#itemPrefix = `${settings.name}/@items/`;
+    this.#keys = new LiveMap(context, text, `${settings.name}/@`);
+    this.#keys.onChange(() => this.wake());
+    context.closing.waitFor(settings, lease.signal);
+  }
+
+  /** Ends when the lease is lost or closed and all work has ended. Rejects with other errors. */
+  async run(): Promise<void> {
+    const lease = this.#lease;
+    const ends = [lease.signal, this.#keys.signal];
+    const { closed } = this.#settings;
+    const removeListeners = [
+      onAnyAbort([...ends, closed], ({ reason }) => this.#stopAll(reason)),
+      // Does not wait for a round, which needs the cluster.
+      onAbort(closed, () => void this.#closeLease()),
+    ];
+    try {
+      const balance = (operation: Operation) => this.#balance(operation);
+      await run(this.#context, { timeoutMs: Infinity }, balance, ...ends);
+    } catch (thrown) {
+      if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
+      if (!lease.signal.aborted) throw thrown;
+    } finally {
+      for (const removeListener of removeListeners) removeListener();
+      this.#stopAll(leaseLost(`assignment ${this.#settings.name} has failed`));
+      await this.#closeLease();
+      await this.#keys.close();
+    }
+  }
+
+  wake(): void {
+    this.#hasChanged = true;
+    this.#changed.notifyAll();
+  }
+
+  #stopAll(reason: unknown): void {
+    for (const { stop } of this.#owned.values()) stop.abort(reason);
+    this.wake();
+  }
+
+  /** Waits until all work has ended. */
+  async #closeLease(): Promise<void> {
+    for (const owned of this.#owned.values()) {
+      while (!owned.isStopped) await this.#changed.wait();
+    }
+    await this.#lease.close();
+  }
+
+  /** Compares the keys with the share of this replica after each change. Ends only by throwing. */
+  async #balance(operation: Operation): Promise<void> {
+    const { client, clock } = this.#context;
+    const { signal } = operation;
+    let revision = 0;
+    for (;;) {
+      // Each round sees the writes of the one before.
+      await this.#keys.waitFor(revision, { signal, timeoutMs: Infinity });
+      while (!this.#hasChanged && !signal.aborted) await this.#changed.wait();
+      await clock.sleep(ROUND_PAUSE_MS, signal);
+      this.#lease.throwIfLost();
+      signal.throwIfAborted();
+      this.#hasChanged = false;
+      const writes = this.#round();
+      for (let first = 0; first < writes.length; first += ITEMS_PER_TXN) {
+        const success = writes.slice(first, first + ITEMS_PER_TXN);
+        revision = (await client.txn({ success }, operation.repeatable)).header.revision;
+      }
+    }
+  }
+
+  /** Starts and stops work. Returns what to write. Each write does no harm if it arrives late. */
+  #round(): Operations {
+    const { id, leaseId: lease } = this.#lease;
+    const { closed, items } = this.#settings;
+    // Shares follow from the published lists, so that all replicas compute the same ones.
+    const published = this.#keys.get(this.#replicaPrefix + id);
+    const writes = published === encodeList(this.#listed) ? this.#moveItems() : [];
+    // A replica that leaves lists nothing, so the others take each item as soon as it is free.
+    this.#listed = closed.aborted ? [] : items;
+    const list = encodeList(this.#listed);
+    if (published === list) return writes;
+    return [opPut(this.#replicaPrefix + id, list, { lease }), ...writes];
+  }
+
+  #moveItems(): Operations {
+    const { id, leaseId: lease } = this.#lease;
+    const ownerOf = (item: string) => this.#keys.entry(this.#itemPrefix + item)?.lease;
+    const { keep, take } = shareOf(id, this.#listed, this.#replicas(), ownerOf);
+    this.#forgetDeleted();
+    this.#startAndStop(new Set(keep));
+
+    const ifCreatedAt = (item: string, token: number, write: (key: string) => Operations[0]) => {
+      const key = this.#itemPrefix + item;
+      return opTxn({ compare: [isCreatedAt(key, token)], success: [write(key)] });
+    };
+    const label = labelOf(this.#context);
+    const releases = [...this.#owned]
+      .filter(([, { isStopped }]) => isStopped)
+      .map(([item, { token }]) => ifCreatedAt(item, token, (key) => opDelete(key)));
+    const claims = take
+      .filter((item) => !this.#owned.has(item))
+      .map((item) => ifCreatedAt(item, 0, (key) => opPut(key, label, { lease })));
+    return [...releases, ...claims];
+  }
+
+  #entries(prefix: string): Entry<string>[] {
+    return [...this.#keys.keys()].flatMap((key) =>
+      key.startsWith(prefix) ? (this.#keys.entry(key) ?? []) : [],
+    );
+  }
+
+  /** The oldest first. */
+  #replicas(): Replica[] {
+    const entries = this.#entries(this.#replicaPrefix).filter(({ lease }) => lease !== undefined);
+    return entries
+      .sort((a, b) => a.createRevision - b.createRevision)
+      .map((entry) => {
+        const { lease = '', value } = entry;
+        const replica = this.#lists.get(entry) ?? { lease, checksums: decodeList(value) };
+        this.#lists.set(entry, replica);
+        return replica;
+      });
+  }
+
+  /** Stops the work of keys that another client has deleted, and forgets those that are over. */
+  #forgetDeleted(): void {
+    for (const [item, { token, stop, isStopped }] of this.#owned) {
+      const key = this.#itemPrefix + item;
+      if (this.#keys.entry(key)?.createRevision === token) continue;
+      if (isStopped) this.#owned.delete(item);
+      else stop.abort(leaseLost(`key ${key} was deleted`));
+    }
+  }
+
+  #startAndStop(keep: ReadonlySet<string>): void {
+    for (const { key, lease, createRevision: token } of this.#entries(this.#itemPrefix)) {
+      if (lease !== this.#lease.id) continue;
+      const item = key.slice(this.#itemPrefix.length);
+      const known = this.#owned.get(item);
+      const owned = known ?? { token, stop: new AbortController(), isStopped: false };
+      this.#owned.set(item, owned);
+      if (!keep.has(item) && !owned.stop.signal.aborted) {
+        const message = `item ${item} of ${this.#settings.name} is no longer for this replica`;
+        owned.stop.abort(new CoordinationError('COORDINATION_REASSIGNED', message));
+      }
+      if (known === undefined) void this.#work(key, item, owned);
+    }
+  }
+
+  /** Work that returns keeps its item. */
+  async #work(key: string, item: string, owned: Owned): Promise<void> {
+    const { work, onError, closed } = this.#settings;
+    const { signal } = owned.stop;
+    const assigned = Object.assign(createClaim(key, owned.token, this.#lease, signal), { item });
+    // The work of an earlier item of this round can have closed the assignment, or blocked.
+    for (const end of [closed, this.#lease.signal]) if (end.aborted) owned.stop.abort(end.reason);
+    const retries = {
+      signal,
+      maxPauseMs: MAX_RETRY_PAUSE_MS,
+      onError: (error: Error) => onError(error, item),
+    };
+    await retry(this.#context, retries, async () => void (await work(assigned)));
+    await new Promise<void>((resolve) => onAbort(signal, resolve));
+    owned.isStopped = true;
+    this.wake();
+  }
+}

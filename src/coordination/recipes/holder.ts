@@ -1,0 +1,111 @@
+import { ClientError, hasReason } from '../../client/errors.js';
+import { opPut } from '../../client/messages.js';
+import type { KeyValue, Txn } from '../../client/types.js';
+import { formatPaddedId } from '../../lib/ids.js';
+import { dateOf } from '../../lib/this-process.js';
+import { type Context, type Operation, run } from '../context.js';
+import { CoordinationError } from '../errors.js';
+import type { Holder } from '../types.js';
+
+/*
+ * A label says which process holds a lock, a term or a claim, and since when. It is a key of its
+ * own, `<name>@<lease id>`, because other clients read the values of elections and of `once`. It is
+ * not below `<name>/`, where etcd's clients would take it for a candidate. It has the lease of the
+ * holder, and ends with it.
+ */
+
+/** The longest time that a call takes after its timeout, to name the holder in its error. */
+const LOOKUP_TIMEOUT_MS = 1_000;
+
+export type Operations = NonNullable<Txn['success']>;
+
+/** The value of a label. */
+export function labelOf({ process }: Context): string {
+  const { host, pid } = process;
+  return JSON.stringify({ host, pid, since: dateOf(process.unixMs()) });
+}
+
+function labelKey(name: string, lease: bigint): string {
+  return `${name}@${lease.toString(16)}`;
+}
+
+export function putLabel(context: Context, name: string, lease: bigint): Operations {
+  return [opPut(labelKey(name, lease), labelOf(context), { lease })];
+}
+
+/**
+ * Sends a transaction with the operations of a label. Repeats it without them for a user whose
+ * permissions cover only the keys of the recipe itself.
+ */
+export async function withLabel<T>(
+  label: Operations,
+  send: (label: Operations) => Promise<T>,
+): Promise<T> {
+  try {
+    return await send(label);
+  } catch (thrown) {
+    if (!hasReason(thrown, 'PERMISSION_DENIED')) throw thrown;
+    return send([]);
+  }
+}
+
+/** Undefined if the key does not exist, or the user must not read it. */
+export async function readIfPermitted(
+  { client }: Context,
+  { request }: Operation,
+  key: string,
+): Promise<KeyValue | undefined> {
+  try {
+    return (await client.get(key, {}, request)).kvs[0];
+  } catch (thrown) {
+    if (hasReason(thrown, 'PERMISSION_DENIED')) return undefined;
+    throw thrown;
+  }
+}
+
+/** @param owner the key that holds `name` */
+export async function readHolder(
+  context: Context,
+  operation: Operation,
+  name: string,
+  { createRevision, lease }: KeyValue,
+): Promise<Holder> {
+  const label = await readIfPermitted(context, operation, labelKey(name, lease));
+  return { token: createRevision, lease: formatPaddedId(lease), ...(label && parseLabel(label)) };
+}
+
+/** Empty if another program has written the key. */
+function parseLabel({ value }: KeyValue): Pick<Holder, 'host' | 'pid' | 'since'> {
+  try {
+    const { host, pid, since } = JSON.parse(value.toString()) as Record<string, unknown>;
+    const date = dateOf(String(since));
+    const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(date.getTime());
+    return isValid ? { host, pid, since: date } : {};
+  } catch {
+    return {};
+  }
+}
+
+/** Completes "held by". */
+function describeHolder({ host, pid, since, lease }: Holder): string {
+  return since === undefined
+    ? `the client with lease ${lease}`
+    : `process ${pid} on ${host} since ${since.toISOString()}`;
+}
+
+/** Adds the holder to the error of a timeout, if there is one and the cluster answers in time. */
+export async function withHolder(
+  context: Context,
+  timeout: CoordinationError,
+  find: (operation: Operation) => Promise<Holder | undefined>,
+): Promise<CoordinationError> {
+  try {
+    const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find);
+    if (holder === undefined) return timeout;
+    const message = `${timeout.message}: it is held by ${describeHolder(holder)}`;
+    return new CoordinationError(timeout.code, message, { retryable: true, holder });
+  } catch (thrown) {
+    if (thrown instanceof ClientError || thrown instanceof CoordinationError) return timeout;
+    throw thrown;
+  }
+}

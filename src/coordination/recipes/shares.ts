@@ -1,0 +1,97 @@
+import { crc32 } from '../../lib/crc32.js';
+import { groupBy } from '../../lib/group-by.js';
+
+/*
+ * The policy of `assign`: which items a replica keeps and which it takes. Every replica computes
+ * its part from the same keys, so there is no leader. Safety does not depend on this file.
+ *
+ * Replicas can have different lists, for example during a deploy. Items that the same replicas list
+ * form a group, and each group is divided evenly among these replicas. The oldest ones get the
+ * remainder. So no share grows when a replica comes, and none shrinks when one goes: only the items
+ * that the new replica gets or the old one had move.
+ */
+
+const CHECKSUM_BYTES = 4;
+
+/** An item in the list of this replica. */
+export interface Item {
+  readonly name: string;
+  /** Stands for the item in the lists that replicas publish, which keeps them small. */
+  readonly checksum: number;
+}
+
+/** A live replica. */
+export interface Replica {
+  readonly lease: string;
+  /** The checksums of the items that it lists. */
+  readonly checksums: ReadonlySet<number>;
+}
+
+/** What a replica does with the items that it lists. */
+export interface Share {
+  /** The items that it owns and keeps. It releases all its others. */
+  readonly keep: readonly string[];
+  /** The items without an owner that it takes. */
+  readonly take: readonly string[];
+}
+
+/** Without duplicates, and in the same order on every replica. */
+export function toItems(names: readonly string[]): Item[] {
+  return [...new Set(names)].sort().map((name) => ({ name, checksum: crc32(Buffer.from(name)) }));
+}
+
+export function encodeList(items: readonly Item[]): string {
+  const bytes = Buffer.alloc(items.length * CHECKSUM_BYTES);
+  items.forEach(({ checksum }, index) => bytes.writeUInt32BE(checksum, index * CHECKSUM_BYTES));
+  return bytes.toString('base64');
+}
+
+export function decodeList(list: string): Set<number> {
+  const bytes = Buffer.from(list, 'base64');
+  const checksums = new Set<number>();
+  for (let at = 0; at + CHECKSUM_BYTES <= bytes.length; at += CHECKSUM_BYTES) {
+    checksums.add(bytes.readUInt32BE(at));
+  }
+  return checksums;
+}
+
+/**
+ * @param self the lease of this replica
+ * @param replicas the oldest first
+ * @param ownerOf the lease of the owner. Undefined: the item is free
+ */
+export function shareOf(
+  self: string,
+  items: readonly Item[],
+  replicas: readonly Replica[],
+  ownerOf: (item: string) => string | undefined,
+): Share {
+  const listing = ({ checksum }: Item) => replicas.filter((one) => one.checksums.has(checksum));
+  const groups = groupBy(items, ({ checksum }) =>
+    replicas.map(({ checksums }) => (checksums.has(checksum) ? 1 : 0)).join(''),
+  );
+  const shares = [...groups.values()].map((group) => {
+    const leases = listing(group[0] as Item).map(({ lease }) => lease);
+    const names = group.map(({ name }) => name);
+    return shareOfGroup(self, leases, names, ownerOf);
+  });
+  return { keep: shares.flatMap(({ keep }) => keep), take: shares.flatMap(({ take }) => take) };
+}
+
+/** Deals the free items out in order, so that replicas do not compete for them. */
+function shareOfGroup(
+  self: string,
+  leases: readonly string[],
+  items: readonly string[],
+  ownerOf: (item: string) => string | undefined,
+): Share {
+  const byOwner = groupBy(items, ownerOf);
+  const free = byOwner.get(undefined) ?? [];
+  for (const [position, lease] of leases.entries()) {
+    const quota = Math.ceil((items.length - position) / leases.length);
+    const keep = (byOwner.get(lease) ?? []).slice(0, quota);
+    const take = free.splice(0, quota - keep.length);
+    if (lease === self) return { keep, take };
+  }
+  return { keep: [], take: [] };
+}

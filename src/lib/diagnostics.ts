@@ -1,0 +1,48 @@
+import { channel, tracingChannel } from 'node:diagnostics_channel';
+
+/* The channels of `node:diagnostics_channel`. Without subscribers, no message is created. */
+
+/** The context of the tracing channel `raftkv:call`: one request, with all its attempts. */
+export interface CallMessage {
+  /** The path of the gRPC method, such as `/etcdserverpb.KV/Put`. */
+  readonly method: string;
+  /** The request as it is sent. It can contain values and passwords. */
+  readonly request: unknown;
+  /** The response, when the call has succeeded. */
+  readonly result?: unknown;
+  /** The error, when the call has failed. */
+  readonly error?: unknown;
+}
+
+/** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
+export interface LockMessage {
+  /** `term` is the leadership of `lead`, and `claim` that of `once` or of a job. */
+  readonly kind: 'lock' | 'term' | 'claim';
+  /** The name, with the prefix of the namespace. */
+  readonly name: string;
+  /** The fencing token. */
+  readonly token: number;
+  /** The lease ID as 16 hexadecimal digits. */
+  readonly lease: string;
+  /** How long the client has waited for it (`acquired`) or held it (`ended`), in milliseconds. */
+  readonly durationMs: number;
+}
+
+/** The message of the channel `raftkv:lease:lost`. */
+export interface LeaseMessage {
+  /** The lease ID as 16 hexadecimal digits. */
+  readonly lease: string;
+  /** The `COORDINATION_LEASE_LOST` with which the signal of the lease fires. */
+  readonly error: Error;
+}
+
+/** A channel for one type of message. Call `publish` only if it `hasSubscribers`. */
+interface Channel<Message> {
+  readonly hasSubscribers: boolean;
+  publish(message: Message): void;
+}
+
+export const callChannel = tracingChannel<unknown, CallMessage>('raftkv:call');
+export const lockAcquiredChannel: Channel<LockMessage> = channel('raftkv:lock:acquired');
+export const lockEndedChannel: Channel<LockMessage> = channel('raftkv:lock:ended');
+export const leaseLostChannel: Channel<LeaseMessage> = channel('raftkv:lease:lost');

@@ -1,0 +1,146 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { AssignedItem, AssignOptions } from '../../src/client.js';
+import { codeOf, watched, world } from './support.js';
+
+const itemsUpTo = (count: number) => Array.from({ length: count }, (_, index) => `t${index}`);
+
+/** Replicas whose work takes `stopMs` to stop. It fails the test if an item has two owners. */
+function replicas(stopMs: (item: string) => number = () => 0) {
+  const here = world();
+  const owners = new Map<string, AssignedItem>();
+  const errors: unknown[] = [];
+  const counts = { starts: 0 };
+  const start = (items: string[], options?: AssignOptions) => {
+    const { coordinator, channel } = here.join();
+    const owned = new Set<string>();
+    const work = async (assigned: AssignedItem): Promise<void> => {
+      const { item, signal } = assigned;
+      assert.ok(!owners.has(item), `${item} has two owners`);
+      owners.set(item, assigned);
+      owned.add(item);
+      counts.starts++;
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      if (stopMs(item) > 0) await here.clock.sleep(stopMs(item));
+      owners.delete(item);
+      owned.delete(item);
+    };
+    const onError = (error: Error) => errors.push(error);
+    const assignment = coordinator.assign('a', items, work, { onError, ...options });
+    return { coordinator, channel, owned, assignment };
+  };
+  const run = async (ms: number): Promise<void> => {
+    await here.clock.run(ms);
+    assert.deepEqual(errors, []);
+  };
+  return { ...here, owners, counts, start, run };
+}
+
+test('only the items of the replica that comes or goes move, with one lease each', async () => {
+  const { cluster, counts, start, run } = replicas();
+  const items = itemsUpTo(200);
+  const all = [];
+  for (const sizes of [[200], [100, 100], [67, 67, 66], [50, 50, 50, 50]]) {
+    counts.starts = 0;
+    all.push(start(items));
+    await run(500);
+    assert.deepEqual(
+      all.map(({ owned }) => owned.size),
+      sizes,
+    );
+    assert.deepEqual([counts.starts, cluster.leases.size], [sizes.at(-1), sizes.length]);
+  }
+  counts.starts = 0;
+  await all[1]?.coordinator.close();
+  await run(500);
+  assert.deepEqual([counts.starts, ...all.map(({ owned }) => owned.size)], [50, 67, 0, 67, 66]);
+});
+
+test('an item moves only after its work has ended, with a greater token', async () => {
+  const { owners, start, run } = replicas(() => 30_000);
+  start(['x', 'y']);
+  await run(500);
+  const before = owners.get('y');
+  const second = start(['x', 'y']);
+  await run(29_000);
+  assert.equal(codeOf(before?.signal.reason), 'COORDINATION_REASSIGNED');
+  before?.throwIfLost();
+  assert.equal(second.owned.size, 0);
+  await run(2_000);
+  assert.deepEqual([...second.owned], ['y']);
+  assert.ok((owners.get('y')?.token ?? 0) > (before?.token ?? Infinity));
+});
+
+test('close() hands each item on when its own work has ended', async () => {
+  const { cluster, start, run } = replicas((item) => (item === 't0' ? 3_000 : 0));
+  const first = start(itemsUpTo(4));
+  await run(500);
+  const second = start(itemsUpTo(4));
+  await run(500);
+  const closing = watched(first.coordinator.close());
+  await run(2_900);
+  assert.deepEqual([closing.isPending, [...first.owned], second.owned.size], [true, ['t0'], 3]);
+  await run(500);
+  assert.deepEqual([closing.isPending, second.owned.size, cluster.leases.size], [false, 4, 1]);
+});
+
+test('a replica that is cut off stops before others take over, and comes back', async () => {
+  const { owners, start, run } = replicas();
+  const [cut, other] = [start(itemsUpTo(4), { ttlMs: 2_000 }), start(itemsUpTo(4))];
+  await run(500);
+  const lost = owners.get([...cut.owned][0] ?? '');
+  cut.channel.fate = () => 'noLeader';
+  await run(3_000);
+  assert.deepEqual([codeOf(lost?.signal.reason), other.owned.size], ['COORDINATION_LEASE_LOST', 4]);
+  cut.channel.fate = () => 'done';
+  await run(1_000);
+  assert.deepEqual([cut.owned.size, other.owned.size], [2, 2]);
+});
+
+test('an item has an owner as long as any replica lists it', async () => {
+  const { cluster, owners, start, run } = replicas();
+  const [one, other] = [start(['a', 'b', 'old']), start(['b', 'a', 'new', 'new'])];
+  await run(500);
+  assert.deepEqual(
+    [[...one.owned].sort(), [...other.owned].sort()],
+    [
+      ['a', 'old'],
+      ['b', 'new'],
+    ],
+  );
+  one.assignment.update(new Set(['a', 'b']));
+  other.assignment.update([]);
+  await run(500);
+  assert.deepEqual([[...one.owned].sort(), owners.size], [['a', 'b'], 2]);
+  assert.deepEqual(
+    cluster.keys().filter((key) => key.includes('@items')),
+    ['a/@items/a', 'a/@items/b'],
+  );
+});
+
+test('work stops and begins again when its keys are deleted, and after lost responses', async () => {
+  const { cluster, owners, start, run } = replicas(() => 200);
+  const { channel } = start(['x']);
+  await run(500);
+  const before = owners.get('x');
+  let requests = 0;
+  channel.fate = (method) => (method === 'Txn' && ++requests % 2 === 1 ? 'lost' : 'done');
+  for (const key of cluster.keys()) cluster.delete(key);
+  await run(1_000);
+  assert.equal(codeOf(before?.signal.reason), 'COORDINATION_LEASE_LOST');
+  assert.equal(owners.get('x')?.signal.aborted, false);
+});
+
+test('work that throws runs again after a pause, and work that returns does not', async () => {
+  const { clock, join } = world();
+  const events: string[] = [];
+  const work = ({ item }: AssignedItem): void => {
+    if (events.push(item) === 1) throw new Error('down');
+  };
+  const onError = (error: Error, item?: string) => events.push(`${item} is ${error.message}`);
+  join().coordinator.assign('a', ['x', 'y'], work, { onError });
+  await clock.run(900);
+  assert.deepEqual(events, ['x', 'y', 'x is down']);
+  await clock.run(10_000);
+  assert.deepEqual(events.slice(3), ['x']);
+});

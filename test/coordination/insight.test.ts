@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { test, type TestContext } from 'node:test';
+import { type CallMessage, type LeaseMessage, type LockMessage } from '../../src/client.js';
+import { testCluster } from '../../src/testing/index.js';
+import { settle } from '../manual-clock.js';
+import { codeOf, watched, world } from './support.js';
+
+/* What an application can find out: who holds a lock, what happens, and how old its data are. */
+
+function messagesOf<Message>(t: TestContext, channel: string): Message[] {
+  const messages: Message[] = [];
+  const listener = (message: unknown) => messages.push(message as Message);
+  subscribe(channel, listener);
+  t.after(() => unsubscribe(channel, listener));
+  return messages;
+}
+
+test('a holder has held the lock since the end of its wait', async () => {
+  const { clock, join } = world();
+  const { coordinator } = join();
+  const first = await coordinator.lock('l');
+  const waiting = join().coordinator.lock('l');
+  await clock.run(5_000);
+  await first.release();
+  const { token, lease } = await waiting;
+  await settle();
+  const holder = { token, lease: lease.id, host: 'fake', pid: 2, since: new Date(clock.now()) };
+  assert.deepEqual(await coordinator.holder('l'), holder);
+});
+
+test('a timeout does not wait long for a cluster that cannot name the holder', async () => {
+  const { clock, join } = world();
+  await join().coordinator.lock('l');
+  const { coordinator, channel } = join();
+  channel.fate = (method) => (method === 'Range' ? 'stuck' : 'done');
+  const waiting = watched(coordinator.lock('l', { waitMs: 1_000 }));
+  await clock.run(2_001);
+  assert.equal(String(waiting.error), 'CoordinationError: l was not free within 1000 ms');
+});
+
+test('calls are traced on diagnostics_channel', async (t) => {
+  const ended = messagesOf<CallMessage>(t, 'tracing:raftkv:call:asyncEnd');
+  const { coordinator, channel } = world().join();
+  await coordinator.put('k', 'v');
+  channel.fate = () => 'noLeader';
+  await assert.rejects(coordinator.get('k', { timeoutMs: 1 }));
+  assert.deepEqual(
+    ended.map(({ method, error }) => [method, error && codeOf(error)]),
+    [
+      ['/etcdserverpb.KV/Put', undefined],
+      ['/etcdserverpb.KV/Range', 'CLIENT_UNAVAILABLE'],
+    ],
+  );
+});
+
+test('locks and losses of leases are published on diagnostics_channel', async (t) => {
+  const acquired = messagesOf<LockMessage>(t, 'raftkv:lock:acquired');
+  const ended = messagesOf<LockMessage>(t, 'raftkv:lock:ended');
+  const lost = messagesOf<LeaseMessage>(t, 'raftkv:lease:lost');
+  const { clock, cluster, join } = world();
+  const { coordinator } = join({ namespace: 'app/' });
+  void coordinator.lead('x', () => clock.sleep(100));
+  await settle();
+  const waiting = coordinator.lock('x');
+  await clock.run(100);
+  const lock = await waiting;
+  await coordinator.once('y', () => 0);
+  await clock.run(50);
+  cluster.revoke(lock.lease.leaseId);
+  await settle();
+  await lock.release();
+  const summary = ({ kind, name, durationMs }: LockMessage) => `${kind} ${name} ${durationMs}`;
+  assert.deepEqual(acquired.map(summary), ['term app/x 0', 'lock app/x 100', 'claim app/y 0']);
+  assert.deepEqual(ended.map(summary), ['term app/x 100', 'claim app/y 0', 'lock app/x 50']);
+  assert.deepEqual(lost, [{ lease: lock.lease.id, error: lock.signal.reason as unknown }]);
+});
+
+test('a mirror is stale while its member is cut off, and not because nothing changes', async () => {
+  await using cluster = await testCluster();
+  const changes: boolean[] = [];
+  const options = { staleAfterMs: 4_000, onStale: (isStale: boolean) => changes.push(isStale) };
+  const follower = cluster.members.find((name) => name !== cluster.leader()) ?? '';
+  const writer = cluster.coordinator(cluster.leader());
+  const flags = await cluster.run(cluster.coordinator(follower).mirror('flags/', options));
+  await cluster.run(writer.put('other', 'x'));
+  await cluster.advance(5_000);
+  assert.deepEqual([flags.isStale, changes], [false, []]);
+  cluster.partition([follower]);
+  await cluster.run(writer.put('flags/a', 'on'));
+  await cluster.advance(4_000);
+  assert.deepEqual([flags.isStale, changes, flags.size], [true, [true], 0]);
+  cluster.heal();
+  await cluster.until(() => !flags.isStale);
+  assert.deepEqual([changes, flags.get('flags/a')], [[true, false], 'on']);
+  await flags.close();
+  assert.equal(flags.isStale, true);
+});
+
+test('a mirror whose watch is silent is stale although reads work, and warns', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const { clock, cluster, join } = world();
+  const { coordinator, channel } = join();
+  t.mock.method(channel, 'stream', () => ({ send: () => true, end() {}, cancel() {} }));
+  const flags = await coordinator.mirror('flags/');
+  cluster.put('flags/a', 'on');
+  await clock.run(9_999);
+  assert.equal(flags.isStale, false);
+  await clock.run(2);
+  assert.equal(flags.isStale, true);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /mirror of 'flags\/' may lack writes/);
+});

@@ -1,0 +1,107 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { JobRun } from '../../src/client.js';
+import { settle } from '../manual-clock.js';
+import { codeOf, watched, world } from './support.js';
+
+const MINUTE_MS = 60_000;
+const minute = (count: number) => new Date(count * MINUTE_MS);
+const pendingIn = (keys: string[]) => keys.filter((key) => key.includes('@pending'));
+
+test('a tick that each replica of a rolling deploy aborts is completed by a new one', async () => {
+  const { clock, cluster, join } = world();
+  const events: string[] = [];
+  const start = (name: string) => {
+    const { coordinator } = join();
+    const job = coordinator.job('reports', async ({ signal }) => {
+      events.push(`${name} begins`);
+      await clock.sleep(20_000, signal);
+      signal.throwIfAborted();
+      events.push(`${name} completes`);
+    });
+    return { coordinator, job };
+  };
+  const old = [start('a'), start('b')];
+  await Promise.all(old.map(({ job }) => job.trigger(minute(0))));
+  for (const { coordinator } of old) {
+    await clock.run(5_000);
+    await coordinator.close();
+  }
+  await clock.run(MINUTE_MS);
+  start('c');
+  await clock.run(20_001);
+  assert.deepEqual(events, ['a begins', 'b begins', 'c begins', 'c completes']);
+  assert.deepEqual(cluster.keys(), ['reports/1970-01-01T00:00:00.000Z']);
+});
+
+test('a tick that fails is repeated with growing pauses, until it is older than keepMs', async () => {
+  const { clock, cluster, join } = world();
+  const failures: string[] = [];
+  const onError = (error: Error) => failures.push(`${clock.now()} ${codeOf(error)}`);
+  const work = () => Promise.reject(new Error('down'));
+  const job = join().coordinator.job('j', work, { keepMs: 5_000, onError });
+  await job.trigger(minute(0));
+  await clock.run(MINUTE_MS);
+  assert.deepEqual(failures, ['1000 down', '2000 down', '4000 down', '8000 COORDINATION_TIMEOUT']);
+  assert.deepEqual(cluster.keys(), []);
+});
+
+test('a failure is a warning by default, and deleting the pending key ends the attempts', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const { clock, cluster, join } = world();
+  await join()
+    .coordinator.job('j', () => Promise.reject(new Error('down')))
+    .trigger(minute(0));
+  await settle();
+  cluster.delete('j/@pending/1970-01-01T00:00:00.000Z');
+  await clock.run(10_000);
+  const warnings = warn.mock.calls.map((call) => call.arguments[0]);
+  assert.deepEqual(warnings, ['job j has failed: down']);
+});
+
+test('a job shares its ticks with a plain once, as in the example of 0.2.0', async () => {
+  const { clock, cluster, join } = world();
+  const plain = watched(
+    join().coordinator.once(`j/${minute(0).toISOString()}`, () => clock.sleep(1_000)),
+  );
+  await settle();
+  let runs = 0;
+  await join()
+    .coordinator.job('j', () => runs++)
+    .trigger(minute(0));
+  await clock.run(1_001);
+  assert.deepEqual([plain.value?.ran, runs, pendingIn(cluster.keys())], [true, 0, []]);
+});
+
+test('trigger waits for an unavailable cluster', async () => {
+  const { clock, join } = world();
+  const { coordinator, channel } = join();
+  let runs = 0;
+  const job = coordinator.job('j', () => runs++);
+  channel.fate = () => 'noLeader';
+  void job.trigger(minute(0));
+  await clock.run(10_000);
+  channel.fate = () => 'done';
+  await clock.run(1_000);
+  assert.equal(runs, 1);
+});
+
+test('expect catches up on announced ticks that have passed within keepMs', async () => {
+  const { clock, cluster, join } = world();
+  const ticks: number[] = [];
+  const work = ({ tick }: JobRun) => ticks.push(tick.getTime() / MINUTE_MS);
+  const start = () => join().coordinator.job('j', work, { keepMs: 2.5 * MINUTE_MS });
+  const first = start();
+  await first.expect([1, 2, 3, 4, 5].map(minute));
+  await first.close();
+  clock.jump(4 * MINUTE_MS);
+  cluster.put(`j/${minute(3).toISOString()}`, 'done');
+  await Promise.all([start(), start()].map((job) => job.expect([minute(6)])));
+  await settle();
+  // 1 is too old, 3 is done, and 5 is no longer in the schedule.
+  assert.deepEqual(ticks.sort(), [2, 4]);
+  clock.jump(1.5 * MINUTE_MS);
+  await start().expect([]);
+  await settle();
+  assert.deepEqual(ticks, [2, 4]);
+});
