@@ -44,6 +44,8 @@ export type InvariantName =
   | 'tolerance'
   // Automation chooses an odd number of voters, and fewer only if replicas leave or a person asks.
   | 'number of voters'
+  // No member calls a cluster healthy that cannot commit.
+  | 'health'
   // With a majority and enough replicas, the wanted number of voters runs, and all replicas serve.
   | 'all voters'
   // A cluster that is bootstrapped again begins above all revisions of the lost one.

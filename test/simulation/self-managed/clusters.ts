@@ -6,6 +6,7 @@ import { Invariants, isMajority } from '../invariants.js';
 import { Oracle } from '../oracle.js';
 import { raftOf } from '../raft-of.js';
 import { assertInvariant } from '../violation.js';
+import { checkChange } from './changes.js';
 import { writeAfterElection } from './clients.js';
 import type { MemberProcess } from './member-process.js';
 import type { Replica } from './replica.js';
@@ -24,22 +25,19 @@ export class Cluster {
   readonly initialMembers = new Map<Replica, Sight>();
   readonly #first: Configuration;
   readonly firstRevision: number;
-  /** The numbers of voters that a person has chosen, at the bootstrap or later. */
-  readonly askedVoters: Set<number>;
   readonly removedByHand = new Set<bigint>();
   /** Of the backup that it was restored from. 0: it began empty. */
   backupRevision = 0;
   checkedChanges = 0;
   elections = 0;
 
-  constructor({ scheduler, profile }: World, identity: NewIdentity) {
+  constructor({ scheduler }: World, identity: NewIdentity) {
     const { clusterId, initialMembers, firstRevision = 1 } = identity;
     this.id = clusterId;
     this.invariants = new Invariants((violation) => scheduler.fail(violation));
     this.oracle = new Oracle(scheduler, 1, firstRevision);
     this.#first = { voters: initialMembers.map(({ id }) => id), learners: [] };
     this.firstRevision = firstRevision;
-    this.askedVoters = new Set([profile.voters]);
   }
 
   /** The index after which its log begins. */
@@ -130,8 +128,10 @@ export class Clusters {
     const { cluster } = process;
     const { changes, highestCommit, leaders } = cluster.invariants;
     while (cluster.checkedChanges < changes.length) {
-      cluster.checkedChanges++;
+      const { index, configuration } = changes[cluster.checkedChanges++]!;
+      const before = raftOf(process.member as Member).log.configurationAt(index - 1);
       this.world.count('change: appended');
+      checkChange(this.world, process, before, configuration);
     }
     if (cluster.elections < leaders.size) {
       cluster.elections = leaders.size;

@@ -3,13 +3,14 @@ import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
 const MAX_SCALE = 7;
+export const VOTER_COUNTS = [1, 3, 5];
 
 /** What an orchestrator does, within the assumptions of docs/how-to/self-managed.md. */
 export const DEPLOYS = {
   /** Surplus replicas stop all at once, as in a StatefulSet with parallel management. */
   async scale(world, random) {
     const { wanted, profile } = world;
-    const count = random.between(profile.isTemporary ? 1 : profile.voters, MAX_SCALE);
+    const count = random.between(profile.isTemporary ? 1 : world.enoughReplicas, MAX_SCALE);
     if (count > wanted.length) world.add(count - wanted.length, 300);
     else await retire(world, random.shuffle(wanted).slice(count));
   },
@@ -19,13 +20,14 @@ export const DEPLOYS = {
     if (!(await untilReady(world))) return;
     const isLearner = ({ serving }: Replica) => Number(serving?.membership.isLearner === true);
     const learnersFirst = random.shuffle(world.wanted).sort((a, b) => isLearner(b) - isLearner(a));
-    await retire(world, learnersFirst.slice(world.profile.voters));
+    await retire(world, learnersFirst.slice(world.enoughReplicas));
   },
-  async 'rolling restart'(world, random) {
-    for (const replica of random.shuffle(world.wanted)) {
-      if (!(await untilReady(world)) || !canSpareOne(world)) return;
-      await restart(replica, random);
-    }
+  'rolling restart': restartInTurn,
+  async 'new value of --voters'(world, random) {
+    world.votersOption = random.pick(VOTER_COUNTS);
+    world.askedVoters.add(world.votersOption);
+    world.add(Math.max(0, world.votersOption - world.wanted.length), 300);
+    await restartInTurn(world, random);
   },
   async 'restart of all'({ wanted, profile }, random) {
     if (!profile.isTemporary) await Promise.all(wanted.map((one) => restart(one, random)));
@@ -75,9 +77,15 @@ async function untilReady(world: World): Promise<boolean> {
 }
 
 /** Whether the cluster survives a replica that stops and does not return with its data. */
-function canSpareOne({ wanted, profile }: World): boolean {
-  if (profile.isTemporary) return wanted.length > 1;
-  return wanted.length > profile.voters || profile.voters >= 3;
+function canSpareOne({ wanted, profile, enoughReplicas }: World): boolean {
+  return wanted.length > (profile.isTemporary || enoughReplicas === 1 ? 1 : 2);
+}
+
+async function restartInTurn(world: World, random: SeededRandom): Promise<void> {
+  for (const replica of random.shuffle(world.wanted)) {
+    if (!(await untilReady(world)) || !canSpareOne(world)) return;
+    await restart(replica, random);
+  }
 }
 
 async function restart(replica: Replica, random: SeededRandom): Promise<void> {

@@ -1,6 +1,10 @@
+import { CommandKind } from '../../../src/kv/commands.js';
+import { promised } from '../../../src/member/api.js';
+import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { request } from './clients.js';
 import type { Condition } from './conditions.js';
+import { VOTER_COUNTS } from './deploys.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -51,6 +55,16 @@ export const FAULTS = {
   'hanging disk': (strike) => fail(strike, strike.target.diskHang),
   'large messages lost': (strike) =>
     fail(strike, strike.world.links.largeMessages[strike.target.index] as Condition),
+  /** Long enough for the leader to replace the absent replica, perhaps by the half-failed one. */
+  'absent and half-failed replica'(strike) {
+    const { world, random } = strike;
+    const [absent, halfFailed] = random.shuffle(world.replicas.filter((one) => one !== world.leader));
+    if (!absent || !halfFailed) return;
+    const lasting = { ...strike, holdMs: 8 * world.profile.raft.electionTimeoutMs };
+    cut(lasting, (from, to) => (from === absent) !== (to === absent));
+    const largeMessages = world.links.largeMessages[halfFailed.index] as Condition;
+    fail(lasting, random.pick([halfFailed.diskHang, largeMessages]));
+  },
   isolation: (strike) =>
     cut(strike, (from, to) => (from === strike.target) !== (to === strike.target)),
   partition(strike) {
@@ -80,6 +94,22 @@ export const FAULTS = {
     const { hiddenUrls } = strike.target;
     for (const { url } of someReplicas(strike)) hiddenUrls.add(url);
     later(strike, () => hiddenUrls.clear());
+  },
+  'member set-voters'({ world, random, target }) {
+    const voters = random.pick(VOTER_COUNTS);
+    const command = SetVoterCount.encode({ voters });
+    world.askedVoters.add(voters);
+    void request(world, target, (member) =>
+      promised((done) => member.propose(CommandKind.setVoterCount, command, {}, done)).catch(
+        // A new cluster may refuse it. Only the invariants count.
+        () => undefined,
+      ),
+    );
+  },
+  'restart with another --voters'(strike) {
+    const { world, random, target } = strike;
+    world.misconfigured ??= { replica: target, voters: random.pick(VOTER_COUNTS) };
+    crash(strike, world.misconfigured.replica);
   },
   /** The replica runs on, and must return as a new member. */
   'removal by hand'({ world, target }) {

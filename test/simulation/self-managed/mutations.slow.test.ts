@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
+import { Member } from '../../../src/member/member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
@@ -79,6 +80,37 @@ const mutations: readonly Mutation[] = [
     },
   },
   {
+    name: 'a leader that moves a vote to a learner whose disk hangs, because it is in another zone',
+    violates: 'tolerance',
+    profile: { zones: ['a', 'a', 'b'], deploys: ['scale'], faults: { 'hanging disk': 300 } },
+    mutate: trustHeartbeats,
+  },
+  {
+    name: 'a leader that calls a cluster healthy because heartbeats are answered',
+    violates: 'health',
+    profile: { afflictions: ['hanging disk'], faultsMs: 1_500 },
+    mutate: trustHeartbeats,
+  },
+  {
+    name: 'a leader that follows its own --voters',
+    violates: 'number of voters',
+    profile: { faults: { 'restart with another --voters': 2_000, 'crash of the leader': 1_000 } },
+    mutate(member) {
+      const { voters } = member.options.selfManagement ?? { voters: 0 };
+      const settings = { voters, agreedVotersOption: voters };
+      Object.defineProperty(Member.inspect(member).context.kv(), 'settings', { value: settings });
+    },
+  },
+  {
+    name: 'a leader that ignores zones',
+    violates: 'all voters',
+    profile: { zones: ['a', 'b', 'c'], deploys: ['blue and green'], replicas: 5, faultsMs: 1_500 },
+    mutate(member) {
+      const kv = Member.inspect(member).context.kv();
+      override(kv, 'members', (original) => () => original().map((one) => ({ ...one, zone: '' })));
+    },
+  },
+  {
     name: 'a leader that takes the read of a learner for a confirmation, as that of a voter',
     violates: 'linearizability',
     profile: { replicas: 4, faults: { 'deposed leader': 1_500 } },
@@ -106,6 +138,15 @@ const mutations: readonly Mutation[] = [
     },
   },
 ];
+
+/** For the leader, a member that replies has stored everything. */
+function trustHeartbeats({ consensus }: Member): void {
+  override(consensus, 'healthOf', (original) => (id) => {
+    const health = original(id);
+    if (health.silentMs >= calm.raft.electionTimeoutMs || health.storedIndex === 0) return health;
+    return { ...health, isHealthy: true, stalledMs: health.silentMs, storedIndex: Infinity };
+  });
+}
 
 /** The replica sees no member that is without a leader. */
 function ignoreLeaderless(parts: JoiningMemberParts): JoiningMemberParts {

@@ -1,6 +1,6 @@
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { assertInvariant } from '../violation.js';
-import { writeAndRead } from './clients.js';
+import { request, writeAndRead } from './clients.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -8,11 +8,14 @@ import type { World } from './world.js';
 const SERVED_WITHIN_MS = 30_000;
 /** Election timeouts. Long enough for the leader to notice the outage, and to replace voters. */
 const OUTAGE_TIMEOUTS = 8;
+/** Election timeouts without a commit, in spite of writes, after which the leader must know it. */
+const STUCK_TIMEOUTS = 4;
 
 /** What keeps a replica from working until the world is healed. */
 export const AFFLICTIONS = {
   down: ({ profile }, replica) => (profile.isTemporary ? replica.pause() : replica.crash('power')),
   'hanging disk': (_, { diskHang }) => diskHang.set(true),
+  'large messages lost': ({ links }, { index }) => links.largeMessages[index]?.set(true),
   deaf({ links, replicas }, { index }) {
     for (const other of replicas) links.cut(other.index, index);
   },
@@ -23,7 +26,7 @@ export const AFFLICTIONS = {
 
 /**
  * Afflicts a zone or some replicas, in a world without other faults. If the others are a majority,
- * they must go on. The caller heals the world afterwards.
+ * they must go on. Otherwise no member may call the cluster healthy. The caller heals the world afterwards.
  */
 export async function runOutage(world: World): Promise<void> {
   const { scheduler, clusters, profile } = world;
@@ -41,6 +44,7 @@ export async function runOutage(world: World): Promise<void> {
     return more.length === 0 && cluster?.hasMajority(...victims) === true;
   };
 
+  const checkHealth = healthCheckOf(world);
   const beginMs = scheduler.nowMs;
   const { electionTimeoutMs } = profile.raft;
   const noticedMs = beginMs + OUTAGE_TIMEOUTS * electionTimeoutMs;
@@ -55,9 +59,32 @@ export async function runOutage(world: World): Promise<void> {
     void writeAndRead(world, random.pick(others)).then((isServed) => {
       if (isServed) servedMs = scheduler.nowMs;
     });
+    checkHealth(random.pick(world.replicas));
     await world.pass(electionTimeoutMs);
   }
   world.count(hasMajority() ? 'outage: a majority went on' : 'outage: of a majority');
+}
+
+/** The result must be called once per election timeout, with the replica to ask. */
+function healthCheckOf(world: World): (asked: Replica) => void {
+  const commits = (): string =>
+    world.clusters.established.map(({ invariants }) => invariants.highestCommit).join();
+  let [committed, stuckTimeouts] = [commits(), 0];
+  return (asked) => {
+    if (world.leader) void writeAndRead(world, world.leader);
+    if (commits() !== committed) [committed, stuckTimeouts] = [commits(), 0];
+    if (stuckTimeouts++ < STUCK_TIMEOUTS) return;
+    const before = committed;
+    void request(world, asked, async (member) => {
+      const health = await member.recentHealth();
+      world.count('outage: asked for the health without commits');
+      assertInvariant(
+        health === undefined || health.tolerance < 0 || commits() !== before,
+        'health',
+        () => `${asked.name} calls a cluster healthy that commits nothing`,
+      );
+    });
+  };
 }
 
 /** Never all replicas. */

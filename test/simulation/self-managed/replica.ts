@@ -272,6 +272,7 @@ export class Replica extends Machine {
     const joining = new JoiningMember(
       mutateJoiningMember({
         peerURLs: [this.url],
+        zone: this.zone,
         policy: this.#policy(),
         disk,
         restorer: profile.hasBackups ? this.#restorer(disk, clock) : null,
@@ -341,11 +342,14 @@ export class Replica extends Machine {
   }
 
   #optionsOf(identity: NewIdentity): MemberOptions {
-    const { voters, isTemporary, isStatic, raft } = this.world.profile;
+    const { profile, misconfigured, votersOption } = this.world;
+    const { isTemporary, isStatic, raft } = profile;
+    const voters = misconfigured?.replica === this ? misconfigured.voters : votersOption;
     return {
       ...defaultMemberOptions,
       ...identity,
       name: this.name,
+      zone: this.zone,
       clientURLs: [],
       raft,
       ...(!isStatic && { selfManagement: { voters, leavesOnStop: isTemporary } }),

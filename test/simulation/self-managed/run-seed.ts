@@ -1,6 +1,8 @@
+import { Member } from '../../../src/member/member.js';
 import { perfectNetwork } from '../../../src/testing/simulation/links.js';
 import { assertInvariant } from '../violation.js';
 import { runClient, writeAndRead } from './clients.js';
+import type { Cluster } from './clusters.js';
 import { runDeploys } from './deploys.js';
 import { startFaults } from './faults.js';
 import { runOutage } from './outage.js';
@@ -32,7 +34,7 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
 
   heal(world);
   await world.finish('the end of the deploy', deploys, RECOVERY_MS);
-  world.add(Math.max(0, profile.voters - world.replicas.length));
+  world.add(Math.max(0, world.enoughReplicas - world.replicas.length));
   for (const replica of world.replicas) replica.launch();
   if (profile.afflictions.length > 0) {
     // Otherwise the outage meets a cluster that is still recovering.
@@ -91,11 +93,9 @@ export async function recovers(world: World): Promise<boolean> {
       [changes, changedMs] = [cluster.invariants.changes.length, scheduler.nowMs];
     }
     const unready = world.replicas.filter(({ isReady }) => !isReady).map(({ name }) => name);
-    const voters = cluster?.configuration.voters ?? [];
-    const running = voters.filter((id) => cluster?.processes.get(id)?.member);
-    const isComplete = running.length === profile.voters && voters.length === profile.voters;
+    const flaw = cluster ? flawOfVoters(world, cluster) : 'there is no cluster';
     const isQuiet = scheduler.nowMs - changedMs >= quietMs;
-    if (unready.length === 0 && isComplete) {
+    if (unready.length === 0 && flaw === null) {
       const waiting = world.replicas.filter((replica) => !served.has(replica));
       if (waiting.length === 0 && isQuiet) return true;
       for (const replica of waiting) {
@@ -106,8 +106,30 @@ export async function recovers(world: World): Promise<boolean> {
       scheduler.nowMs < deadlineMs,
       'all voters',
       () =>
-        `${running.length} of ${voters.length} voters run, wanted are ${profile.voters}; ` +
+        `${flaw ?? 'the voters are right'}; ` +
         `not ready: ${unready.join() || 'none'}; ${served.size} have served; quiet: ${isQuiet}`,
     );
   }
+}
+
+/** Null if the right number of voters runs, and no swap would spread them better over the zones. */
+function flawOfVoters(world: World, { configuration }: Cluster): string | null {
+  const { replicas, leader, askedVoters, misconfigured } = world;
+  const { voters, outgoingVoters } = configuration;
+  const wanted = leader?.serving ? Member.inspect(leader.serving).context.kv().settings.voters : 0;
+  // A cluster with one member takes its option for that of all.
+  const isAskedFor = askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
+  if (!isAskedFor) return `the cluster wants ${wanted} voters, and nobody has asked for that`;
+  if (outgoingVoters) return 'a change is under way';
+  const running = replicas.filter(({ process }) => process?.member && voters.includes(process.id));
+  const possible = Math.min(wanted, replicas.length - 1 + (replicas.length % 2));
+  if (running.length < possible || voters.length > wanted) {
+    return `${running.length} of ${voters.length} voters run, wanted are ${wanted}`;
+  }
+  // Without a zone, a replica has a host of its own.
+  const votersWith = (one: Replica): number =>
+    running.filter((voter) => voter === one || (voter.zone !== '' && voter.zone === one.zone)).length;
+  const most = Math.max(...running.map(votersWith));
+  const better = replicas.find((one) => !running.includes(one) && votersWith(one) + 1 < most);
+  return better ? `a zone has ${most} voters, and ${better.name} has no vote` : null;
 }

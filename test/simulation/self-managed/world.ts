@@ -31,6 +31,12 @@ export class World extends Timeline {
   readonly clusters: Clusters;
   /** Those that exist, running or not. */
   replicas: Replica[] = [];
+  /** The `--voters` with which replicas start. */
+  votersOption: number;
+  /** The only replica that starts with another `--voters`, by mistake. */
+  misconfigured: { readonly replica: Replica; readonly voters: number } | null = null;
+  /** Each number of voters that a person has chosen so far. */
+  readonly askedVoters: Set<number>;
   /** Called with everything that is counted, such as each log message. */
   onCounted: (what: string) => void = () => undefined;
   /** Positions in the network that no replica has. */
@@ -41,7 +47,9 @@ export class World extends Timeline {
     super(options);
     const { scheduler, random } = this;
     this.profile = { ...drawProfile(random.fork('profile')), ...options.profile };
-    const { network } = this.profile;
+    const { network, voters } = this.profile;
+    this.votersOption = voters;
+    this.askedVoters = new Set([voters]);
     this.links = new ObservedLinks(scheduler, MAX_REPLICAS, random.fork('network'), network);
     this.addresses = new Addresses(this);
     this.clusters = new Clusters(this);
@@ -73,6 +81,11 @@ export class World extends Timeline {
   /** Those that are not about to be deleted. */
   get wanted(): Replica[] {
     return this.replicas.filter(({ isDoomed }) => !isDoomed);
+  }
+
+  /** With so many replicas the cluster has enough, whichever wish for voters is in force. */
+  get enoughReplicas(): number {
+    return Math.max(...this.askedVoters);
   }
 
   /** The replica whose member leads, as the members believe. */

@@ -1,0 +1,115 @@
+import { FIRST_COMMAND_VERSION } from '../../../src/kv/commands.js';
+import { voterSets } from '../../../src/raft/configuration.js';
+import type { Configuration, MemberId } from '../../../src/raft/messages.js';
+import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
+import { assertInvariant } from '../violation.js';
+import type { MemberProcess } from './member-process.js';
+import type { World } from './world.js';
+
+/**
+ * No leader can know at once that a member has failed or recovered. Its latest evidence may be so
+ * many election timeouts old, and older if the network has delayed it.
+ */
+const UNNOTICED_TIMEOUTS = 1.5;
+
+/** Whether a member stores the entries of a leader. 'either': the leader may believe both. */
+type Truth = 'works' | 'fails' | 'either';
+
+/**
+ * Checks a change that `leader` has just appended against what the simulation knows about the
+ * processes, disks and links.
+ */
+export function checkChange(
+  world: World,
+  leader: MemberProcess,
+  before: Configuration,
+  after: Configuration,
+): void {
+  const { cluster } = leader;
+  const isStepOfVoters = textOf(before) !== textOf(after);
+  const isByHand = before.voters.some((id) => cluster.removedByHand.has(id) && !isIn(after, id));
+  // The second half of a joint change has no choice, and only drops a condition.
+  if (!isStepOfVoters || isByHand || before.outgoingVoters) return;
+  world.count('change: of the voters');
+  const describe = (problem: string) => (): string => {
+    const members = [...after.voters, ...after.learners].map((id) => {
+      const process = cluster.processes.get(id);
+      return `${shortId(id)} ${process?.replica.name ?? '-'} ${truthOf(world, leader, process)}`;
+    });
+    const change = `from ${textOf(before)} to ${textOf(after)}`;
+    return `${leader.name} changes the voters ${change}: ${problem} (${members.join(', ')})`;
+  };
+
+  const { length } = after.voters;
+  // Until all first members have started, one of them may be of 0.2.0, which has no joint changes.
+  const isStepwise = leader.member?.commandVersion === FIRST_COMMAND_VERSION;
+  const isOdd = length % 2 === 1;
+  assertInvariant(isOdd || isStepwise, 'number of voters', describe('their number is even'));
+  const isLeft = before.voters.some((id) => cluster.processes.get(id)?.isLeaving);
+  // An even number, which a person has left behind, falls by one.
+  const isEnough = isLeft || length >= Math.min(before.voters.length, ...world.askedVoters) - 1;
+  assertInvariant(isEnough, 'number of voters', describe('nobody has asked for fewer'));
+
+  // After a pause, the leader reads replies of any age.
+  if (leader.condition.changedMs > unnoticedSinceMs(world)) return;
+  const cases = [...possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])])];
+  const canCommit = cases.filter((working) => toleranceOf(after, working) >= 0);
+  assertInvariant(canCommit.length > 0, 'live majority', describe('no majority works'));
+  const isAskedFor = length < before.voters.length && world.askedVoters.has(length);
+  assertInvariant(
+    isAskedFor ||
+      canCommit.some((working) => toleranceOf(after, working) >= toleranceOf(before, working)),
+    'tolerance',
+    describe('the cluster survives fewer failures'),
+  );
+}
+
+/** How many further voters may fail. Negative if no majority works. */
+function toleranceOf(configuration: Configuration, working: readonly MemberId[]): number {
+  const ofSet = (voters: readonly MemberId[]): number =>
+    voters.filter((id) => working.includes(id)).length - (Math.floor(voters.length / 2) + 1);
+  return Math.min(...voterSets(configuration).map(ofSet));
+}
+
+/** Each set of working members that the leader may believe in. */
+function* possibleCases(
+  world: World,
+  leader: MemberProcess,
+  [id, ...others]: readonly MemberId[],
+): Generator<MemberId[]> {
+  if (id === undefined) return yield [];
+  const truth = truthOf(world, leader, leader.cluster.processes.get(id));
+  for (const working of possibleCases(world, leader, others)) {
+    if (truth !== 'works') yield working;
+    if (truth !== 'fails') yield [id, ...working];
+  }
+}
+
+/** A member that was asked to stop may count as gone. That is the allowance for leaving. */
+function truthOf(world: World, leader: MemberProcess, member: MemberProcess | undefined): Truth {
+  if (member === undefined) return 'fails';
+  const { replica, condition, index } = member;
+  const conditions = [condition, replica.diskHang, ...world.links.between(leader.index, index)];
+  const known = conditions.filter(({ changedMs }) => changedMs <= unnoticedSinceMs(world));
+  if (known.some(({ isFaulty }) => isFaulty)) return 'fails';
+  return known.length < conditions.length || member.isStopping ? 'either' : 'works';
+}
+
+function unnoticedSinceMs({ scheduler, profile }: World): number {
+  const delayMs = profile.network.reorder > 0 ? MAX_OVERTAKEN_MS : 0;
+  return scheduler.nowMs - delayMs - UNNOTICED_TIMEOUTS * profile.raft.electionTimeoutMs;
+}
+
+function isIn({ voters, learners }: Configuration, id: MemberId): boolean {
+  return voters.includes(id) || learners.includes(id);
+}
+
+function textOf(configuration: Configuration): string {
+  return voterSets(configuration)
+    .map((voters) => `{${voters.map(shortId).join(' ')}}`)
+    .join(' and ');
+}
+
+function shortId(id: MemberId): string {
+  return id.toString(16).slice(0, 4);
+}
