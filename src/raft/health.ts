@@ -1,3 +1,4 @@
+import { hasQuorum } from './configuration.js';
 import type { LogIndex, MemberId } from './messages.js';
 import type { Raft } from './raft.js';
 
@@ -5,6 +6,8 @@ import type { Raft } from './raft.js';
 export const STALLED_AFTER = 1;
 /** Nor is one that lacks what was committed this many election timeouts ago. */
 export const BEHIND_AFTER = 2;
+/** Entries do not reach a member if they are still lost after it has stalled for so long. */
+const UNREACHED_AFTER = 5;
 
 /** What a leader knows about a member of its cluster. */
 export interface Health {
@@ -49,6 +52,18 @@ export function healthOf(raft: Raft, id: MemberId): Health {
     silentMs: now - progress.lastAckAt,
     storedIndex: progress.matchIndex,
   };
+}
+
+/**
+ * False if the entries of this leader keep getting lost on the way to a majority, as with a wrong
+ * MTU. Its heartbeats would then keep the others from electing a leader that can commit. Entries
+ * that only wait for a slow link or disk are not lost.
+ */
+export function reachesQuorum({ configuration, progress, options }: Raft): boolean {
+  return hasQuorum(configuration, (voter) => {
+    const { lostAt = -Infinity, advancedAt = 0 } = progress.get(voter) ?? {};
+    return lostAt - advancedAt < UNREACHED_AFTER * options.electionTimeoutMs;
+  });
 }
 
 /** @returns the index of the entry, or null if this member takes no proposals now */

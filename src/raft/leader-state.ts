@@ -40,6 +40,8 @@ export class Progress {
    * whole log. See health.ts.
    */
   advancedAt: number;
+  /** When (clock, ms) a message with entries or a part of a snapshot last got no reply. */
+  lostAt = -Infinity;
   /** The peer has stored all that was committed at this time (clock, ms). */
   caughtUpAt = -Infinity;
   /** A commit index that the peer has to reach next, and when (clock, ms) the leader had it. */

@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
-import { healthOf } from './health.js';
+import { healthOf, reachesQuorum } from './health.js';
 import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
@@ -112,6 +112,11 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   if (raft.role !== 'leader') return;
   if (!wasSuspended && !raft.hasFreshQuorum()) {
     raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, no quorum answers');
+    raft.becomeFollower(raft.currentTerm, null);
+    return;
+  }
+  if (!reachesQuorum(raft)) {
+    raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, entries reach no quorum');
     raft.becomeFollower(raft.currentTerm, null);
     return;
   }

@@ -270,6 +270,7 @@ function onAppendEntriesLost(
   progress: Progress,
   args: AppendEntriesArgs,
 ): void {
+  if (args.entries.length > 0) progress.lostAt = raft.ports.clock.now();
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
 

@@ -110,6 +110,7 @@ async function sendChunks(
     const reply = await raft.ports.transport.installSnapshot(peer, args);
     if (!isCurrent(raft, peer, progress, term)) return false;
     if (!reply) {
+      progress.lostAt = raft.ports.clock.now();
       if (!isResponding(raft, progress)) return false;
       unansweredChunks++;
       // The connection to the peer may open again.
