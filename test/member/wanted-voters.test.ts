@@ -159,7 +159,8 @@ for (const [text, expected] of [
   ['a, b, c silent=5, d learner', '+d -c'],
   ['a, b, c stopping, d learner', '+d -c'],
   [`a ${LEAVING}, b silent=1, c`, '-b -a'],
-  ['a stopping, b stopping, c stopping, d learner, e learner, f learner', '+d +e +f -b -c -a'],
+  ['a stopping, b stopping, c stopping, d learner, e learner, f learner', '+d -b +e -c +f -a'],
+  ['a stopping, b, c silent=5, d learner, e learner', '+d -c +e -a'],
 ] as const) {
   test(`without joint changes, the leader of ${text} takes the steps ${expected}`, () => {
     const steps: string[] = [];

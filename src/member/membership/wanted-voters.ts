@@ -80,14 +80,18 @@ export function movedVotes(
   return members.filter((member) => member.isLearner === wanted.includes(member));
 }
 
-/** Without joint changes: the member whose promotion or demotion is the safest next step. */
+/**
+ * Without joint changes: the member whose promotion or demotion is the safest next step. The number
+ * of voters stays within one of the wanted one, because a new leader would keep any other number.
+ */
 export function nextStep(
   members: readonly MemberHealth[],
   wanted: readonly MemberHealth[],
 ): MemberHealth | undefined {
   return cheapest(movedVotes(members, wanted), (moved) => {
     const voters = members.filter((member) => member.isLearner === (member === moved));
-    return [-toleranceOf([voters], isHealthy), !moved.isLearner, moved.isLeader];
+    const distance = Math.max(1, Math.abs(voters.length - wanted.length));
+    return [distance, -toleranceOf([voters], isHealthy), !moved.isLearner, moved.isLeader];
   });
 }
 
