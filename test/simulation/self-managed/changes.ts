@@ -52,7 +52,9 @@ export function checkChange(
 
   // After a pause, the leader reads replies of any age.
   if (leader.condition.changedMs > unnoticedSinceMs(world)) return;
-  const cases = [...possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])])];
+  const cases = [
+    ...possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])]),
+  ];
   const canCommit = cases.filter((working) => toleranceOf(after, working) >= 0);
   assertInvariant(canCommit.length > 0, 'live majority', describe('no majority works'));
   const isAskedFor = length < before.voters.length && world.askedVoters.has(length);

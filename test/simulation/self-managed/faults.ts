@@ -58,7 +58,9 @@ export const FAULTS = {
   /** Long enough for the leader to replace the absent replica, perhaps by the half-failed one. */
   'absent and half-failed replica'(strike) {
     const { world, random } = strike;
-    const [absent, halfFailed] = random.shuffle(world.replicas.filter((one) => one !== world.leader));
+    const [absent, halfFailed] = random.shuffle(
+      world.replicas.filter((one) => one !== world.leader),
+    );
     if (!absent || !halfFailed) return;
     const lasting = { ...strike, holdMs: 8 * world.profile.raft.electionTimeoutMs };
     cut(lasting, (from, to) => (from === absent) !== (to === absent));

@@ -118,7 +118,8 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
   const { voters, outgoingVoters } = configuration;
   const wanted = leader?.serving ? Member.inspect(leader.serving).context.kv().settings.voters : 0;
   // A cluster with one member takes its option for that of all.
-  const isAskedFor = askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
+  const isAskedFor =
+    askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
   if (!isAskedFor) return `the cluster wants ${wanted} voters, and nobody has asked for that`;
   if (outgoingVoters) return 'a change is under way';
   const running = replicas.filter(({ process }) => process?.member && voters.includes(process.id));
@@ -128,7 +129,8 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
   }
   // Without a zone, a replica has a host of its own.
   const votersWith = (one: Replica): number =>
-    running.filter((voter) => voter === one || (voter.zone !== '' && voter.zone === one.zone)).length;
+    running.filter((voter) => voter === one || (voter.zone !== '' && voter.zone === one.zone))
+      .length;
   const most = Math.max(...running.map(votersWith));
   const better = replicas.find((one) => !running.includes(one) && votersWith(one) + 1 < most);
   return better ? `a zone has ${most} voters, and ${better.name} has no vote` : null;
