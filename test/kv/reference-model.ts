@@ -50,6 +50,14 @@ export class ReferenceModel {
   /** The TTL of each lease in seconds, by id. */
   readonly leases = new Map<bigint, number>();
 
+  /** A model with the keys as they were at `revision`, and without leases. */
+  copyAt(revision: number): ReferenceModel {
+    const copy = new ReferenceModel();
+    copy.revision = revision;
+    copy.#changes = this.#changes.filter(({ main }) => main <= revision);
+    return copy;
+  }
+
   range(request: RangeRequest): ModelResult {
     return this.#answer(() => this.#range(request));
   }

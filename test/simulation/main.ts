@@ -5,6 +5,7 @@ import { DISK_FAULTS } from './nemesis.js';
 import { drawMembership, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
 import { runBootstrapSeed } from './self-managed/run-bootstrap.js';
+import { runRepairSeed } from './self-managed/run-repair.js';
 import { runSelfManagedSeed } from './self-managed/run-seed.js';
 
 const USAGE = `npm run sim -- [options]
@@ -17,6 +18,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --trace          print every event
   --self-managed   replicas that bootstrap a cluster, and come and go. Not with the next options
   --bootstrap      the beginning of static and self-managed clusters, also from backups. Likewise
+  --repair         self-managed clusters that lose their majority, and are repaired. Likewise
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}
@@ -32,6 +34,7 @@ const { values: options } = parseArgs({
     trace: { type: 'boolean' },
     'self-managed': { type: 'boolean' },
     bootstrap: { type: 'boolean' },
+    repair: { type: 'boolean' },
     members: { type: 'string' },
     membership: { type: 'boolean' },
     'disk-fault': { type: 'string' },
@@ -64,6 +67,7 @@ async function main(): Promise<void> {
   const flags = [
     isSelfManaged && '--self-managed',
     options.bootstrap && '--bootstrap',
+    options.repair && '--repair',
     members && `--members ${members}`,
     membership && '--membership',
     diskFault && `--disk-fault "${diskFault}"`,
@@ -83,6 +87,7 @@ async function main(): Promise<void> {
     }
     const run = { seed, counts, trace: options.trace ? console.log : undefined };
     if (options.bootstrap) await runBootstrapSeed(run).catch(onFailure);
+    else if (options.repair) await runRepairSeed(run).catch(onFailure);
     else if (isSelfManaged) await runSelfManagedSeed(run).catch(onFailure);
     else await runSeed({ ...run, profile: profileOf(seed) }).catch(onFailure);
   }

@@ -50,7 +50,7 @@ interface Lease {
  * revision that was the latest one at some moment while the read waited.
  */
 export class Oracle {
-  readonly model = new ReferenceModel();
+  model = new ReferenceModel();
   #appliedIndex = 0;
   /** By the bytes of their requests. */
   readonly #writes = new Map<string, Write>();
@@ -63,6 +63,14 @@ export class Oracle {
     firstRevision = 1,
   ) {
     if (firstRevision > 1) this.model.revision = this.model.compactRevision = firstRevision;
+  }
+
+  /** For a repair: begins with the keys of `parent` at `revision`, and then applies `entries`. */
+  inherit(parent: Oracle, revision: number, entries: readonly LogEntry[]): void {
+    const raised = this.model.revision;
+    this.model = parent.model.copyAt(revision);
+    this.apply(entries);
+    this.model.revision = this.model.compactRevision = raised;
   }
 
   /** A member is about to apply these entries. Only the first member to reach an index counts. */

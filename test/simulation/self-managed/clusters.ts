@@ -28,6 +28,9 @@ export class Cluster {
   readonly removedByHand = new Set<bigint>();
   /** Of the backup that it was restored from. 0: it began empty. */
   backupRevision = 0;
+  /** The cluster that a repair has replaced by this one, and the reverse. */
+  parent: Cluster | null = null;
+  child: Cluster | null = null;
   checkedChanges = 0;
   elections = 0;
 
@@ -45,6 +48,17 @@ export class Cluster {
     return this.backupRevision === 0 ? 0 : FIRST_ENTRY.index;
   }
 
+  get latestDescendant(): Cluster {
+    return this.child?.latestDescendant ?? this;
+  }
+
+  /** Also a parent that was only cut off, and has gone on, must stay below the first revision. */
+  checkRaise(): void {
+    const used = this.parent?.oracle.model.revision ?? 0;
+    const text = () => `a repair begins at revision ${this.firstRevision}, after ${used}`;
+    assertInvariant(this.firstRevision > used, 'rising revisions', text);
+  }
+
   /** The latest committed configuration. */
   get configuration(): Configuration {
     return this.invariants.committedChanges.at(-1)?.configuration ?? this.#first;
@@ -60,7 +74,7 @@ export class Cluster {
    * configuration and of every later one that a running member has.
    */
   hasMajority(...lost: Replica[]): boolean {
-    const remaining = this.remaining.filter(({ replica }) => !lost.includes(replica));
+    const remaining = this.remaining.filter((one) => !one.isDamaged && !lost.includes(one.replica));
     const committedIndex = this.invariants.committedChanges.at(-1)?.index ?? 0;
     const later = remaining
       .flatMap(({ member }) => (member ? raftOf(member).log : []))
@@ -111,6 +125,7 @@ export class Clusters {
 
   /** Checks the entries that a member applies, and passes them to the oracle. */
   observe(process: MemberProcess, member: Member): void {
+    if (member.clusterId !== process.cluster.id) this.#onRepaired(process, member);
     const { invariants, oracle } = process.cluster;
     const { applier } = Member.inspect(member);
     const apply = applier.apply.bind(applier);
@@ -121,6 +136,20 @@ export class Clusters {
       });
       return apply(entries);
     };
+  }
+
+  #onRepaired(process: MemberProcess, member: Member): void {
+    const { memberId, clusterId, revision: firstRevision } = member;
+    const { cluster: parent, beforeRepair } = process;
+    const members = { initialMembers: member.members(), joinedMembers: [] };
+    const child = new Cluster(this.world, { memberId, clusterId, firstRevision, ...members });
+    child.oracle.inherit(parent.oracle, beforeRepair!.revision, beforeRepair!.entries);
+    [child.parent, parent.child, process.cluster] = [parent, child, child];
+    parent.processes.delete(memberId);
+    child.processes.set(memberId, process);
+    this.#all.set(clusterId, child);
+    this.established.push(child);
+    this.world.guard(() => child.checkRaise());
   }
 
   /** Called after each event of a member. */

@@ -131,6 +131,7 @@ const CRITICAL_STEPS = new Set([
   'log: bootstrapping a cluster',
   'log: joining a cluster',
   'restore: begun',
+  'repair: begun',
   'log: receiving snapshot',
   'log: the leader transfers leadership to this member',
   'log: this member has ended, joining again as a new one',

@@ -1,5 +1,7 @@
 import type { Member } from '../../../src/member/member.js';
+import type { LogEntry } from '../../../src/raft/messages.js';
 import type { PeerAddress } from '../../../src/raft/ports.js';
+import { isReplacedBy } from '../../../src/raft/timeline.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { DurableLog } from '../durable-log.js';
 import type { Cluster } from './clusters.js';
@@ -19,6 +21,10 @@ export class MemberProcess extends Machine {
   readonly condition: Condition;
   /** Its latest process was asked to stop. */
   isStopping = false;
+  /** It cannot start any more. */
+  isDamaged = false;
+  /** What its disk held before its last repair: the revision, and the entries after it. */
+  beforeRepair: { readonly revision: number; readonly entries: readonly LogEntry[] } | null = null;
   /** As in PeerNetwork: from the list of members, and from discovery. */
   listed: readonly PeerAddress[] = [];
   found: readonly PeerAddress[] = [];
@@ -29,7 +35,8 @@ export class MemberProcess extends Machine {
     private readonly world: World,
     readonly replica: Replica,
     readonly id: bigint,
-    readonly cluster: Cluster,
+    /** A repair changes it. */
+    public cluster: Cluster,
   ) {
     super(replica.index, `${replica.name}/${id.toString(16).slice(0, 4)}`);
     this.condition = new Condition(world.scheduler);
@@ -54,10 +61,15 @@ export class MemberProcess extends Machine {
 
   /** Whether a request of `from` reaches this member. A model of the checks in src/transport. */
   accepts(from: MemberProcess): boolean {
-    if (from.member === null || this.member === null || from.cluster !== this.cluster) return false;
+    if (from.member === null || this.member === null) return false;
+    if (isReplacedBy(from.member.incarnations.timeline, this.member.incarnations.timeline)) {
+      if (from.#hasAddressOf(this)) this.#tell(from, 'onReplaced');
+      return false;
+    }
+    if (from.cluster !== this.cluster) return false;
     const isConnected = this.#connections.get(from) === `${this.boot} ${from.boot}`;
     if (this.member.removedIds.has(from.id)) {
-      if (isConnected || from.#hasAddressOf(this)) this.#tellOfRemoval(from);
+      if (isConnected || from.#hasAddressOf(this)) this.#tell(from, 'onRemoved');
       return false;
     }
     if (isConnected) return true;
@@ -67,11 +79,11 @@ export class MemberProcess extends Machine {
     return true;
   }
 
-  #tellOfRemoval(removed: MemberProcess): void {
+  #tell(caller: MemberProcess, event: 'onRemoved' | 'onReplaced'): void {
     const { links, scheduler } = this.world;
-    const [delayMs] = links.fate(this.index, removed.index, scheduler.nowMs);
+    const [delayMs] = links.fate(this.index, caller.index, scheduler.nowMs);
     if (delayMs === undefined) return;
-    scheduler.afterOn(removed, removed.boot, delayMs, 'removal', () => removed.member?.onRemoved());
+    scheduler.afterOn(caller, caller.boot, delayMs, event, () => caller.member?.[event]());
   }
 
   #urlsOf(peer: bigint): readonly string[] | undefined {

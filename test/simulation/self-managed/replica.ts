@@ -23,13 +23,17 @@ import {
 import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
+import { awaitReplacement } from '../../../src/bootstrap/damaged-replica.js';
+import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
+import { repairIfDue, type RepairTrigger } from '../../../src/member/membership/repair.js';
+import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../../src/testing/simulation/volume.js';
 import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js';
 import { raftOf } from '../raft-of.js';
-import { InvariantViolation } from '../violation.js';
+import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { Condition, HangingDisk } from './conditions.js';
 import { MemberProcess } from './member-process.js';
@@ -161,6 +165,13 @@ export class Replica extends Machine {
     this.seenClusters.clear();
   }
 
+  /** No member may run. */
+  damageLog(): void {
+    if (this.process === null || !this.files.has(CHECKPOINT_FILE)) return;
+    this.#volume.files.delete(CHECKPOINT_FILE);
+    this.process.isDamaged = true;
+  }
+
   /** Allows it to bootstrap a cluster again. */
   forgetCluster(): void {
     this.#volume.files.delete(SEEN_CLUSTER_FILE);
@@ -195,9 +206,10 @@ export class Replica extends Machine {
     if (isKept) await recordSeenCluster({ writeFile }, clusterId);
   }
 
-  async #startMember({ onFailure, signal }: MemberStart) {
+  async #startMember({ onFailure, signal, repair, formerPeerUrls }: MemberStart) {
     const { scheduler, profile, network, addresses, options } = this.world;
-    const identity = await this.#identity(signal);
+    await this.#repairIfDue(repair);
+    const identity = await this.#identity(formerPeerUrls, signal);
     const process = this.#processOf(identity);
     process.start();
     const clock = this.#clockOf(process);
@@ -219,9 +231,9 @@ export class Replica extends Machine {
         this.world.clusters.observe(process, starting);
         network.identify(process.id, process, starting.incarnations);
       },
-    }).catch((error: unknown) => {
+    }).catch(async (error: unknown) => {
       this.#endMember('kill');
-      throw error;
+      throw process.isDamaged && isDamage(error) ? await this.#replace(error, signal) : error;
     });
     process.member = member;
     network.attach(process.id, process, member.peerHandler);
@@ -249,8 +261,52 @@ export class Replica extends Machine {
     return { member, stop: () => (stopping ??= stop()) };
   }
 
+  async #repairIfDue(trigger: RepairTrigger | null): Promise<void> {
+    const { process, world } = this;
+    if (process === null || process.isDamaged) return;
+    const { scheduler, profile } = world;
+    const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
+    if (trigger !== null) {
+      const identity = { memberId: process.id, clusterId: process.cluster.id, initialMembers: [] };
+      const { keySpace, loaded, close } = await openMemberDisk(identity, disk);
+      const { revision, appliedIndex } = keySpace.kv;
+      const entries = loaded.entries.filter(({ index }) => index > appliedIndex);
+      process.beforeRepair = { revision, entries };
+      await close();
+      world.count('repair: begun');
+    }
+    await repairIfDue(trigger, {
+      disk,
+      logger: this.#logger,
+      newId: BigInt(1 + this.#random.below(2 ** 48 - 1)),
+      wallClock: () => EPOCH_MS + scheduler.nowMs,
+      describeCluster: () => Promise.reject(new Error('only the flag asks')),
+    });
+  }
+
+  /** Checks that its damaged files are given up only when others have all committed entries. */
+  async #replace(damage: Error, signal: AbortSignal | undefined): Promise<Error> {
+    const { id: memberId, cluster } = this.process as MemberProcess;
+    const { highestCommit } = cluster.invariants;
+    this.#logger.error({ err: damage }, 'the data of this member are damaged');
+    const error = await awaitReplacement(damage, {
+      memberId,
+      name: this.name,
+      voters: this.world.profile.voters,
+      clock: this.#clockOf(this),
+      discovery: this.#discovery(),
+      onWait: () => undefined,
+      signal,
+    });
+    const isCopy = ({ isDamaged, disk }: MemberProcess) =>
+      !isDamaged && disk.lastIndex >= highestCommit;
+    const isSafe = cluster.child !== null || cluster.remaining.some(isCopy);
+    assertInvariant(isSafe, 'durability', () => `${this.name} gives up the last copy`);
+    return error;
+  }
+
   /** From the data directory, or from the other replicas. */
-  async #identity(signal?: AbortSignal): Promise<NewIdentity> {
+  async #identity(formerPeerUrls: readonly string[], signal?: AbortSignal): Promise<NewIdentity> {
     const { scheduler, profile, addresses, options } = this.world;
     const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
     const marker = await readMemberMarker(disk);
@@ -274,6 +330,7 @@ export class Replica extends Machine {
         peerURLs: [this.url],
         zone: this.zone,
         policy: this.#policy(),
+        formerPeerUrls,
         disk,
         restorer: profile.hasBackups ? this.#restorer(disk, clock) : null,
         onWait: async () => {

@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { runRepairSeed } from './run-repair.js';
+import type { WorldOptions } from './world.js';
+
+const SEEDS = 10;
+
+const EXPECTED = [
+  'end: repaired',
+  'log: the data of this member are damaged',
+  'log: this member has ended, joining again as a new one',
+];
+
+test(`${SEEDS} seeds with repairs end with one cluster and higher revisions`, async (t) => {
+  const counts = new Map<string, number>();
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    await t.test(`npm run sim -- --repair --seed ${seed}`, () => runRepairSeed({ seed, counts }));
+  }
+  assert.deepEqual(
+    EXPECTED.filter((what) => !counts.has(what)),
+    [],
+  );
+});
+
+test('the simulator detects old members that go on after a repair', async () => {
+  const mutate: WorldOptions['mutate'] = (member) => (member.onReplaced = () => undefined);
+  await assert.rejects(async () => {
+    for (let seed = 1; seed <= SEEDS; seed++) await runRepairSeed({ seed, mutate });
+  }, /all replicas in the last timeline/);
+});

@@ -1,0 +1,127 @@
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { assertInvariant } from '../violation.js';
+import { request, runClient } from './clients.js';
+import type { Cluster } from './clusters.js';
+import { type FAULTS, startFaults } from './faults.js';
+import { drawProfile, type Profile } from './profile.js';
+import type { Replica } from './replica.js';
+import { heal, recovers } from './run-seed.js';
+import { World, type WorldOptions } from './world.js';
+
+/** They destroy no data, and hide no address. So only a repair begins a second cluster. */
+const REPAIR_FAULTS: readonly (keyof typeof FAULTS)[] = [
+  'crash',
+  'crash of a replica that is not ready',
+  'crash of the leader',
+  'power failure of all',
+  'pause',
+  'hanging disk',
+  'isolation',
+  'partition',
+  'one-way partition',
+];
+
+function drawRepair(random: SeededRandom): Profile {
+  const drawn = drawProfile(random);
+  const voters = random.pick([3, 3, 5]);
+  const faults = REPAIR_FAULTS.filter(() => random.chance(0.3));
+  return {
+    ...drawn,
+    voters,
+    replicas: voters + random.below(3),
+    isTemporary: false,
+    discovery: { ...drawn.discovery, maxAgeMs: 0, omission: 0, needsProcess: false },
+    faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(1_000, 6_000)])),
+    ambush: faults.length > 0 ? random.pick([0, 0.3, 0.5]) : 0,
+    faultsMs: random.logUniform(3_000, 8_000),
+  };
+}
+
+/**
+ * Runs one seed in which a self-managed cluster loses its majority, for good or for a while, and an
+ * impatient operator repairs it whenever a member agrees. In the end all replicas must serve the
+ * last timeline, at revisions above those of all earlier ones.
+ *
+ * @throws InvariantViolation
+ */
+export async function runRepairSeed(options: WorldOptions): Promise<void> {
+  const drawn = drawRepair(new SeededRandom(BigInt(options.seed)));
+  const world = new World({ ...options, profile: { ...drawn, ...options.profile } });
+  const { profile, random, clusters } = world;
+  world.scheduler.note(JSON.stringify(profile));
+  const replicas = world.add(profile.replicas, 10);
+  await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
+  const latest = (): Cluster => clusters.established[0]!.latestDescendant;
+  startFaults(world);
+  void world.spawn(runClient(world));
+  void world.spawn(runOperator(world, latest));
+  await world.pass(random.real(0, profile.faultsMs / 2));
+  await causeDisaster(world, latest);
+  await world.pass(profile.faultsMs / 2);
+
+  heal(world);
+  for (const replica of replicas) replica.launch();
+  const isJoined = ({ isReady, process }: Replica) => isReady && process?.cluster === latest();
+  const hasCopy = () => latest().remaining.some((one) => one.disk.lastIndex && !one.isDamaged);
+  const isOver = () => !hasCopy() || (replicas.every(isJoined) && latest().hasMajority());
+  await world.until('all replicas in the last timeline', isOver);
+  world.phase = 'ending';
+  if (!hasCopy()) return world.count('end: no intact copy');
+  const isRecovered = await recovers(world);
+  assertInvariant(isRecovered, 'one cluster', () => `${clusters.withData.length} clusters remain`);
+  for (let child = latest(); child.parent; child = child.parent) child.checkRaise();
+  world.count(latest().parent ? 'end: repaired' : 'end: needed no repair');
+}
+
+/** Takes away a majority of the voters, in every third seed while their votes move. */
+async function causeDisaster(world: World, latest: () => Cluster): Promise<void> {
+  const { random, links, replicas, scheduler } = world;
+  const hasVote = ({ process }: Replica) =>
+    latest().configuration.voters.includes(process?.id ?? 0n);
+  const voters = random.shuffle(replicas.filter(hasVote));
+  if (random.chance(0.3) && voters.length < replicas.length) {
+    voters[0]?.crash();
+    const isJoint = ({ serving }: Replica) => !!serving?.consensus.configuration.outgoingVoters;
+    await scheduler.run(scheduler.nowMs + 3_000, () => replicas.some(isJoint));
+    await world.pass(random.logUniform(0.1, 10));
+  }
+  const lost = voters.slice(0, Math.floor(voters.length / 2) + 1);
+  const isCutOff = random.chance(0.3);
+  scheduler.note(`disaster: ${lost.map(({ name }) => name).join()}`);
+  for (const replica of lost) {
+    if (isCutOff) {
+      for (const other of replicas.filter((one) => !lost.includes(one))) {
+        links.cut(replica.index, other.index);
+        links.cut(other.index, replica.index);
+      }
+      continue;
+    }
+    replica.crash('power');
+    const fate = random.pick(['lost', 'damaged', 'away']);
+    world.count(`disaster: a voter is ${fate}`);
+    if (fate === 'lost') replica.loseData();
+    else if (fate === 'damaged') replica.damageLog();
+    else replica.isHeldDown = true;
+    replica.bootAfter(random.real(0, 2_000));
+  }
+}
+
+/** Knows the last timeline, and waits for the outcome of a repair before it begins another one. */
+async function runOperator(world: World, latest: () => Cluster): Promise<void> {
+  const random = world.random.fork('operator');
+  let repairing: Replica | undefined;
+  for (; world.phase !== 'ending'; await world.sleep(random.exponential(300))) {
+    if (repairing?.process && !repairing.serving && !repairing.process.isDamaged) continue;
+    repairing = undefined;
+    const replica = random.pick(world.replicas);
+    void request(world, replica, async (member) => {
+      const { refusal } = await member.planRepair();
+      const isWanted = world.phase === 'faults' || !latest().hasMajority();
+      if (refusal !== '' || repairing || replica.process?.cluster !== latest() || !isWanted) return;
+      repairing = replica;
+      const { outgoingVoters } = member.consensus.configuration;
+      world.count(outgoingVoters ? 'repair: during a joint change' : 'repair: requested');
+      member.stopForRepair();
+    });
+  }
+}
