@@ -14,6 +14,11 @@ import { onAbort } from './on-abort.js';
 
 /** The wait doubles with each try, so a silent server costs about 7 s. */
 const QUERY_OPTIONS = { timeout: 1_000, tries: 3 };
+/**
+ * A resolver holds a file descriptor until it is garbage collected, so it is reused. But it reads
+ * the list of servers only once, and some releases of Node.js let it cache answers.
+ */
+const RESOLVER_LIFE_MS = 10_000;
 /** The codes with which DNS says that there is no such record. */
 const DENIALS: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'EBADNAME'];
 /** RFC 6761, 6.3. */
@@ -27,6 +32,7 @@ interface Lookup {
 }
 
 const lookups = new Map<string, Lookup>();
+let idleResolvers: { readonly resolver: dns.Resolver; readonly createdAt: number }[] = [];
 
 /**
  * The addresses of a host, at least one. Those of IPv4 come first.
@@ -134,15 +140,20 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
   throw Object.assign(new Error(`cannot resolve ${name}: ${reason} (${code})`), { code });
 }
 
-/** Each query has a resolver of its own, which reads the current list of servers. */
+/** A resolver serves one query at a time, because it can only cancel all that it has. */
 async function query<T>(
   cancel: AbortSignal,
   ask: (resolver: dns.Resolver) => Promise<T>,
 ): Promise<T> {
   cancel.throwIfAborted();
-  const resolver = new dns.Resolver(QUERY_OPTIONS);
-  const removeListener = onAbort(cancel, () => resolver.cancel());
-  const answer = await ask(resolver).finally(removeListener);
+  const now = performance.now();
+  idleResolvers = idleResolvers.filter(({ createdAt }) => now - createdAt < RESOLVER_LIFE_MS);
+  const used = idleResolvers.pop() ?? { resolver: new dns.Resolver(QUERY_OPTIONS), createdAt: now };
+  const removeListener = onAbort(cancel, () => used.resolver.cancel());
+  const answer = await ask(used.resolver).finally(() => {
+    removeListener();
+    idleResolvers.push(used);
+  });
   cancel.throwIfAborted();
   return answer;
 }

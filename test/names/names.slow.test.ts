@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync } from 'node:fs';
+import { createServer as createHttp2Server } from 'node:http2';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import type { TLSSocket } from 'node:tls';
+import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { createPeerSecret } from '../../src/config/peer-secret.js';
 import { resolveHost } from '../../src/lib/names.js';
 import { wrongOriginReason } from '../../src/tls/peer-certificate.js';
@@ -205,6 +207,25 @@ scenario('a command and an application exit while DNS is silent', PATIENT, async
   assert.match(application.stdout, /CLIENT_UNREACHABLE|COORDINATION_/);
 });
 
+scenario('a client follows a name that is new, and that changes its address', '', async (t) => {
+  const server = createHttp2Server().listen(2379, '::1');
+  const channel = new GrpcChannel('member:2379');
+  t.after(() => {
+    channel.close();
+    server.close();
+  });
+  const says = (text: string) =>
+    until(`the channel says "${text}"`, async () => {
+      const outcome = await channel.ready(TEST_TIMEOUT_MS).then(() => 'ready', String);
+      return outcome.includes(text);
+    });
+  await says('this host name is not known');
+  sandbox.dns.records.set('member', ['127.0.0.9']);
+  await says('connection refused');
+  sandbox.dns.records.set('member', ['127.0.0.9', '::1']);
+  await says('ready');
+});
+
 scenario('names resolve as they do for other programs', '', async () => {
   const { records } = sandbox.dns;
   records.set('db', ['10.0.0.1']).set('db.one.test', ['10.0.0.2']).set('db.two.test', ['10.0.0.3']);
@@ -235,6 +256,16 @@ scenario('names resolve as they do for other programs', '', async () => {
   }
   sandbox.write('/etc/hosts', '');
   assert.deepEqual(await resolveHost('localhost'), ['127.0.0.1', '::1']);
+});
+
+scenario('lookups do not use up file descriptors', KUBERNETES, async () => {
+  const count = () => readdirSync('/proc/self/fd').length;
+  const [before, start] = [count(), performance.now()];
+  for (let i = 0; i < 20; i++) {
+    await assert.rejects(resolveHost('absent'), { code: 'ENOTFOUND' });
+    const seconds = (performance.now() - start) / 1000;
+    assert.ok(count() - before < 3 + seconds / 5, `${before} at first, now ${count()}`);
+  }
 });
 
 scenario('the system is asked only if it has other sources of names', 'search .', async () => {
