@@ -8,8 +8,10 @@ import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseS3Url, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
+import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
+import { lookupUntil } from '../lib/names.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
 import {
@@ -45,8 +47,6 @@ import {
 import { humanBytes } from './print.js';
 import { requireFreePort } from './processes.js';
 import { WaitingError } from './waiting.js';
-import { sendRequest } from '../lib/http.js';
-import { lookupUntil } from '../lib/names.js';
 
 /** The result of a check. */
 export interface Finding {

@@ -9,10 +9,10 @@ import type { ConnectionBudget } from '../net/connection-budget.js';
 import { ListenError } from '../net/listen-url.js';
 import { isDisconnected, listen, type Listener } from '../net/listener.js';
 import { peek } from '../net/peek.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 import type { TlsSource } from './certificate-files.js';
 import { untrustedReason } from './peer-certificate.js';
 import type { RevocationList } from './revocation-list.js';
-import { remoteAddressOf } from '../net/peer-address.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;

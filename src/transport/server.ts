@@ -8,6 +8,7 @@ import { LimitedLog } from '../lib/logger.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import { DisconnectedError } from '../net/handshake.js';
 import { MemoryBudget } from '../net/memory-budget.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 import type { MemberId } from '../raft/messages.js';
 import { canBelieve } from '../raft/timeline.js';
 import {
@@ -27,7 +28,6 @@ import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
-import { remoteAddressOf } from '../net/peer-address.js';
 
 /** The peer port of a member, or of a replica that is no member yet. */
 export interface PeerPortOptions {

@@ -1,11 +1,11 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { text as readText } from 'node:stream/consumers';
-import { sendRequest } from '../../lib/http.js';
 import * as fs from 'node:fs';
 import { join, relative, resolve } from 'node:path';
+import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
+import { sendRequest } from '../../lib/http.js';
 import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
