@@ -6,7 +6,7 @@ import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 import { wantedVoters } from '../member/membership/wanted-voters.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import { majorityOf } from '../raft/node.js';
+import { majorityOf } from '../lib/voters.js';
 import {
   type Decision,
   type Knowledge,
@@ -40,8 +40,15 @@ export function decide(known: Knowledge, policy: Policy): Decision {
   if (policy.kind === 'static') return decideStatic(known, policy);
   const members = known.answers.filter(hasCluster);
   if (members.length > 0) return join(known.own.id, members);
-  const obstacle = obstacleToBootstrap(known, policy);
-  return obstacle === null ? bootstrap(known, policy) : wait(obstacle);
+  const common = { ...policy, voters: medianVoters(policy.voters, known.answers) };
+  const obstacle = obstacleToBootstrap(known, common);
+  return obstacle === null ? bootstrap(known, common) : wait(obstacle);
+}
+
+/** One replica with another `--voters` must not decide for the cluster, even if it creates it. */
+function medianVoters(own: number, answers: readonly Answer[]): number {
+  const values = [own, ...answers.flatMap(({ voters }) => voters || [])].sort((a, b) => a - b);
+  return values[Math.floor(values.length / 2)] ?? own;
 }
 
 function join(memberId: bigint, members: readonly MemberAnswer[]): Decision {

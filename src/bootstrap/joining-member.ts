@@ -92,6 +92,7 @@ export class JoiningMember {
 
   /** The answer to other processes. It must not be given after `run` has resolved. */
   describe(): Replica {
+    const { policy } = this.parts;
     return {
       ...NO_ANSWER,
       id: this.#id,
@@ -100,6 +101,7 @@ export class JoiningMember {
       bootstrapperId: this.#bootstrapperId,
       restore: this.parts.restorer?.offer,
       zone: this.parts.zone ?? '',
+      voters: policy.kind === 'static' ? 0 : policy.voters,
     };
   }
 

@@ -4,7 +4,7 @@ import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
-import { majorityOf } from '../raft/node.js';
+import { majorityOf } from '../lib/voters.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import { canBelieve, isReplacedBy } from '../raft/timeline.js';

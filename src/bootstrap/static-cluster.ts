@@ -6,7 +6,7 @@ import type { MemberRecord } from '../kv/members.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { majorityOf } from '../raft/node.js';
+import { majorityOf } from '../lib/voters.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import { type Decision, type Knowledge, type StaticPolicy, wait } from './decision.js';
 import {

@@ -32,7 +32,6 @@ import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeo
 import { RaftStatus } from './status.js';
 import type { ProposalOutcome } from './waiting-requests.js';
 
-export { majorityOf } from '../lib/voters.js';
 export { hasQuorum, hasVote, voterSets } from './configuration.js';
 export { REMOVED_PEER_TIMEOUTS } from './leader-state.js';
 export { HEARTBEATS_BEFORE_ELECTION } from './raft.js';

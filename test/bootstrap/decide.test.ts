@@ -91,3 +91,14 @@ test('the first voters are the bootstrapper and replicas of other zones, in an o
   };
   assert.deepEqual([1, 2, 3, 5].map(votersOf), ['a', 'a', 'ace', 'acebd']);
 });
+
+test('a bootstrapper with another --voters creates the cluster that the others want', () => {
+  const proposal = [...'abcde'];
+  const [own, ...others] = proposal.map((url): Answer => {
+    return { ...empty(url), voters: 3, proposal, bootstrapperId: 1n };
+  }) as [Answer, ...Answer[]];
+  for (const voters of [1, 5, 7]) {
+    const decision = decideBeside({ ...SELF_MANAGED, voters }, others, { own });
+    assert.equal(decision.kind === 'bootstrap' && decision.members.length, 3);
+  }
+});

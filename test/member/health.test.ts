@@ -56,7 +56,8 @@ test('a leader that has been suspended does not report a failure of the others',
   const member = sim.member(hosts[0]);
   await sim.finish('a check', member.recentHealth());
   for (const host of hosts) sim.cluster.pause(host);
-  await sim.pass(2 * electionTimeoutMs);
+  await sim.finish('the pause', sim.sleep(2 * electionTimeoutMs));
+  assert.equal(member.meters().failureTolerance, -1);
   const health = member.recentHealth();
   for (const host of hosts) sim.cluster.resume(host);
   assert.ok(((await sim.finish('the next check', health))?.tolerance ?? -1) >= 0);

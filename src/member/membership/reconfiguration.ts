@@ -9,7 +9,8 @@ import {
   problemOf,
 } from '../../kv/members.js';
 import type { Configuration } from '../../raft/messages.js';
-import { majorityOf, type RaftNode } from '../../raft/node.js';
+import { majorityOf } from '../../lib/voters.js';
+import type { RaftNode } from '../../raft/node.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberContext } from '../context.js';
 import type { MemberErrorCode } from '../errors.js';
