@@ -2,11 +2,11 @@ import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId } from '../lib/ids.js';
+import { majorityOf } from '../lib/voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 import { wantedVoters } from '../member/membership/wanted-voters.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import { majorityOf } from '../lib/voters.js';
 import {
   type Decision,
   type Knowledge,

@@ -5,22 +5,22 @@ import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { majorityOf } from '../lib/voters.js';
+import type { MembershipApi } from '../member/api.js';
+import { MemberError } from '../member/errors.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import { canBelieve, isReplacedBy } from '../raft/timeline.js';
 import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
-import type { MembershipApi } from '../member/api.js';
-import { MemberError } from '../member/errors.js';
+import { AbandonedClusterError } from './replica-life.js';
 import {
+  type Answer,
   type Discovery,
   isSameCluster,
   NO_ANSWER,
-  type Answer,
   type Survey,
   survey,
 } from './survey.js';
-import { AbandonedClusterError } from './replica-life.js';
 
 const PAUSE_MS = 500;
 

@@ -4,9 +4,9 @@ import { initialClusterText, initialMemberRecords } from '../config/initial-clus
 import { hasSameUrls } from '../config/urls.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
+import { majorityOf } from '../lib/voters.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
-import { majorityOf } from '../lib/voters.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import { type Decision, type Knowledge, type StaticPolicy, wait } from './decision.js';
 import {

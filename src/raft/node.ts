@@ -1,5 +1,5 @@
-import { compactApplied } from './compaction.js';
 import { MalformedMessageError } from '../rpc/wire.js';
+import { compactApplied } from './compaction.js';
 import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
 import { changeConfiguration, type ChangeRefusal } from './membership.js';

@@ -14,10 +14,10 @@ async function idleCluster(members = 3) {
     deployment,
     sim,
     hosts: deployment.voters as [Host, Host, Host],
-    hangDisk(host: Host, timeouts: number) {
+    hangDisk: (host: Host, timeouts: number) => {
       host.volume.stalledUntilMs = sim.scheduler.nowMs + timeouts * electionTimeoutMs;
     },
-    get(host: Host, path: string) {
+    get: (host: Host, path: string) => {
       const probe = probes(sim.member(host), silentLogger, { successes: 0, failures: 0 }).get(path);
       assert.ok(probe);
       return sim.finish(path, probe(new URLSearchParams()));

@@ -166,7 +166,8 @@ const memberCommands = [
       const voters = voterCountIn(args);
       const line = `Number of voters set to ${voters} (was ${previousVoters})`;
       if (members >= voters) return line;
-      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${voters - members} more`;
+      const lacking = voters - members;
+      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${lacking} more`;
     },
   }),
 ];

@@ -75,7 +75,8 @@ export const resilience = computed<{
       health: 'bad',
       title: 'No majority',
       text:
-        `${responding} of ${voters.length} members respond, and ${responding + lacking} are needed. ` +
+        `${responding} of ${voters.length} members respond, ` +
+        `and ${responding + lacking} are needed. ` +
         `Writes fail until ${lacking === 1 ? 'another member is' : `${lacking} more are`} back. ` +
         'If their data are lost, see "When the majority is lost for good" in the runbooks.',
     };

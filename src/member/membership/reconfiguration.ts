@@ -8,8 +8,8 @@ import {
   type MemberRecord,
   problemOf,
 } from '../../kv/members.js';
-import type { Configuration } from '../../raft/messages.js';
 import { majorityOf } from '../../lib/voters.js';
+import type { Configuration } from '../../raft/messages.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberContext } from '../context.js';
