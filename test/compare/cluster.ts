@@ -174,6 +174,8 @@ const join = step('join', fc.array(fc.oneof(put, range, inspect)), async (side, 
 export const membership: Subject = {
   steps: any.weighted([20, add], [30, change], [5, inspect], [5, put], [3, moveLeader], [1, join]),
   members: RUNNING,
+  // A self-managed cluster keeps its number of voters: it demotes one when another is added.
+  bootstrap: 'static',
   flags: ['--strict-reconfig-check=false'],
   sequences: 3,
   length: 200,

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import fc from 'fast-check';
 import type { Input } from '../../src/rpc/message.js';
 import type { Method } from '../../src/rpc/service.js';
-import { bootstrap, Cluster, type Program } from '../cluster/harness.js';
+import { type Bootstrap, bootstrap, Cluster, type Program } from '../cluster/harness.js';
 import { type Route, Side } from './side.js';
 
 /**
@@ -50,6 +50,8 @@ export interface Subject {
   /** If the subject needs a certain size of the cluster. */
   readonly members?: number;
   readonly flags?: readonly string[];
+  /** If the subject needs one kind of cluster. */
+  readonly bootstrap?: Bootstrap;
   /** Runs before the first step. */
   readonly prepare?: Step['run'];
 }
@@ -83,7 +85,7 @@ export async function compare(
   // A single member elects itself, so a longer timeout would only cost time.
   const cluster = {
     members,
-    bootstrap,
+    bootstrap: subject.bootstrap ?? bootstrap,
     extraArgs: flags,
     ...(members === 1 ? { electionTimeoutMs: 100 } : {}),
   };

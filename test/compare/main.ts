@@ -33,7 +33,8 @@ const HELP = `Sends the same random requests to etcd (left) and raftkv (right), 
   --etcd DIR      directory of the etcd program (npm run etcd, which needs Go)
   --self          compares etcd with etcd, to test the comparison
 
-raftkv runs with --join. CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster.
+raftkv runs with --join, except for the subjects that change members by hand.
+CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster for all.
 The exit code is 0 if all responses were equal, else 1.`;
 
 const { values, positionals } = parseArgs({
