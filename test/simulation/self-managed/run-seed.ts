@@ -114,9 +114,10 @@ export async function recovers(world: World): Promise<boolean> {
 
 /** Null if the right number of voters runs, and no swap would spread them better over the zones. */
 function flawOfVoters(world: World, { configuration }: Cluster): string | null {
-  const { replicas, leader, askedVoters, misconfigured } = world;
+  const { replicas, leader, askedVoters, misconfigured, profile } = world;
   const { voters, outgoingVoters } = configuration;
-  const wanted = leader?.serving ? Member.inspect(leader.serving).context.kv().settings.voters : 0;
+  const settings = leader?.serving && Member.inspect(leader.serving).context.kv().settings;
+  const wanted = profile.isStatic ? profile.voters : (settings?.voters ?? 0);
   // A cluster with one member takes its option for that of all.
   const isAskedFor =
     askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
