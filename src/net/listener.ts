@@ -27,6 +27,7 @@ const KEEPALIVE_MS = 300_000;
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
  * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket, and replace one that no
  * process uses.
+ * @param signal ends the wait for DNS, with its reason
  * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
  *   machine.
  */
@@ -34,6 +35,7 @@ export async function listen(
   url: string,
   onConnection: (socket: Socket) => void,
   limit: ConnectionBudget | null = null,
+  signal?: AbortSignal,
 ): Promise<Listener> {
   const place = parseListenUrl(url);
   const sockets = new Set<Socket>();
@@ -54,9 +56,10 @@ export async function listen(
   try {
     await bound(
       server,
-      'path' in place ? place : { host: await addressToBind(place.host), port: place.port },
+      'path' in place ? place : { host: await addressToBind(place.host, signal), port: place.port },
     );
   } catch (cause) {
+    signal?.throwIfAborted();
     throw new ListenError(`cannot listen on ${url}: ${reasonOf(cause as Error)}`, { cause });
   }
   const closed = new Promise<void>((resolve) => server.once('close', resolve));
@@ -84,8 +87,8 @@ export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean
 }
 
 /** Listens for a moment. Resolves to the URL with the bound port. @throws ListenError */
-export async function assertCanListen(url: string): Promise<string> {
-  const listener = await listen(url, (socket) => socket.destroy());
+export async function assertCanListen(url: string, signal?: AbortSignal): Promise<string> {
+  const listener = await listen(url, (socket) => socket.destroy(), null, signal);
   listener.stop();
   await listener.destroy();
   return listener.url;
@@ -98,8 +101,11 @@ export async function assertCanListen(url: string): Promise<string> {
  * Undefined for `0.0.0.0` and `::`, which mean both families, as in etcd. Without an address,
  * Node.js listens on both, or on IPv4 if the machine has no IPv6.
  */
-export async function addressToBind(host: string): Promise<string | undefined> {
-  return host === '0.0.0.0' || host === '::' ? undefined : (await resolveHost(host))[0];
+export async function addressToBind(
+  host: string,
+  signal?: AbortSignal,
+): Promise<string | undefined> {
+  return host === '0.0.0.0' || host === '::' ? undefined : (await resolveHost(host, signal))[0];
 }
 
 function bound(server: Server, at: ListenOptions): Promise<void> {

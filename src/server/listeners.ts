@@ -137,9 +137,9 @@ export function httpAccess(config: ServerConfig): HttpAccess {
 }
 
 /** @throws ListenError when a port to listen on is in use */
-export async function requireFreePorts(config: ServerConfig): Promise<void> {
+export async function requireFreePorts(config: ServerConfig, signal?: AbortSignal): Promise<void> {
   for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {
-    await assertCanListen(url);
+    await assertCanListen(url, signal);
   }
 }
 

@@ -144,7 +144,7 @@ async function start(given: Startup): Promise<Server> {
   const { resources, signal } = given;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
   if (given.config.backups) checkBackupLocation(given.config.backups.directory);
-  await requireFreePorts(given.config);
+  await requireFreePorts(given.config, signal);
   const startup = await withReplica(given);
   const onDamage = (thrown: unknown) => replaceIfDamaged(thrown, startup);
   const data = await openData(startup).catch(onDamage);

@@ -192,6 +192,13 @@ scenario(
   },
 );
 
+scenario('a member stops while DNS is silent for the name to listen on', KUBERNETES, async (t) => {
+  sandbox.dns.silent.add('own');
+  const member = replicas(t)('alone', ['--listen-client-urls=http://own:2379'], []);
+  await member.until('asks for the name', () => sandbox.dns.asked.length > 0);
+  assert.equal(await member.terminate(), 0, member.log);
+});
+
 scenario('a command and an application exit while DNS is silent', PATIENT, async () => {
   sandbox.dns.silent.add('member');
   const library = new URL('../../dist/client.js', import.meta.url).href;

@@ -33,7 +33,7 @@ export function enterSandbox(): string | false {
   );
 }
 
-export const ip = (command: string) => run('ip', command.split(' '));
+const ip = (command: string) => run('ip', command.split(' '));
 
 /** The network in the namespaces, with a DNS server that all programs use. */
 export class Sandbox {
