@@ -48,10 +48,19 @@ await build({
   outfile: join(FOLDER, 'bcrypt-thread.mjs'),
 });
 
+// A file of its own, which the programs load only to encrypt or decrypt a backup.
+const age = await buildPrograms({ entryPoints: { age: 'age-encryption' }, plugins: [] });
+
 function buildPrograms(options) {
+  const setup = (bundler) =>
+    bundler.onResolve({ filter: /^age-encryption$/ }, () => ({
+      path: './age.cjs',
+      external: true,
+    }));
   return build({
     ...PROGRAM,
     ...IMPORT_META,
+    plugins: [{ name: 'age', setup }],
     ...options,
     outdir: FOLDER,
     outExtension: { '.js': '.cjs' },
@@ -123,7 +132,9 @@ const page = await build({
 });
 writeFileSync(
   join(FOLDER, 'LICENSES.txt'),
-  licensesOf([commands, members, page].flatMap(({ metafile }) => Object.keys(metafile.inputs))),
+  licensesOf(
+    [commands, members, age, page].flatMap(({ metafile }) => Object.keys(metafile.inputs)),
+  ),
 );
 
 /**

@@ -196,7 +196,7 @@
 # Interval of the comparison that --compact-hash-check-enabled enables.
 # compact-hash-check-time: 1m
 
-# Folder or s3://BUCKET/PREFIX/ for scheduled backups. Of the members that share it, one writes each backup. Use another disk than for the data. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL. Empty: no backups.
+# Folder or s3://BUCKET/PREFIX/ for scheduled backups. Of the members that share it, one writes each backup. Use another disk than for the data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: no backups.
 # backup-dir: ''
 
 # Time between two backups.
@@ -204,6 +204,9 @@
 
 # Number of backups to keep. 0: all. Those from before a restore are never removed.
 # backup-retention: 7
+
+# Path to a key from age-keygen. It encrypts scheduled backups, and decrypts those of --restore-from. Further keys in the file only decrypt. Keep a copy: no backup has it.
+# backup-key-file: ''
 
 # Backup with which a new cluster begins: a file, or the newest one of a folder or of s3://BUCKET/PREFIX/. It has no effect while any member has data. If the folder or prefix has no backup, the cluster begins empty.
 # restore-from: ''

@@ -11,6 +11,7 @@ import {
   obsoleteBackups,
   type ScheduledBackup,
   seriesOf,
+  UnverifiedBackupError,
 } from './stores/store.js';
 
 /** The store is listed, and a failed backup is retried, after this time or a shorter interval. */
@@ -68,6 +69,10 @@ export class ScheduledBackups {
   #written: ScheduledBackup | null = null;
   /** Authentication was off when it began. */
   #isWrittenWithoutAuth = false;
+  /** The uploads since `#written` that could not be read back. The store may still list them. */
+  readonly #unverified = new Set<string>();
+  /** Clock reading (ms). Each of those doubles the pause: a bucket may keep all of them. */
+  #pausedUntil = -Infinity;
 
   constructor(
     private readonly member: BackupMember,
@@ -113,8 +118,10 @@ export class ScheduledBackups {
         await clock.sleep(PUBLICATION_POLL_MS);
       }
       const store = await openStore(this.#stopping.signal);
-      const backups = backupsOfSeries((await store.list()) ?? [], this.#series);
-      const waitMs = this.#dueTime(this.#recordLatest(backups)) - wallClock();
+      const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
+      const backups = backupsOfSeries(files, this.#series);
+      const dueInMs = this.#dueTime(this.#recordLatest(backups)) - wallClock();
+      const waitMs = Math.max(dueInMs, this.#pausedUntil - clock.now());
       if (waitMs > 0) return waitMs;
       const written = await this.#write(store);
       await this.#prune(store, backups, written);
@@ -159,13 +166,14 @@ export class ScheduledBackups {
     await this.#requireCurrentData();
     const isWithoutAuth = !this.member.auth.view.isEnabled;
     const backup = await this.member.openBackup();
+    const { revision } = backup;
+    const named = { member: this.name, time, series: this.#series, revision };
+    const name = formatBackupName(named) + store.suffix;
     try {
-      const { revision } = backup;
-      const named = { member: this.name, time, series: this.#series, revision };
-      const name = formatBackupName(named);
       const sizeBytes = await store.write(name, this.#chunksOf(backup), this.member.dataBytes);
       this.#written = { ...named, name, sizeBytes, modifiedTime: time };
       this.#isWrittenWithoutAuth = isWithoutAuth;
+      this.#unverified.clear();
       this.#recordLatest([]);
       this.counts.completed++;
       const durationMs = Math.round(clock.now() - begunAt);
@@ -174,6 +182,13 @@ export class ScheduledBackups {
         'wrote backup',
       );
       return this.#written;
+    } catch (thrown) {
+      if (thrown instanceof UnverifiedBackupError) {
+        const pauseMs = CHECK_MS * 2 ** this.#unverified.size;
+        this.#pausedUntil = clock.now() + Math.min(pauseMs, this.plan.intervalMs);
+        this.#unverified.add(name);
+      }
+      throw thrown;
     } finally {
       await backup.close();
     }

@@ -1,7 +1,7 @@
-import type { StringMap } from '../lib/seeded-map.js';
 import { bulkLoad } from 'sorted-btree/extended/bulkLoad.js';
 import { BTree } from '../lib/btree.js';
 import { rootOf, type TreeNode } from '../lib/private-fields.js';
+import type { StringMap } from '../lib/seeded-map.js';
 import { compareKeys, keyAfter, type KeyString } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
 

@@ -1,5 +1,8 @@
+import { once } from 'node:events';
 import { type IncomingMessage, request as plainRequest } from 'node:http';
-import { request as secureRequest } from 'node:https';
+import { request as secureRequest, type RequestOptions } from 'node:https';
+import { isIP } from 'node:net';
+import { type Duplex, Readable } from 'node:stream';
 import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
@@ -7,7 +10,10 @@ export interface HttpRequest {
   /** Default: GET. */
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Buffer | undefined;
+  /** Parts are taken as fast as they are sent. */
+  readonly body?: Buffer | Iterable<Buffer> | undefined;
+  /** An HTTP proxy. The URL may contain a user and a password. */
+  readonly proxy?: URL | undefined;
   /** For https. Default: the authorities of the system, and no certificate. */
   readonly secureContext?: SecureContext;
   readonly rejectUnauthorized?: boolean;
@@ -21,11 +27,42 @@ export interface HttpRequest {
  *
  * @throws an error whose cause is that of the network
  */
-export function sendRequest(url: URL, { body, ...options }: HttpRequest): Promise<IncomingMessage> {
+export async function sendRequest(url: URL, request: HttpRequest): Promise<IncomingMessage> {
+  const { body, proxy, ...options } = request;
+  try {
+    const sent = proxy ? await beginThrough(proxy, url, options) : begin(url, options);
+    return await new Promise((resolve, reject) => {
+      sent.on('response', resolve).on('error', reject);
+      if (body === undefined || Buffer.isBuffer(body)) sent.end(body);
+      else Readable.from(body, { objectMode: false }).pipe(sent);
+    });
+  } catch (cause) {
+    throw new Error(`no response from ${url.origin}`, { cause });
+  }
+}
+
+function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex }) {
   const request = url.protocol === 'https:' ? secureRequest : plainRequest;
-  return new Promise((resolve, reject) => {
-    request(url, { ...options, lookup: lookupUntil(options.signal) }, resolve)
-      .on('error', (cause) => reject(new Error(`no response from ${url.origin}`, { cause })))
-      .end(body);
-  });
+  return request(url, { ...options, lookup: lookupUntil(options.signal) });
+}
+
+/** A proxy forwards a request in clear, and opens a tunnel for TLS (RFC 9110, 9.3.6). */
+async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'body' | 'proxy'>) {
+  const login = Buffer.from(decodeURIComponent(`${proxy.username}:${proxy.password}`));
+  const own = proxy.username ? { 'proxy-authorization': `Basic ${login.toString('base64')}` } : {};
+  // Node.js takes the name for the certificate from the header `host` otherwise.
+  const toProxy = (more: RequestOptions) => {
+    const servername = isIP(proxy.hostname) ? '' : proxy.hostname;
+    return begin(new URL(proxy.origin), { signal: options.signal, servername, ...more });
+  };
+  if (url.protocol === 'http:') {
+    const headers = { ...options.headers, ...own, host: url.host };
+    return toProxy({ method: options.method, path: url.href, headers });
+  }
+  const path = `${url.hostname}:${url.port || 443}`;
+  const tunnel = toProxy({ method: 'CONNECT', path, headers: { ...own, host: path } }).end();
+  const [{ statusCode }, socket] = (await once(tunnel, 'connect')) as [IncomingMessage, Duplex];
+  if (statusCode === 200) return begin(url, { ...options, socket, agent: false });
+  socket.destroy();
+  throw new Error(`the proxy has refused the connection with ${statusCode}`);
 }

@@ -95,7 +95,7 @@ async function openServices(
 }
 
 function scheduledBackups(
-  { backups, name }: ServerConfig,
+  { backups, backupKeyFile, name }: ServerConfig,
   member: Member,
   logger: Logger,
 ): ScheduledBackups | null {
@@ -104,7 +104,7 @@ function scheduledBackups(
     clock: new SystemClock(),
     wallClock: Date.now,
     logger,
-    openStore: (signal) => openBackupStore(backups.directory, signal),
+    openStore: (signal) => openBackupStore(backups.directory, backupKeyFile, signal),
   });
 }
 

@@ -1,16 +1,16 @@
 import { join } from 'node:path';
-import { checkBackupLocation } from '../backup/stores/location.js';
-import type { ServerConfig } from '../config/server-config.js';
+import { openBackupStore } from '../backup/stores/location.js';
 import { recordSeenCluster } from '../bootstrap/joining-member.js';
-import { replaceFile } from '../lib/files.js';
-import { storedIdentity } from '../storage/data-directory.js';
+import { ReplicaLife } from '../bootstrap/replica-life.js';
+import type { ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
+import { replaceFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import { ReplicaLife } from '../bootstrap/replica-life.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
+import { storedIdentity } from '../storage/data-directory.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
 import { otherPeerUrls } from './identity.js';
 import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
@@ -143,7 +143,8 @@ async function startOnce(
 async function start(given: Startup): Promise<Server> {
   const { resources, signal } = given;
   // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
-  if (given.config.backups) checkBackupLocation(given.config.backups.directory);
+  const { backups, backupKeyFile } = given.config;
+  if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   await requireFreePorts(given.config, signal);
   const startup = await withReplica(given);
   const onDamage = (thrown: unknown) => replaceIfDamaged(thrown, startup);

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { BackupBucket } from '../../src/backup/stores/bucket.js';
-import { bucketAccess } from '../../src/backup/stores/location.js';
+import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
 
 const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden' };
@@ -19,14 +19,15 @@ async function scripted(t: TestContext, ...responses: [status: number, body: str
       requests.push(`${request.method} ${request.url}`);
       const [status, body] = responses.shift() ?? [];
       if (status !== undefined) response.writeHead(status).end(body);
+      else if (request.method === 'DELETE') response.end();
     });
   }).listen(0, '127.0.0.1');
   t.after(() => server.close().closeAllConnections());
   await once(server, 'listening');
   const AWS_ENDPOINT_URL = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const access = bucketAccess('b', { ...KEYS, AWS_ENDPOINT_URL, AWS_SESSION_TOKEN: 'hidden' });
+  const variables = { ...KEYS, AWS_ENDPOINT_URL, AWS_SESSION_TOKEN: 'hidden' };
   const stopping = new AbortController();
-  return { bucket: new BackupBucket(access, 'p/', stopping.signal), requests, stopping };
+  return { bucket: new BackupBucket('b', 'p/', variables, stopping.signal), requests, stopping };
 }
 
 const page = (key: string, rest = '') =>
@@ -54,6 +55,41 @@ test('a listing fails if the store repeats a page', async (t) => {
   await assert.rejects(bucket.list(), { code: 'STORAGE_BUCKET', message: /repeats a page/ });
 });
 
+test('a listing fails if it does not end', async (t) => {
+  const pages = Array.from({ length: 40 }, (_, place): [number, string] => {
+    const more = `<IsTruncated>true</IsTruncated><NextContinuationToken>${place}</NextContinuationToken>`;
+    return [200, page('a.db', more + ' '.repeat(2 << 20))];
+  });
+  const { bucket } = await scripted(t, ...pages, [200, page('b.db')]);
+  await assert.rejects(bucket.list(), /the listing has not ended after 32 files/);
+});
+
+test('an error has the explanation of the store, without secrets', async (t) => {
+  const message = '<Message>The token &quot;hidden&quot;\nhas expired.</Message>';
+  const { bucket } = await scripted(t, [400, `<Error><Code>Expired</Code>${message}</Error>`]);
+  await assert.rejects(bucket.list(), /with 400 Expired: The token "\.\.\." has expired; check/);
+});
+
+test('a slow upload goes on reading the backup, so that the member does not end it', async (t) => {
+  const { bucket, requests, stopping } = await scripted(t, [200, '<UploadId>u</UploadId>']);
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  let reads = 0;
+  async function* endless(): AsyncIterable<Buffer> {
+    for (; ; reads++) yield await Promise.resolve(Buffer.alloc(1 << 18));
+  }
+  const written = bucket.write('f', endless(), 0, () => assert.fail());
+  await until('the first part waits for its answer', () => requests.length === 2);
+  const [first, seen] = [reads, [] as number[]];
+  for (let pauses = 0; pauses < 20; pauses++) {
+    t.mock.timers.tick(20_000);
+    await settle();
+    seen.push(reads - first);
+  }
+  assert.deepEqual([...seen.slice(0, 3), seen.at(-1)], [2, 4, 6, 32], 'but one part at most');
+  stopping.abort();
+  await assert.rejects(written, { name: 'AbortError' });
+});
+
 test('no other answer counts as an empty bucket, and no error shows a secret', async (t) => {
   const { bucket } = await scripted(
     t,
@@ -76,7 +112,11 @@ test('an upload that fails with the status 200 is discarded', async (t) => {
     [200, '<Error><Code>InternalError</Code></Error>'],
     [204, ''],
   );
-  await assert.rejects(bucket.write('f', Readable.from([Buffer.alloc(9 << 20)])), /InternalError/);
+  const chunks = Readable.from([Buffer.alloc(9 << 20)]);
+  await assert.rejects(
+    bucket.write('f', chunks, 0, () => assert.fail()),
+    /InternalError/,
+  );
   assert.deepEqual(requests.slice(-2), ['POST /b/p/f?uploadId=u', 'DELETE /b/p/f?uploadId=u']);
 });
 
@@ -89,10 +129,16 @@ test('a stop does not wait for a store that is silent', async (t) => {
 });
 
 test('the variables of AWS select the address, and errors do not show them', () => {
-  const urlOf = (bucket: string, more = {}) => bucketAccess(bucket, { ...KEYS, ...more }).bucketUrl;
+  const urlOf = (bucket: string, more = {}) =>
+    new BackupBucket(bucket, '', { ...KEYS, ...more }, AbortSignal.abort()).url.href;
   assert.equal(urlOf('b', { AWS_REGION: 'eu-west-1' }), 'https://b.s3.eu-west-1.amazonaws.com/');
   assert.equal(urlOf('a.b'), 'https://s3.us-east-1.amazonaws.com/a.b/');
+  const AWS_ENDPOINT_URL = 'https://oss.example.com:8443';
+  assert.equal(urlOf('b', { AWS_ENDPOINT_URL }), 'https://oss.example.com:8443/b/');
+  const virtual = { AWS_ENDPOINT_URL, AWS_S3_ADDRESSING_STYLE: 'virtual' };
+  assert.equal(urlOf('b', virtual), 'https://b.oss.example.com:8443/');
   for (const mistake of [
+    { ...virtual, AWS_ENDPOINT_URL: 'https://10.0.0.7' },
     { AWS_ACCESS_KEY_ID: '' },
     { AWS_SESSION_TOKEN: 'hidden\nline' },
     { AWS_ENDPOINT_URL: 'https://user:hidden@host' },

@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { withHash } from '../../src/backup/format/hash.js';
-import { BackupFolder } from '../../src/backup/stores/folder.js';
+import { openBackupStore } from '../../src/backup/stores/location.js';
 import { formatBackupName, parseBackupName } from '../../src/backup/stores/store.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 
 const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
+const open = (path: string) => openBackupStore(path, null, new AbortController().signal);
 const content = () => withHash(Readable.from([Buffer.alloc(512)]));
 
 test('a name has the member, the time, the series and the revision', () => {
@@ -22,7 +23,7 @@ test('a name has the member, the time, the series and the revision', () => {
 });
 
 test('the first backup creates the folder, and only its owner can read it', async (t) => {
-  const folder = new BackupFolder(join(await temporaryDirectory(t), 'made', 'when needed'));
+  const folder = await open(join(await temporaryDirectory(t), 'made', 'when needed'));
   assert.equal(await folder.list(), null);
   assert.equal(await folder.write(NAME, content(), 0), 544);
   assert.deepEqual(
@@ -34,7 +35,7 @@ test('the first backup creates the folder, and only its owner can read it', asyn
 
 test('a backup that fails, is damaged or has no room leaves nothing', async (t) => {
   const path = await temporaryDirectory(t);
-  const folder = new BackupFolder(path);
+  const folder = await open(path);
   async function* broken(): AsyncGenerator<Buffer> {
     yield await Promise.resolve(Buffer.from('half'));
     throw new Error('EIO');
@@ -51,6 +52,6 @@ test('a backup removes what killed members have left, but not what others write'
   const [own, busy, abandoned] = [partOf('n-1'), partOf('n-2'), partOf('n-3')];
   for (const name of [own, busy, abandoned, 'notes.part']) writeFileSync(join(path, name), '');
   for (const name of [abandoned, 'notes.part']) utimesSync(join(path, name), 0, 0);
-  await new BackupFolder(path).write(NAME, content(), 0);
+  await (await open(path)).write(NAME, content(), 0);
   assert.deepEqual(readdirSync(path).sort(), [NAME, busy, 'notes.part']);
 });

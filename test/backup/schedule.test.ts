@@ -6,6 +6,7 @@ import {
   formatBackupName,
   parseBackupName,
   seriesOf,
+  UnverifiedBackupError,
 } from '../../src/backup/stores/store.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { ManualClock } from '../manual-clock.js';
@@ -28,7 +29,10 @@ class Members {
 
   constructor(private readonly t: TestContext) {}
 
-  start(name: string, { files = this.shared, retention = 0, isBroken = false } = {}) {
+  start(
+    name: string,
+    { files = this.shared, retention = 0, isBroken = false, isUnreadable = false } = {},
+  ) {
     const isLeader = () => this.leader === name;
     const hasCorruptAlarm = () => this.hasCorruptAlarm;
     const member: BackupMember = {
@@ -52,12 +56,14 @@ class Members {
     };
     const elapsedMs = () => this.clock.now() - this.#startMs;
     const store: BackupStore = {
+      suffix: '',
       locationOf: (file) => file,
       list: async () => [...files].map((file) => ({ name: file, modifiedTime: 0, sizeBytes: 1 })),
       write: async (file) => {
         if (isBroken) throw new Error('no permission');
         files.add(file);
         this.written.push(`${name}@${Math.round(elapsedMs() / MINUTE_MS)}`);
+        if (isUnreadable) throw new UnverifiedBackupError('it cannot be read back');
         return 1;
       },
       remove: async (file) => void files.delete(file),
@@ -171,3 +177,11 @@ for (const [when, trouble] of [
     assert.ok(backups.counts.failed > 0);
   });
 }
+
+test('a backup that cannot be read back does not count, and the next tries become rare', async (t) => {
+  const members = new Members(t);
+  const { counts } = members.start('a', { isUnreadable: true });
+  await members.pass(26);
+  assert.deepEqual(members.written, ['a@0', 'a@1', 'a@3', 'a@7', 'a@15', 'a@25']);
+  assert.deepEqual(counts, { completed: 0, failed: 6, latestTime: null, latestBytes: 0 });
+});

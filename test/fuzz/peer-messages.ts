@@ -4,7 +4,7 @@ import {
   encodeAuthCommand,
   encodeCommand,
 } from '../../src/kv/commands.js';
-import { encodeMemberChange, type ChangeOfOne, memberChangeMessage } from '../../src/kv/members.js';
+import { type ChangeOfOne, encodeMemberChange, memberChangeMessage } from '../../src/kv/members.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Configuration, LogEntry } from '../../src/raft/messages.js';
 import type { RaftStatus } from '../../src/raft/status.js';

@@ -1,10 +1,10 @@
-import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { KeyObject } from 'node:crypto';
 import { errors, jwtVerify, SignJWT } from 'jose';
 import { LRUCache } from 'lru-cache';
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { authNotEnabled, KvError, oldAuthRevision } from '../../kv/errors.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { MemberApi } from '../../member/api.js';
 import { LoginQueue, type WaitingCall } from './login-queue.js';
 import { SharedReads } from './shared-reads.js';

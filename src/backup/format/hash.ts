@@ -1,11 +1,10 @@
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { stat } from 'node:fs/promises';
-import { buffer } from 'node:stream/consumers';
 import { SnapshotStreamError } from '../../storage/errors.js';
 
 /** A backup is a database, whose size is a multiple of this, and its SHA-256. */
 const BLOCK_BYTES = 512;
+const HASH_BYTES = 32;
 const READ_BYTES = 1024 * 1024;
 
 /** Appends the SHA-256 to a database. */
@@ -21,24 +20,28 @@ export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Bu
 /**
  * Verifies the SHA-256 at the end of a backup.
  *
+ * @param backup its path, or its content
  * @throws SnapshotStreamError, or an error of the file system
  */
-export async function checkHash(path: string): Promise<void> {
-  const { size } = await stat(path);
-  const contentBytes = size - (size % BLOCK_BYTES);
-  if (size === contentBytes) {
+export async function checkHash(backup: string | AsyncIterable<Buffer>): Promise<void> {
+  const chunks: AsyncIterable<Buffer> =
+    typeof backup === 'string' ? createReadStream(backup, { highWaterMark: READ_BYTES }) : backup;
+  const hash = createHash('sha256');
+  let sizeBytes = 0;
+  let tail = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    sizeBytes += chunk.length;
+    const unhashed = Buffer.concat([tail, chunk]);
+    hash.update(unhashed.subarray(0, -HASH_BYTES));
+    tail = unhashed.subarray(-HASH_BYTES);
+  }
+  if (sizeBytes % BLOCK_BYTES === 0) {
     throw new SnapshotStreamError(
       'it has no SHA-256 at its end; ' +
         'add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
     );
   }
-  const hash = createHash('sha256');
-  const content: AsyncIterable<Buffer> = createReadStream(path, {
-    end: contentBytes - 1,
-    highWaterMark: READ_BYTES,
-  });
-  for await (const data of content) hash.update(data);
-  if (!hash.digest().equals(await buffer(createReadStream(path, { start: contentBytes })))) {
+  if (sizeBytes % BLOCK_BYTES !== HASH_BYTES || !hash.digest().equals(tail)) {
     throw new SnapshotStreamError('the backup is damaged: its SHA-256 is wrong');
   }
 }

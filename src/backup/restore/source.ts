@@ -1,5 +1,5 @@
-import { access, constants, rm, stat } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { access, constants, rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { type Directories, directoriesOf, restrictToOwner } from '../../config/directories.js';
 import { parseS3Url } from '../../config/urls.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
@@ -9,27 +9,32 @@ import type { Logger } from '../../lib/logger.js';
 import type { RestoreOffer, RestoreOffer_Backup } from '../../rpc/generated/raftkv.join.js';
 import type { Disk } from '../../storage/disk.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
-import { nullIfMissing } from '../../storage/files.js';
 import { withBackup } from '../format/reader.js';
-import { openBackupStore } from '../stores/location.js';
-import { type BackupStore, parseBackupName, type StoredFile } from '../stores/store.js';
+import { openBackupStore, splitLocation } from '../stores/location.js';
+import {
+  type BackupStore,
+  isBackupName,
+  parseBackupName,
+  type StoredFile,
+} from '../stores/store.js';
 import { type ClusterMember, restoreMember } from './new-member.js';
 import { newestOf, type Restorer } from './offers.js';
 
-/** In the data directory: the copy of a backup from a bucket. */
+/** In the data directory: the copy of a backup that is encrypted or in a bucket. */
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The source is listed again after this time. */
 const REFRESH_MS = 3_000;
 
-interface Found extends RestoreOffer_Backup {
+export interface Found extends RestoreOffer_Backup {
   readonly store: BackupStore;
   readonly name: string;
+  readonly sizeBytes: number;
   /** Changes when the file is replaced. */
   readonly version: string;
 }
 
 export interface RestoreSourceParts {
-  readonly config: Directories;
+  readonly config: Directories & { readonly backupKeyFile: string | null };
   /** Without data. */
   readonly disk: Disk;
   readonly logger: Logger;
@@ -95,12 +100,13 @@ export class RestoreSource implements Restorer {
   }
 
   /** Null if it cannot be read now. That is no reason to use an older one. */
-  async #fetch({ store, name }: Found): Promise<string | null> {
+  async #fetch(found: Found): Promise<string | null> {
     try {
-      const path = await store.fetch(name, join(this.parts.config.dataDir, DOWNLOAD));
+      const path = await found.store.fetch(found, join(this.parts.config.dataDir, DOWNLOAD));
       await access(path, constants.R_OK);
       return path;
     } catch (thrown) {
+      if (thrown instanceof SnapshotStreamError) throw thrown;
       this.#onUnreadable(thrown);
       this.#refreshAt = performance.now() + REFRESH_MS;
       return null;
@@ -131,10 +137,12 @@ export class RestoreSource implements Restorer {
   /** Resolves to the backups, or to what is missing. */
   async #list(): Promise<Found[] | string> {
     const { location } = this;
-    const { store, name } = await this.#open();
+    const { config, signal } = this.parts;
+    const { folder, name } = await splitLocation(location, 'folder');
+    const store = await openBackupStore(folder, config.backupKeyFile, signal);
     const files = await store.list();
     if (name === null && files !== null) {
-      return files.filter((file) => file.name.endsWith('.db')).map((file) => foundOf(store, file));
+      return files.filter((file) => isBackupName(file.name)).map((file) => foundOf(store, file));
     }
     const file = files?.find((one) => one.name === name);
     if (file) return [{ ...foundOf(store, file), isNamed: true }];
@@ -142,18 +150,6 @@ export class RestoreSource implements Restorer {
       ? 'end the URL with a slash if it is a prefix'
       : 'put the backup there, or create the folder if the cluster is new';
     return `${location} does not exist; ${remedy}`;
-  }
-
-  /** `name` is null unless the location is a single file. */
-  async #open(): Promise<{ store: BackupStore; name: string | null }> {
-    const { location } = this;
-    const url = parseS3Url(location);
-    const isFolder = url
-      ? url.key === '' || url.key.endsWith('/')
-      : ((await stat(location).catch(nullIfMissing))?.isDirectory() ?? true);
-    const folder = isFolder ? location : `${dirname(location)}/`;
-    const store = await openBackupStore(folder, this.parts.signal);
-    return { store, name: isFolder ? null : basename(location) };
   }
 
   #offerNewest(found: readonly Found[]): void {
@@ -183,7 +179,7 @@ function unknown(problem: string): RestoreOffer {
   return { backup: undefined, problem, isUnknown: true };
 }
 
-function foundOf(store: BackupStore, { name, modifiedTime, sizeBytes }: StoredFile): Found {
+export function foundOf(store: BackupStore, { name, modifiedTime, sizeBytes }: StoredFile): Found {
   const {
     time = Math.floor(modifiedTime),
     series = '',
@@ -191,5 +187,5 @@ function foundOf(store: BackupStore, { name, modifiedTime, sizeBytes }: StoredFi
   } = parseBackupName(name) ?? {};
   const version = [name, modifiedTime, sizeBytes].join();
   const location = store.locationOf(name);
-  return { store, name, version, location, time, series, revision, isNamed: false };
+  return { store, name, sizeBytes, version, location, time, series, revision, isNamed: false };
 }

@@ -1,10 +1,16 @@
+import { createReadStream } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { RaftkvError } from '../../lib/errors.js';
 import { makeDirectory, PARTIAL, replaceFile } from '../../lib/files.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from '../../storage/files.js';
-import { checkHash } from '../format/hash.js';
-import { type BackupStore, parseBackupName, type StoredFile } from './store.js';
+import {
+  type FileReader,
+  type FileStore,
+  type ListedFile,
+  parseBackupName,
+  type StoredFile,
+} from './store.js';
 
 /** Free space that a backup leaves on the file system. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
@@ -24,7 +30,9 @@ class NoRoomError extends RaftkvError {
 }
 
 /** Backups in a folder, which the first write creates. Methods throw errors of the file system. */
-export class BackupFolder implements BackupStore {
+export class BackupFolder implements FileStore {
+  readonly isLocal = true;
+
   constructor(private readonly path: string) {}
 
   locationOf(name: string): string {
@@ -43,8 +51,13 @@ export class BackupFolder implements BackupStore {
     return files;
   }
 
-  /** Reads the file again before it gets its name. @throws NoRoomError, SnapshotStreamError */
-  async write(name: string, chunks: AsyncIterable<Buffer>, expectedBytes: number): Promise<number> {
+  /** Reads the file again before it gets its name. @throws NoRoomError */
+  async write(
+    name: string,
+    chunks: AsyncIterable<Buffer>,
+    expectedBytes: number,
+    verify: FileReader,
+  ): Promise<number> {
     makeDirectory(this.path);
     await this.#removeAbandoned(name);
     const wantedBytes = expectedBytes + RESERVE_BYTES;
@@ -56,7 +69,7 @@ export class BackupFolder implements BackupStore {
         await file.writeFile(chunk);
         sizeBytes += chunk.length;
       }
-      await checkHash(partialPath);
+      await readFile(partialPath, verify);
     });
     return sizeBytes;
   }
@@ -65,8 +78,8 @@ export class BackupFolder implements BackupStore {
     return removeDurably(this.locationOf(name));
   }
 
-  fetch(name: string): Promise<string> {
-    return Promise.resolve(this.locationOf(name));
+  read({ name }: ListedFile, reader: FileReader): Promise<void> {
+    return readFile(this.locationOf(name), reader);
   }
 
   /** Removes what members have left that were killed during a backup. */
@@ -79,4 +92,9 @@ export class BackupFolder implements BackupStore {
       if (isOwn || Date.now() - modifiedTime > ABANDONED_MS) await this.remove(name);
     }
   }
+}
+
+async function readFile(path: string, reader: FileReader): Promise<void> {
+  const stream = createReadStream(path);
+  await reader(stream).finally(() => stream.destroy());
 }

@@ -1,65 +1,94 @@
+import { stat, writeFile } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import { ConfigError } from '../../config/errors.js';
 import { parseS3Url } from '../../config/urls.js';
+import { nullIfMissing } from '../../storage/files.js';
+import { checkHash } from '../format/hash.js';
+import type { BackupKeys } from './age.js';
 import { BackupFolder } from './folder.js';
-import type { BackupStore } from './store.js';
+import type { BackupStore, FileStore } from './store.js';
+
+const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
 /**
  * Opens a folder, or a prefix of a bucket with the variables of AWS. It sends no request. The code
- * for S3 is loaded only when it is used.
+ * for S3 and for encryption is loaded only when it is used.
  *
  * @param location a path, or an `s3://` URL that ends with a slash
+ * @param keyFile with the keys that encrypt and decrypt. Null: backups are files of etcd
  * @param signal cancels all requests to a bucket
  * @throws ConfigError
  */
-export async function openBackupStore(location: string, signal: AbortSignal): Promise<BackupStore> {
+export async function openBackupStore(
+  location: string,
+  keyFile: string | null,
+  signal: AbortSignal,
+): Promise<BackupStore> {
+  const keys = keyFile === null ? null : await (await import('./age.js')).readBackupKeys(keyFile);
   const url = parseS3Url(location);
-  if (url === null) return new BackupFolder(location);
-  const access = bucketAccess(url.bucket, process.env);
+  if (url === null) return backupsIn(new BackupFolder(location), keys);
   const { BackupBucket } = await import('./bucket.js');
-  return new BackupBucket(access, url.key, signal);
+  return backupsIn(new BackupBucket(url.bucket, url.key, process.env, signal), keys);
 }
 
-/** Finds a mistake in the variables of AWS before a member starts. @throws ConfigError */
-export function checkBackupLocation(location: string): void {
+/**
+ * Divides a location into the folder or prefix, and the name of a file in it. The name is null if
+ * the location ends with a slash, is a whole bucket, or is a folder.
+ *
+ * @param missing what a path is that does not exist
+ */
+export async function splitLocation(location: string, missing: 'file' | 'folder') {
   const url = parseS3Url(location);
-  if (url !== null) bucketAccess(url.bucket, process.env);
+  const found = url ? null : await stat(location).catch(nullIfMissing);
+  const isFolder =
+    location.endsWith('/') ||
+    (url ? url.key === '' : (found?.isDirectory() ?? missing === 'folder'));
+  if (isFolder) return { folder: location, name: null };
+  return { folder: `${dirname(location)}/`, name: basename(location) };
 }
 
-/** Reads the standard variables of AWS. No error shows their values. @throws ConfigError */
-export function bucketAccess(bucket: string, environment: NodeJS.ProcessEnv) {
-  const read = (...names: string[]): string | undefined => {
-    const name = names.find((one) => environment[one]?.trim());
-    const value = name && environment[name]?.trim();
-    if (value === undefined || /^[!-~]+$/.test(value)) return value;
-    throw new ConfigError(`${name} contains a space or a character that is not ASCII`);
+/** Adds encryption and verification. Backups without encryption stay readable with keys too. */
+function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
+  const open = async (name: string, chunks: AsyncIterable<Buffer>) => {
+    const { start, all } = await peek(chunks, AGE_MAGIC.length);
+    if (!start.equals(AGE_MAGIC)) return { content: all, isEncrypted: false };
+    const location = files.locationOf(name);
+    if (keys) return { content: keys.decrypt(all, location), isEncrypted: true };
+    throw new ConfigError(`${location} is encrypted; give its key with --backup-key-file`);
   };
-  const accessKeyId = read('AWS_ACCESS_KEY_ID');
-  const secretAccessKey = read('AWS_SECRET_ACCESS_KEY');
-  if (accessKeyId === undefined || secretAccessKey === undefined) {
-    throw new ConfigError(
-      `s3://${bucket} needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`,
-    );
-  }
-  const sessionToken = read('AWS_SESSION_TOKEN');
-  const region = read('AWS_REGION', 'AWS_DEFAULT_REGION') ?? 'us-east-1';
-  const bucketUrl = bucketUrlOf(bucket, region, read('AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'));
-  const keys = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
-  return { bucket, bucketUrl, region, ...keys };
+  return {
+    suffix: keys ? '.age' : '',
+    locationOf: (name) => files.locationOf(name),
+    list: () => files.list(),
+    remove: (name) => files.remove(name),
+    write: (name, chunks, expectedBytes) =>
+      files.write(name, keys?.encrypt(chunks) ?? chunks, expectedBytes, async (stored) =>
+        checkHash((await open(name, stored)).content),
+      ),
+    async fetch(file, copyPath) {
+      let path = copyPath;
+      await files.read(file, async (stored) => {
+        const { content, isEncrypted } = await open(file.name, stored);
+        if (files.isLocal && !isEncrypted) path = files.locationOf(file.name);
+        else await writeFile(copyPath, content, { mode: 0o600 });
+      });
+      return path;
+    },
+  };
 }
 
-function bucketUrlOf(bucket: string, region: string, endpoint: string | undefined): string {
-  if (endpoint === undefined) {
-    if (!/^[a-z0-9-]+$/.test(region)) {
-      throw new ConfigError('AWS_REGION: expected a region such as eu-west-1');
-    }
-    const host = `s3.${region}.amazonaws.com`;
-    // The certificate of Amazon does not cover a name with further dots.
-    return bucket.includes('.') ? `https://${host}/${bucket}/` : `https://${bucket}.${host}/`;
+/** Reads the first bytes. `all` begins with them again. */
+async function peek(chunks: AsyncIterable<Buffer>, length: number) {
+  const rest = chunks[Symbol.asyncIterator]();
+  let read = Buffer.alloc(0);
+  while (read.length < length) {
+    const next = await rest.next();
+    if (next.done) break;
+    read = Buffer.concat([read, next.value]);
   }
-  if (!/^https?:\/\/[^@?#]+$/.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new ConfigError(
-      'AWS_ENDPOINT_URL: expected a URL such as https://HOST:PORT, without a user or a query',
-    );
+  async function* all(): AsyncIterable<Buffer> {
+    yield read;
+    yield* { [Symbol.asyncIterator]: () => rest };
   }
-  return `${endpoint.replace(/\/+$/, '')}/${bucket}/`;
+  return { start: read.subarray(0, length), all: all() };
 }

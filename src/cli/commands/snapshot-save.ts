@@ -1,9 +1,11 @@
 import { createHash } from 'node:crypto';
-import { existsSync, writeSync } from 'node:fs';
+import { createReadStream, existsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isatty } from 'node:tty';
+import { parseS3Url } from '../../config/urls.js';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
+import { keyFile, openLocation, withTemporaryFile } from '../backups.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
 import { badArguments, commandError, ExitCode, explain, Failure } from '../failure.js';
@@ -17,9 +19,10 @@ const HASH_BYTES = 32;
 const FULL_PIPE_PAUSE_MS = 1;
 
 export const save = defineCommand({
-  usage: 'snapshot save <filename>',
+  usage: 'snapshot save <location>',
   description:
-    'Saves a snapshot to a file, or with - to standard output. ' +
+    'Saves a snapshot to a file, to s3://BUCKET/KEY, or with - to standard output. ' +
+    'In a folder or in s3://BUCKET/PREFIX/, it gets a name with the time. ' +
     'It contains keys with their history, leases, users and roles. ' +
     'Of several endpoints, it uses the one with the latest data. ' +
     'The file appears only after it is complete, verified and synced to disk.',
@@ -28,33 +31,70 @@ export const save = defineCommand({
       'save the data directory of a stopped member instead, also if its log is damaged',
     ),
     'wal-dir': value('with --data-dir: the separate directory of its Raft log'),
+    'backup-key-file': keyFile,
   },
   examples: [
     'raftkv snapshot save backup.db  # restore it with raftkv server --restore-from',
+    'raftkv snapshot save s3://my-bucket/raftkv/ --backup-key-file backup.key',
     'raftkv snapshot save - | gzip > backup.db.gz',
     'raftkv snapshot save backup.db --data-dir n1  # from a member that does not start',
   ],
   async run({ args: [path = ''], flags, globals }) {
     const [dataDir, walDir] = [flags['data-dir'], flags['wal-dir']];
+    const keyPath = flags['backup-key-file'];
     if (dataDir === '' && walDir !== '') {
       throw badArguments('--wal-dir needs --data-dir');
     }
     if (path === '-') {
-      if (dataDir !== '') {
-        throw badArguments('--data-dir needs a file, not -');
+      if (dataDir !== '' || keyPath !== '') {
+        throw badArguments(`${dataDir ? '--data-dir' : '--backup-key-file'} needs a file, not -`);
       }
       return explained(globals, () => saveToStdout(globals));
     }
     const signal = interruption();
+    let version = '';
+    const saveTo = (file: string): Promise<void> =>
+      dataDir !== ''
+        ? saveStopped(dataDir, walDir || null, file, signal)
+        : explained(globals, async () => void (version = await saveToFile(globals, file, signal)));
     try {
-      if (dataDir !== '') await saveStopped(dataDir, walDir || null, path, signal);
-      else await explained(globals, () => saveToFile(globals, path, signal));
+      const location = await saveAt(path, keyPath, signal, saveTo);
+      await writeOut([
+        `Snapshot saved at ${location}\n`,
+        version === '' ? '' : `Server version ${version}\n`,
+      ]);
     } catch (thrown) {
       if (!signal.aborted) throw thrown;
       throw new Failure(ExitCode.interrupted, `interrupted; nothing was saved at ${path}`);
     }
   },
 });
+
+/** Returns the path or URL of the backup. @param saveTo writes it to a file, without encryption */
+async function saveAt(
+  location: string,
+  keyPath: string,
+  signal: AbortSignal,
+  saveTo: (file: string) => Promise<void>,
+): Promise<string> {
+  const { store, name } = await openLocation(location, keyPath, signal);
+  if (name !== null && keyPath === '' && !parseS3Url(location)) {
+    await saveTo(location);
+    return location;
+  }
+  const { stampOf } = await import('../../backup/stores/store.js');
+  // No name of a scheduled backup, so that the retention leaves it alone.
+  const stored = name ?? `snapshot-${stampOf(Date.now())}.db${store.suffix}`;
+  await withTemporaryFile('snapshot.db', async (file) => {
+    await saveTo(file);
+    // Opened when the store reads it, so that its errors have a listener.
+    const chunks: AsyncIterable<Buffer> = {
+      [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
+    };
+    await store.write(stored, chunks, statSync(file).size);
+  });
+  return store.locationOf(stored);
+}
 
 /** As in etcdctl, all failures of a transfer have one exit code. */
 async function explained(globals: Globals, work: () => Promise<void>): Promise<void> {
@@ -66,7 +106,8 @@ async function explained(globals: Globals, work: () => Promise<void>): Promise<v
   }
 }
 
-async function saveToFile(globals: Globals, path: string, signal: AbortSignal): Promise<void> {
+/** Resolves to the version of the server. */
+async function saveToFile(globals: Globals, path: string, signal: AbortSignal): Promise<string> {
   requireDirectoryOf(path);
   const { verifyBackup } = await import('../../backup/restore/manual.js');
   let version = '';
@@ -75,10 +116,7 @@ async function saveToFile(globals: Globals, path: string, signal: AbortSignal): 
     await verifyBackup(partialPath);
     signal.throwIfAborted();
   });
-  await writeOut([
-    `Snapshot saved at ${path}\n`,
-    version === '' ? '' : `Server version ${version}\n`,
-  ]);
+  return version;
 }
 
 /** What was written cannot be taken back, so only the exit code says whether it is complete. */
@@ -183,5 +221,4 @@ async function saveStopped(
   if (loss !== null) {
     note(`warning: the snapshot may lack acknowledged writes after revision ${revision}: ${loss}`);
   }
-  await writeOut([`Snapshot saved at ${path}\n`]);
 }

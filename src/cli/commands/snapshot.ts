@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
+import { backupsOf, findBackup, keyFile, openLocation, withLocalFile } from '../backups.js';
 import { type Command, defineCommand } from '../command.js';
 import { badArguments } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
@@ -16,20 +17,53 @@ const skipHashCheck = toggle(
   "accept a file with a wrong or missing hash, such as a copy of etcd's member/snap/db",
 );
 
+const list = defineCommand({
+  usage: 'snapshot list <location>',
+  description:
+    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, the oldest first. ' +
+    'It reads only their names, and does not verify them.',
+  examples: ['raftkv snapshot list s3://my-bucket/raftkv/ -w table'],
+  hasTable: true,
+  async run({ args: [location = ''], globals }) {
+    const { store } = await openLocation(location.replace(/(?<=[^/])$/, '/'), '');
+    const found = (await backupsOf(store)).map(({ name, time, series, revision, sizeBytes }) => ({
+      name,
+      time: new Date(time).toISOString().replace(/\.\d+/, ''),
+      revision: series === '' ? null : revision,
+      size: sizeBytes,
+    }));
+    if (globals.format === 'json') return void (await writeOut(jsonLine({ backups: found })));
+    const rows = found.map(({ name, time, revision, size }) => [
+      name,
+      time,
+      String(revision ?? ''),
+      humanBytes(size),
+    ]);
+    await writeOut(printRows(globals, ['NAME', 'TIME', 'REVISION', 'SIZE'], rows));
+  },
+});
+
 const status = defineCommand({
-  usage: 'snapshot status <filename>',
+  usage: 'snapshot status <location>',
   description:
     'Verifies a snapshot file of raftkv or etcd. Prints its hash, its last revision, ' +
-    'the number of its keys and its size.',
-  flags: { 'skip-hash-check': skipHashCheck },
-  examples: ['raftkv snapshot status backup.db -w table'],
+    'the number of its keys and its size. ' +
+    'Of a folder or of s3://BUCKET/PREFIX/, it takes the newest backup.',
+  flags: { 'skip-hash-check': skipHashCheck, 'backup-key-file': keyFile },
+  examples: [
+    'raftkv snapshot status backup.db -w table',
+    'raftkv snapshot status s3://my-bucket/raftkv/ --backup-key-file backup.key',
+  ],
   hasTable: true,
-  async run({ args: [path = ''], flags, globals }) {
+  async run({ args: [location = ''], flags, globals }) {
     const { inspectBackup } = await backups();
-    const { hash, revision, totalKey } = await inspectBackup(path, {
-      skipHashCheck: flags['skip-hash-check'],
-    });
-    const { size } = await stat(path);
+    const { store, name } = await openLocation(location, flags['backup-key-file']);
+    const file = await findBackup(store, name);
+    if (name === null) note(`verifying ${store.locationOf(file.name)}`);
+    const { hash, revision, totalKey, size } = await withLocalFile(store, file, async (path) => ({
+      ...(await inspectBackup(path, { skipHashCheck: flags['skip-hash-check'] })),
+      size: (await stat(path)).size,
+    }));
     if (globals.format === 'json') {
       await writeOut(jsonLine({ hash, revision, totalKey, totalSize: size }));
     } else {
@@ -40,9 +74,10 @@ const status = defineCommand({
 });
 
 const restore = defineCommand({
-  usage: 'snapshot restore <filename>',
+  usage: 'snapshot restore <location>',
   description:
-    'Restores a snapshot of raftkv or etcd to a new or empty data directory. ' +
+    'Restores a snapshot of raftkv or etcd, from a file or s3://BUCKET/KEY, ' +
+    'to a new or empty data directory. ' +
     'Run it once for each member of the new cluster, with the same ' +
     'file and --initial-cluster. Then start the members with the same options. ' +
     'Stop all old members first. `raftkv server --restore-from` does all this in one step.',
@@ -61,6 +96,7 @@ const restore = defineCommand({
       'mark the latest revision as compacted; required with --bump-revision',
     ),
     'skip-hash-check': skipHashCheck,
+    'backup-key-file': keyFile,
   },
   examples: [
     'raftkv snapshot restore backup.db --name n1 --data-dir n1 --initial-cluster ' +
@@ -89,22 +125,30 @@ const restore = defineCommand({
       );
     }
     const { restoreBackup } = await backups();
-    const { size } = await stat(backup);
-    const revision = await withProgress('Restoring', (report) =>
-      restoreBackup({
-        backup,
-        dataDir,
-        walDir,
-        name,
-        members,
-        bumpRevision,
-        onProgress: (writtenBytes) => report(writtenBytes, size),
-        clusterToken: flags['initial-cluster-token'],
-        skipHashCheck: flags['skip-hash-check'],
-      }),
-    );
+    const { store, name: fileName } = await openLocation(backup, flags['backup-key-file']);
+    if (fileName === null) {
+      throw badArguments(
+        `all members must restore the same file; see raftkv snapshot list ${backup}`,
+      );
+    }
+    const revision = await withLocalFile(store, await findBackup(store, fileName), async (path) => {
+      const { size } = await stat(path);
+      return withProgress('Restoring', (report) =>
+        restoreBackup({
+          backup: path,
+          dataDir,
+          walDir,
+          name,
+          members,
+          bumpRevision,
+          onProgress: (writtenBytes) => report(writtenBytes, size),
+          clusterToken: flags['initial-cluster-token'],
+          skipHashCheck: flags['skip-hash-check'],
+        }),
+      );
+    });
     note(`restored ${backup}, revision ${revision}, as member ${name} in ${dataDir}`);
   },
 });
 
-export const snapshotCommands: readonly Command[] = [save, status, restore];
+export const snapshotCommands: readonly Command[] = [save, list, status, restore];

@@ -3,6 +3,7 @@ import {
   boolean,
   DAY,
   duration,
+  file,
   oneOf,
   option,
   text,
@@ -74,8 +75,9 @@ export const maintenance = {
     kind: backupLocation,
     help:
       'Folder or s3://BUCKET/PREFIX/ for scheduled backups. Of the members that share it, one ' +
-      'writes each backup. Use another disk than for the data. S3 needs AWS_ACCESS_KEY_ID and ' +
-      'AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL. Empty: no backups.',
+      'writes each backup. Use another disk than for the data. S3 needs AWS_REGION or ' +
+      'AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. ' +
+      'Empty: no backups.',
   }),
   backupIntervalMs: option({
     flag: 'backup-interval',
@@ -88,6 +90,13 @@ export const maintenance = {
     kind: wholeNumber(0, 100_000),
     defaultText: '7',
     help: 'Number of backups to keep. 0: all. Those from before a restore are never removed.',
+  }),
+  backupKeyFile: option({
+    flag: 'backup-key-file',
+    kind: file,
+    help:
+      'Path to a key from age-keygen. It encrypts scheduled backups, and decrypts those of ' +
+      '--restore-from. Further keys in the file only decrypt. Keep a copy: no backup has it.',
   }),
   restoreFrom: option({
     flag: 'restore-from',

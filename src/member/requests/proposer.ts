@@ -1,8 +1,8 @@
-import { OverloadedError } from '../../raft/errors.js';
-import type { ProposalOutcome } from '../../raft/node.js';
 import { capabilityRefusal, CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
+import { OverloadedError } from '../../raft/errors.js';
+import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftNode } from '../../raft/node.js';
 import { MEMBER_BUDGET } from '../../rpc/handlers.js';
 import { type Done, type RequestContext, TRUSTED } from '../api.js';

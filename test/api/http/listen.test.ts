@@ -1,6 +1,3 @@
-import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
-import { assertNoSlower } from '../../lib/collisions.js';
-import { intercepting } from '../interceptors/support.js';
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -10,6 +7,7 @@ import { listenForHttp } from '../../../src/api/http/listen.js';
 import { ConnectionBudget } from '../../../src/net/connection-budget.js';
 import { ListenError } from '../../../src/net/listen-url.js';
 import { MemoryBudget } from '../../../src/net/memory-budget.js';
+import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { StreamHandler, UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
 import {
@@ -22,9 +20,11 @@ import {
   RST_STREAM,
 } from '../../http2/raw-client.js';
 import { serveTest, WAIT } from '../../http2/served.js';
+import { assertNoSlower } from '../../lib/collisions.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { settle, stopTime } from '../../manual-clock.js';
 import { until } from '../../until.js';
+import { intercepting } from '../interceptors/support.js';
 import { ask, atEnd, call, callRaw, dial, serve } from '../server.js';
 
 const PUT = '/etcdserverpb.KV/Put';

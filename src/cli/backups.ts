@@ -1,0 +1,83 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { BackupStore, ListedFile, StoredFile } from '../backup/stores/store.js';
+import { backupLocation } from '../config/option.js';
+import { parseS3Url } from '../config/urls.js';
+import { commandError, ExitCode } from './failure.js';
+import { value } from './flags.js';
+import { interruption } from './processes.js';
+
+/* What the snapshot commands share. The code for backups is loaded only when one of them runs. */
+
+export const keyFile = value('path to the key of encrypted backups, as age-keygen writes it');
+
+const NEVER = new AbortController().signal;
+
+/** Opens the store of a file, folder or bucket. `name` is null unless it is a file. */
+export async function openLocation(location: string, keyPath: string, signal: AbortSignal = NEVER) {
+  const { openBackupStore, splitLocation } = await import('../backup/stores/location.js');
+  backupLocation.parse(location, 'the location');
+  const { folder, name } = await splitLocation(location, 'file');
+  return { store: await openBackupStore(folder, keyPath || null, signal), name };
+}
+
+/** Scheduled backups and other files, with what their names say. The oldest first. */
+export async function backupsOf(store: BackupStore) {
+  const { isBackupName } = await import('../backup/stores/store.js');
+  const { foundOf } = await import('../backup/restore/source.js');
+  return (await filesOf(store))
+    .filter(({ name }) => isBackupName(name))
+    .map((file) => foundOf(store, file))
+    .sort((a, b) => a.time - b.time || a.revision - b.revision);
+}
+
+async function filesOf(store: BackupStore): Promise<StoredFile[]> {
+  const files = await store.list();
+  if (files === null) throw commandError(`${store.locationOf('')} does not exist`);
+  return files;
+}
+
+/** The file of this name. Without one, the backup that `--restore-from` would try first. */
+export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
+  const location = store.locationOf(name ?? '');
+  if (name === null) {
+    const { newestOf } = await import('../backup/restore/offers.js');
+    const newest = newestOf(await backupsOf(store));
+    if (newest) return newest;
+    throw commandError(`${location} has no backup`);
+  }
+  // A folder does not need the size, and may permit no listing.
+  if (!parseS3Url(location)) return { name, sizeBytes: 0 };
+  const found = (await filesOf(store)).find((file) => file.name === name);
+  if (found) return found;
+  throw commandError(`${location} does not exist; end the URL with a slash if it is a prefix`);
+}
+
+/** Runs `use` with the path of a backup, or of a copy if it is encrypted or in a bucket. */
+export async function withLocalFile<T>(
+  store: BackupStore,
+  file: ListedFile,
+  use: (path: string) => Promise<T>,
+): Promise<T> {
+  if (store.suffix === '' && !parseS3Url(store.locationOf(''))) {
+    return use(await store.fetch(file, ''));
+  }
+  return withTemporaryFile(file.name, async (path, remove) => {
+    interruption(() => {
+      remove();
+      process.exit(ExitCode.interrupted);
+    });
+    return use(await store.fetch(file, path));
+  });
+}
+
+/** The path is in a new folder that only this user can read, because the file is not encrypted. */
+export async function withTemporaryFile<T>(
+  name: string,
+  use: (path: string, remove: () => void) => Promise<T>,
+): Promise<T> {
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-'));
+  const remove = (): void => rmSync(folder, { recursive: true, force: true });
+  return use(join(folder, name), remove).finally(remove);
+}

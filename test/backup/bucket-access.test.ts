@@ -1,0 +1,123 @@
+// Credentials of roles, and proxies.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
+import { join } from 'node:path';
+import { test, type TestContext } from 'node:test';
+import { Variables } from '../../src/backup/stores/aws.js';
+import { openBackupStore } from '../../src/backup/stores/location.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
+import { fakeBucket, KEYS, serve, setVariables } from './fake-s3.js';
+
+const HOUR_MS = 3_600_000;
+const list = async () =>
+  (await openBackupStore('s3://b/', null, new AbortController().signal)).list();
+
+const keysFor = (id: string) => ({
+  AccessKeyId: id,
+  SecretAccessKey: 'hidden',
+  Token: `token-of-${id}`,
+  Expiration: new Date(Date.now() + HOUR_MS).toISOString(),
+});
+
+/** The id and the token with which a request was signed. */
+const signerOf = ({ headers }: IncomingMessage): string =>
+  `${/Credential=(\w+)/.exec(headers.authorization ?? '')?.[1]} ${String(headers['x-amz-security-token'])}`;
+
+async function tokenFile(t: TestContext, token: string): Promise<string> {
+  const path = join(await temporaryDirectory(t), 'token');
+  writeFileSync(path, `${token}\n`);
+  return path;
+}
+
+test('a web identity gets keys, renews them with its latest token, and outlasts a fault', async (t) => {
+  let now = Date.now();
+  t.mock.method(Date, 'now', () => now);
+  const [sts] = await serve(t, (_request, response, body) => {
+    const form = new URLSearchParams(body.toString());
+    const token = form.get('WebIdentityToken') ?? '';
+    const isValid = token !== 'hidden' && form.get('RoleArn') === 'arn:role';
+    const { Token, ...keys } = keysFor(token);
+    const fields = isValid ? { ...keys, SessionToken: Token } : { Code: 'Denied', Message: token };
+    const elements = Object.entries(fields).map(([name, text]) => `<${name}>${text}</${name}>`);
+    response.writeHead(isValid ? 200 : 403).end(elements.join(''));
+  });
+  const file = await tokenFile(t, 'first');
+  const { requests } = await fakeBucket(t, {
+    AWS_WEB_IDENTITY_TOKEN_FILE: file,
+    AWS_ROLE_ARN: 'arn:role',
+    AWS_ENDPOINT_URL_STS: sts,
+  });
+  for (const next of ['second', 'second', 'hidden', 'hidden']) {
+    await list();
+    writeFileSync(file, next);
+    if (requests.length > 1) now += 0.6 * HOUR_MS;
+  }
+  const [first, second] = ['first token-of-first', 'second token-of-second'];
+  assert.deepEqual(requests.map(signerOf), [first, first, second, second]);
+  await assert.rejects(list(), /no credentials from .* arn:role: status 403 Denied: \.+; check/);
+});
+
+test('a container gets keys with its token', async (t) => {
+  const [agent] = await serve(t, ({ headers }, response) =>
+    response.end(JSON.stringify(keysFor(headers.authorization ?? ''))),
+  );
+  const { requests } = await fakeBucket(t, {
+    AWS_CONTAINER_CREDENTIALS_FULL_URI: `${agent}/v1/credentials`,
+    AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: await tokenFile(t, 'pod'),
+  });
+  await list();
+  assert.deepEqual(requests.map(signerOf), ['pod token-of-pod']);
+});
+
+test('an instance gets the keys of its role', async (t) => {
+  const answers = new Map([
+    ['PUT /latest/api/token undefined', 'session'],
+    ['GET /latest/meta-data/iam/security-credentials/ session', 'role'],
+    ['GET /latest/meta-data/iam/security-credentials/role session', JSON.stringify(keysFor('vm'))],
+  ]);
+  const [service] = await serve(t, ({ method, url, headers }, response) =>
+    response.end(answers.get(`${method} ${url} ${String(headers['x-aws-ec2-metadata-token'])}`)),
+  );
+  const { requests } = await fakeBucket(t, { AWS_EC2_METADATA_SERVICE_ENDPOINT: service });
+  await list();
+  assert.deepEqual(requests.map(signerOf), ['vm token-of-vm']);
+  process.env['AWS_EC2_METADATA_DISABLED'] = 'true';
+  await assert.rejects(list(), /needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role/);
+});
+
+test('a proxy forwards requests in clear', async (t) => {
+  const { url, requests } = await fakeBucket(t);
+  process.env['HTTP_PROXY'] = url.replace('//', '//ann:p%40ss@');
+  process.env['AWS_ENDPOINT_URL_S3'] = 'http://store.invalid:9000';
+  assert.deepEqual(await list(), []);
+  const [{ url: target = '', headers }] = requests as [IncomingMessage];
+  assert.ok(target.startsWith('http://store.invalid:9000/b/?'), target);
+  assert.equal(headers['proxy-authorization'], `Basic ${btoa('ann:p@ss')}`);
+  assert.match(headers.authorization ?? '', /^AWS4/);
+});
+
+test('a proxy gets only TLS for an https URL, and no error shows its password', async (t) => {
+  const [url, proxy] = await serve(t, () => assert.fail());
+  setVariables(t, { ...KEYS, HTTPS_PROXY: url.replace('//', '//ann:hidden@') });
+  const listing = list();
+  const [request, tunnel] = (await once(proxy, 'connect')) as [IncomingMessage, Socket];
+  assert.equal(request.url, 'b.s3.us-east-1.amazonaws.com:443');
+  tunnel.write('HTTP/1.1 200 OK\r\n\r\n');
+  const [hello] = (await once(tunnel, 'data')) as [Buffer];
+  assert.ok(hello[0] === 0x16 && hello.includes('b.s3.us-east-1.amazonaws.com'));
+  proxy.on('connect', (_request, socket) => socket.end('HTTP/1.1 407 No\r\n\r\n'));
+  tunnel.destroy();
+  await assert.rejects(listing, /^(?!.*hidden).* through http.*refused the connection with 407/);
+});
+
+test('NO_PROXY names domains, ports and ranges of addresses', () => {
+  const NO_PROXY = 'example.com, .internal,minio:9000,10.0.0.0/8,fd00::1';
+  const variables = new Variables({ https_proxy: 'proxy:3128', NO_PROXY });
+  const isProxied = (host: string) => variables.proxyFor(new URL(`https://${host}`)) !== undefined;
+  const direct = 'example.com s3.example.com a.internal minio:9000 10.1.2.3 [fd00::1] localhost';
+  const proxied = 'badexample.com minio 11.0.0.1 [fd00::2]';
+  assert.deepEqual(`${direct} ${proxied}`.split(' ').filter(isProxied), proxied.split(' '));
+});

@@ -1,0 +1,134 @@
+// Verification, downloads and encryption, through the commands and a restore.
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { test, type TestContext } from 'node:test';
+import { gunzipSync } from 'node:zlib';
+import { generateIdentity } from 'age-encryption';
+import { RestoreSource } from '../../src/backup/restore/source.js';
+import { openBackupStore } from '../../src/backup/stores/location.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
+import { command } from '../cli/in-process.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
+import { fakeBucket } from './fake-s3.js';
+
+const BACKUP = gunzipSync(readFileSync(new URL('etcd-3.4-backup.db.gz', import.meta.url)));
+const BUCKET = 's3://b/';
+const OLD = 'n1-20260102T120000Z-c00000000000000ab-r41.db';
+const NEW = 'n1-20260102T130000Z-c00000000000000ab-r42.db';
+const { signal } = new AbortController();
+
+async function write(location: string, keyFile: string | null, name: string): Promise<void> {
+  const store = await openBackupStore(location, keyFile, signal);
+  await store.write(name + store.suffix, Readable.from([BACKUP]), 0);
+}
+
+async function keyFileOf(t: TestContext, ...keys: string[]): Promise<string> {
+  const path = join(await temporaryDirectory(t), 'key');
+  writeFileSync(path, `# a comment\n${keys.join('\n')}\n`);
+  return path;
+}
+
+/** One try of `--restore-from`. Returns `restored`, the next backup, or why the member waits. */
+async function restore(t: TestContext, location: string, backupKeyFile: string | null = null) {
+  const config = { dataDir: await temporaryDirectory(t), walDir: null, backupKeyFile };
+  const directory = await openDataDirectory(config.dataDir);
+  try {
+    const parts = { config, disk: directory.disk, logger: silentLogger, signal };
+    const source = new RestoreSource(location, parts);
+    await source.refresh();
+    const members = [{ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false }];
+    if (await source.restore({ memberId: 1n, clusterId: 7n, members })) return 'restored';
+    return source.offer.backup?.location ?? source.offer.problem;
+  } finally {
+    await directory.close();
+  }
+}
+
+test('an upload has a checksum, and is removed if it is read back with damage', async (t) => {
+  const { objects, faults } = await fakeBucket(t);
+  await write(BUCKET, null, OLD);
+  faults.push((response, content) => response.end(Buffer.from(content).fill(1, 9000, 9001)));
+  await assert.rejects(write(BUCKET, null, NEW), /cannot be read back: .*SHA-256 is wrong/);
+  assert.deepEqual([...objects], [[OLD, BACKUP]]);
+});
+
+test('a download with a wrong length is repeated, and never leads to an older backup', async (t) => {
+  const { objects, faults } = await fakeBucket(t);
+  objects.set(OLD, BACKUP).set(NEW, BACKUP);
+  faults.push(
+    (response) => response.end('x'.repeat(36)),
+    (response, content) => response.write(content, () => response.end('more')),
+    (response) => response.write('x'.repeat(36), () => response.end()),
+  );
+  assert.match(await restore(t, BUCKET), /r42\.db .*: the download has 36 bytes, expected/);
+  faults.push((response) => response.end('x'.repeat(36)));
+  assert.equal(await restore(t, BUCKET), 'restored');
+});
+
+test('a restore decrypts with any key of the file, and waits without the right one', async (t) => {
+  const { objects, faults } = await fakeBucket(t);
+  const [key, other] = [await generateIdentity(), await generateIdentity()];
+  const keyFile = await keyFileOf(t, key, other);
+  await write(BUCKET, null, OLD);
+  await write(BUCKET, keyFile, NEW);
+  const encrypted = objects.get(`${NEW}.age`) as Buffer;
+  assert.ok(BACKUP.includes('members') && !encrypted.includes('members'));
+
+  assert.match(await restore(t, BUCKET), /r42\.db\.age is encrypted; give its key/);
+  assert.match(await restore(t, BUCKET, await keyFileOf(t, other)), /has no key for .*r42/);
+  assert.match(await restore(t, BUCKET, await keyFileOf(t, 'hidden')), /^(?!.*hidden).*age-keygen/);
+  faults.push((response, content) =>
+    response.write(content.subarray(0, 999), () => response.end()),
+  );
+  assert.equal(await restore(t, BUCKET, await keyFileOf(t, other, key)), 'restored');
+  encrypted.writeUInt8(encrypted.readUInt8(9000) ^ 1, 9000);
+  assert.equal(await restore(t, BUCKET, keyFile), BUCKET + OLD);
+});
+
+const withAge = { skip: spawnSync('age', ['--version']).status !== 0 && 'needs age' };
+
+test('the program age makes the key, and reads and writes the same files', withAge, async (t) => {
+  const folder = await temporaryDirectory(t);
+  const key = join(folder, 'key');
+  execFileSync('age-keygen', ['-o', key], { stdio: 'ignore' });
+  await write(folder, key, OLD);
+  assert.deepEqual(execFileSync('age', ['-d', '-i', key, join(folder, `${OLD}.age`)]), BACKUP);
+  execFileSync('age', ['-e', '-i', key, '-o', join(folder, 'by-age')], { input: BACKUP });
+  assert.equal(await restore(t, join(folder, 'by-age'), key), 'restored');
+});
+
+for (const kind of ['folder', 'bucket']) {
+  test(`the snapshot commands take a ${kind}, and a key`, async (t) => {
+    await fakeBucket(t);
+    const [folder, dataDir] = [await temporaryDirectory(t), await temporaryDirectory(t)];
+    const location = kind === 'folder' ? folder : BUCKET;
+    const keyFile = await keyFileOf(t, await generateIdentity());
+    const snapshot = async (...args: string[]): Promise<string> => {
+      const key = args[0] === 'list' ? [] : [`--backup-key-file=${keyFile}`];
+      const { stdout, stderr } = await command(['snapshot', ...args, ...key]);
+      return stderr + stdout;
+    };
+    assert.match(await snapshot('status', location), /has no backup/);
+    await write(location, keyFile, NEW);
+    await write(location, null, OLD);
+    assert.match(
+      await snapshot('list', location),
+      /^\S+r41\.db, 2026-01-02T12:00:00Z, 41, .*B\n\S+r42\.db\.age, 2026-01-02T13:00:00Z, 42, /,
+    );
+    const [, newest = '', status] =
+      /^verifying (\S+r42\.db\.age)\n(\w+, \d+, \d+), /.exec(await snapshot('status', location)) ??
+      [];
+    assert.ok(status);
+    assert.match(await snapshot('restore', location), /all members must restore the same file/);
+    assert.match(await snapshot('restore', newest, `--data-dir=${dataDir}`), /^restored/);
+
+    const output = await snapshot('save', location, `--data-dir=${dataDir}`);
+    const [, saved = ''] = /saved at (\S+\/snapshot-\d{8}T\d{6}Z\.db\.age)\n/.exec(output) ?? [];
+    assert.ok((await snapshot('status', saved)).includes(status.replace(/^\w+/, '')), output);
+    assert.equal(readdirSync(folder).length, kind === 'folder' ? 3 : 0);
+  });
+}
