@@ -1,4 +1,4 @@
-import { RaftNode } from '../../../src/raft/node.js';
+import { majorityOf, RaftNode } from '../../../src/raft/node.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ProposalClient, ReadClient } from './clients.js';
 import { Cluster } from './cluster.js';
@@ -12,16 +12,19 @@ export type Trace = (line: string) => void;
 /**
  * Runs random events of the network, disks and processes, in an order that the seed determines.
  * Then the faults and the proposals end, and all members must reach the same log and state.
+ *
+ * @param isJoint the run begins with a leader of five members, and has many joint changes
  */
 export async function runRandomSchedule(
   seed: number,
   events: number,
+  isJoint = false,
   trace: Trace = () => {},
 ): Promise<void> {
   const random = new SeededRandom(BigInt(seed));
   const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].slice(
     0,
-    random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]),
+    isJoint ? 5 : random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 6]),
   );
   const options = {
     preVote: !random.chance(0.25),
@@ -36,7 +39,8 @@ export async function runRandomSchedule(
     member.drawAnother = (bound) => random.below(bound);
   }
   await cluster.start();
-  const schedule = new Schedule(cluster, random, trace);
+  if (isJoint) await cluster.elect(cluster.member('n1'));
+  const schedule = new Schedule(cluster, random, trace, isJoint);
   for (let event = 0; event < events; event++) await schedule.next();
   await schedule.heal();
   await schedule.dismissRemoved();
@@ -63,6 +67,7 @@ class Schedule {
     private readonly cluster: Cluster,
     private readonly random: SeededRandom,
     private readonly trace: Trace,
+    isJoint: boolean,
   ) {
     const member = (): Member => random.pick(cluster.all);
     this.#often(50, 'deliver', () => this.#deliver());
@@ -87,7 +92,8 @@ class Schedule {
     this.#perhaps(1, 'pause', () => cluster.pause(member(), random.pick([600, 3000])));
     this.#perhaps(1, 'transfer', () => this.#transfer(member()));
     this.#perhaps(2, 'change', () => this.#change(member()));
-    this.#perhaps(1, 'joint change', () => this.#changeVoters());
+    if (isJoint) this.#often(10, 'joint change', () => this.#changeVoters());
+    else this.#perhaps(1, 'joint change', () => this.#changeVoters());
   }
 
   async next(): Promise<void> {
@@ -208,7 +214,8 @@ class Schedule {
     if (!leader?.raft) return;
     const { voters, learners } = leader.raft.configuration;
     const members = cluster.all.filter(({ id }) => voters.includes(id) || learners.includes(id));
-    const wanted = random.shuffle(members).slice(0, random.pick([1, 2, 3, 5]));
+    const ranked = new Set([...(random.chance(0.6) ? [leader] : []), ...random.shuffle(members)]);
+    const wanted = [...ranked].slice(0, random.pick([1, 2, 3, 3, 5, 5]));
     requestVoters(leader.raft, wanted);
     await cluster.drain();
     // Random events seldom strike while a change is under way.
@@ -216,23 +223,29 @@ class Schedule {
     else if (random.chance(0.5)) await this.#restartFromSnapshot();
   }
 
-  /** Each side gets the time to elect a leader and to write. Then the first leader reads. */
+  /**
+   * Cuts the leader and a majority of the new voters off from the others, which get the time to
+   * elect a leader. Then the first leader reads.
+   */
   async #splitAfterSomeMessages(leader: Member, wanted: readonly Member[]): Promise<void> {
     const { cluster, random } = this;
-    for (let count = random.pick([0, 0, 4, 12]); count > 0; count--) await this.#deliverAny();
-    const side = [leader, ...wanted.filter(() => random.chance(0.8))];
+    if (random.chance(0.4)) await cluster.deliverAll(({ from }) => from === leader);
+    for (let count = random.pick([0, 0, 0, 6]); count > 0; count--) await this.#deliverAny();
+    const side = [leader, ...wanted.slice(0, majorityOf(wanted.length))];
     const others = cluster.all.filter((member) => !side.includes(member));
     for (const one of side) for (const other of others) cluster.cut(one, other).cut(other, one);
     // The clock of the leader stands still, so it does not step down.
-    for (let round = 0; round < 2; round++) {
-      for (const member of others) await cluster.pause(member, 1000);
-      await cluster.advance(40, others);
+    for (const member of others) await cluster.pause(member, 1000);
+    for (const member of random.shuffle(others).slice(0, 2)) {
+      await cluster.pause(member, 1000);
+      await cluster.advance(40, [member]);
       await cluster.deliverAll();
     }
     this.#read(leader);
     await cluster.drain();
     await cluster.deliverAll();
     cluster.heal();
+    await cluster.run(100);
   }
 
   /** Members that have just applied the joint configuration compact their log, and may restart. */
