@@ -20,11 +20,19 @@ export interface Health {
   readonly stalledMs: number;
   /** For how long (ms) it has not replied at all. At most `stalledMs`. */
   readonly silentMs: number;
+  /** It has stored all that was committed so long (ms) ago. Infinity: nothing is known. */
+  readonly behindMs: number;
   /** It has the leader's log through this index on its disk. */
   readonly storedIndex: LogIndex;
 }
 
-const UNKNOWN: Health = { isHealthy: false, stalledMs: 0, silentMs: 0, storedIndex: 0 };
+const UNKNOWN: Health = {
+  isHealthy: false,
+  stalledMs: 0,
+  silentMs: 0,
+  behindMs: 0,
+  storedIndex: 0,
+};
 
 /**
  * The only definition of health (docs/decisions/0034). Only a leader knows it, also for itself.
@@ -39,17 +47,25 @@ export function healthOf(raft: Raft, id: MemberId): Health {
   const maxStalledMs = STALLED_AFTER * electionTimeoutMs;
   if (id === raft.id) {
     const { stallMs: stalledMs, savedIndex: storedIndex } = raft.disk;
-    return { isHealthy: stalledMs < maxStalledMs, stalledMs, silentMs: 0, storedIndex };
+    return {
+      isHealthy: stalledMs < maxStalledMs,
+      stalledMs,
+      silentMs: 0,
+      behindMs: 0,
+      storedIndex,
+    };
   }
   const progress = raft.progress.get(id);
   if (progress === undefined) return UNKNOWN;
   const now = raft.ports.clock.now();
   const stalledMs = now - progress.advancedAt;
-  const isBehind = now - progress.caughtUpAt >= BEHIND_AFTER * electionTimeoutMs;
+  const behindMs = now - progress.caughtUpAt;
+  const isBehind = behindMs >= BEHIND_AFTER * electionTimeoutMs;
   return {
     isHealthy: progress.matchIndex > 0 && stalledMs < maxStalledMs && !isBehind,
     stalledMs,
     silentMs: now - progress.lastAckAt,
+    behindMs,
     storedIndex: progress.matchIndex,
   };
 }

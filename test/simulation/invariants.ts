@@ -317,6 +317,15 @@ export class Invariants {
       voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
     // The same event may have appended the next change of the members.
     const configurations = [log.configuration, seen.configuration ?? log.configuration];
+    // But the end of a joint change cannot be the reason why its beginning is committed.
+    const begun = log.changesAfter(this.highestCommit).find(({ index }) => index <= commitIndex);
+    if (begun?.configuration?.outgoingVoters) {
+      const hasBegun = (voter: MemberId): boolean =>
+        voter === id
+          ? disk.holds(begun.index, begun.term)
+          : this.#acknowledgedBy(voter, currentTerm) >= begun.index;
+      if (!isMajority(begun.configuration, hasBegun)) return false;
+    }
     return (
       term === currentTerm &&
       configurations.some((configuration) => isMajority(configuration, hasEntry))

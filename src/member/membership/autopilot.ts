@@ -32,8 +32,6 @@ export class Autopilot {
   /** Since when (clock, ms) this leader has watched the members without a break. */
   #watchingSince = 0;
   #watchedAt = -Infinity;
-  /** When (clock, ms) each member was last seen healthy. */
-  #healthyAt = new Map<bigint, number>();
   /** The empty entry that was appended when the change with this description became due. */
   #probe: { readonly change: string; readonly index: number } | null = null;
 
@@ -141,19 +139,15 @@ export class Autopilot {
     const stops = this.queue.waitingChanges.filter(
       (change) => change.kind === 'announce' && change.management?.isStopping,
     );
-    const before = this.#healthyAt;
-    this.#healthyAt = new Map();
     return stops.reduce(changedMembers, [...members()]).map((member) => {
       const { id, isLearner, incarnation } = member;
       const health = consensus.healthOf(id);
       const canVote = incarnation !== undefined && !consensus.followers.get(id)?.needsSnapshot;
-      const healthyAt = health.isHealthy ? now - health.stalledMs : (before.get(id) ?? -Infinity);
-      this.#healthyAt.set(id, healthyAt);
       return {
         ...member,
         isLeader: id === memberId,
         isHealthy: health.isHealthy && (canVote || !isLearner),
-        unhealthyFor: timeouts(now - healthyAt),
+        unhealthyFor: timeouts(Math.max(health.stalledMs, health.behindMs)),
         stalledFor: timeouts(health.stalledMs),
         silentFor: timeouts(health.silentMs),
       };

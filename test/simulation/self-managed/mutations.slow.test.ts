@@ -75,7 +75,13 @@ const mutations: readonly Mutation[] = [
     violates: 'live majority',
     profile: { isTemporary: true, faults: { death: 2_000 }, deploys: ['rolling restart'] },
     mutate(member) {
-      const health = { isHealthy: true, stalledMs: 0, silentMs: 0, storedIndex: Infinity };
+      const health = {
+        isHealthy: true,
+        stalledMs: 0,
+        silentMs: 0,
+        behindMs: 0,
+        storedIndex: Infinity,
+      };
       member.consensus.healthOf = () => health;
     },
   },
