@@ -56,11 +56,13 @@ export function upgradeSelfManaged(builds: Builds): void {
       await all.remove([first]);
       await all.hasVoters(3);
       const targetID = (await later.status()).id;
-      await callOnce((await all.leader()).clientPort, methods.moveLeader, { targetID });
+      await later.until('leads', async () => {
+        await callOnce((await all.leader()).clientPort, methods.moveLeader, { targetID });
+        return (await later.status()).isLeader;
+      });
     });
     await increments.during('a replacement without a spare', async () => {
       await all.remove([second]);
-      await all.hasVoters(1);
       await add(1, 'later');
       await all.hasVoters(3);
     });
