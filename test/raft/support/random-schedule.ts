@@ -1,4 +1,5 @@
-import { majorityOf, RaftNode } from '../../../src/raft/node.js';
+import { majorityOf } from '../../../src/lib/voters.js';
+import { RaftNode } from '../../../src/raft/node.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ProposalClient, ReadClient } from './clients.js';
 import { Cluster } from './cluster.js';
