@@ -53,8 +53,8 @@ export interface ClusterReport {
 }
 
 const REMEDY =
-  'Start the missing members, or repair the network. If their data are lost, run `raftkv repair`: ' +
-  'see docs/how-to/runbooks.md, "When the majority is lost for good".';
+  'Start the missing members, or repair the network. If their data are lost, run ' +
+  '`raftkv repair`: see docs/how-to/runbooks.md, "When the majority is lost for good".';
 
 export const STALLED_ADVICE =
   'see docs/how-to/runbooks.md, "A member does not store entries"';

@@ -80,7 +80,10 @@ test('a cluster with TLS and users from the printed settings', options, async ()
   for (const member of running) await member.said(/ready to serve client requests/);
 
   // Without flags, doctor uses the certificate of the member.
-  assert.match(await succeeds(['doctor', first.file]), /^ok +cluster +cluster healthy: 2 of 2/m);
+  assert.match(
+    await succeeds(['doctor', first.file]),
+    /^ok +cluster +cluster healthy: 1 of 1 members, quorum 1, 1 learner/m,
+  );
 
   for (const line of [
     'user add root --no-password',

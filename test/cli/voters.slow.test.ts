@@ -38,6 +38,11 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
 
   assert.equal((await run('member set-voters 3')).text, 'Number of voters set to 3 (was 1)\n');
   await replicas.hasVoters(3);
+  const described = await fetch(url.replace('set-voters', 'members'), {
+    method: 'POST',
+    body: '{}',
+  });
+  assert.match(await described.text(), /"voters":\["\d+","\d+","\d+"\].*"wanted_voters":3/);
   await shows('status', /^r1 +\w+ +\S+ +a +(leader|follower) /m);
   await shows('status', /^zone a: 1 voter; the cluster survives its loss$/m);
   await shows('doctor', /^warning +zones +zone b: 2 voters; the cluster does not survive its/m);

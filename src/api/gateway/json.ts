@@ -237,5 +237,5 @@ function valueOf({ kind, isKey, message, enumType }: Field, value: unknown): unk
   if (kind === 'bytes') {
     return (isKey ? bytesOf(value as string) : (value as Buffer)).toString('base64');
   }
-  return kind === 'int64' || kind === 'uint64' ? String(value) : value;
+  return kind.endsWith('64') ? String(value) : value;
 }
