@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { cpSync, existsSync, rmSync } from 'node:fs';
-import { type AddressInfo, connect, createServer } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
+import type { TestContext } from 'node:test';
 import { raftkv } from '../cli/raftkv.js';
 import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -16,6 +17,14 @@ function command(name: string, replicas: readonly Replica[], flags: readonly str
   const endpoints = replicas.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join();
   const timeouts = ['--dial-timeout=1m', '--command-timeout=1m'];
   return raftkv([name, `--endpoints=${endpoints}`, ...timeouts, ...flags]);
+}
+
+/** Resolves to the address. */
+async function listen(t: TestContext, onConnection: (socket: Socket) => void): Promise<string> {
+  const server = createServer(onConnection).listen(0, '127.0.0.1');
+  t.after(() => void server.close());
+  await once(server, 'listening');
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
 /** Resolves to the reason. Fails if the replica becomes a member instead. */
@@ -75,35 +84,43 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   await until('the leader serves, and shows no error to the tools of etcd', async () => {
     const leader = await replicas.leader();
     await put(leader, 'key');
-    const { errors } = await callOnce(leader.clientPort, methods.status, {});
+    const { errors = [] } = await callOnce(leader.clientPort, methods.status, {});
     const probes = await Promise.all(['/health', '/readyz'].map((path) => leader.probe(path)));
-    return errors === undefined && probes.every(({ status }) => status === 200);
+    return (errors as string[]).length === 0 && probes.every(({ status }) => status === 200);
   });
 });
 
-scenario('copies of all machines displace no running member', [], async (replicas) => {
+scenario('copies of all machines displace no running member', [], async (replicas, t) => {
   const originals = await replicas.add(3);
   const idsOf = (some: readonly Replica[]) =>
     Promise.all(some.map(async (replica) => (await replica.status()).id));
   const ids = await idsOf(originals);
+  await put(originals[0] as Replica, 'key');
+  // Nothing is written from here on, so the copies have complete logs and can win an election.
   const copies = await replicas.create(3);
   for (const [place, original] of originals.entries()) {
     original.pause();
     cpSync(original.dataDir, (copies[place] as Replica).dataDir, { recursive: true });
     original.resume();
   }
-  await put(originals[0] as Replica, 'after the copy');
 
-  await replicas.run(copies);
+  // A silent address delays discovery. So the copy of the leader campaigns before it has found
+  // the original, and followers grant their leader a new term at any time.
+  const silent = await listen(t, (socket) => socket.on('error', () => undefined).resume());
+  const addresses = [silent, ...replicas.all.map(({ address }) => address)].join();
+  const timeouts = ['--election-timeout=250', '--heartbeat-interval=50'];
+  for (const copy of copies) {
+    copy.start([`--join=${addresses}`, `--listen-peer-urls=${copy.peerUrl}`, ...timeouts]);
+  }
   for (const copy of copies) {
     await copy.until('has joined as a new member, or has displaced one', () => {
       return /set the data aside/.test(copy.log) || originals.some(isSetAside);
     });
   }
-  assert.deepEqual(originals.filter(isSetAside), []);
-  await replicas.hasVoters(3);
+  assert.equal(originals.find(isSetAside)?.name, undefined);
+  await Promise.all(copies.map((copy) => copy.ready()));
   assert.deepEqual(await idsOf(originals), ids);
-  for (const copy of copies) assert.deepEqual(await keysOf(copy), ['after the copy']);
+  for (const copy of copies) assert.deepEqual(await keysOf(copy), ['key']);
 });
 
 function isSetAside({ dataDir }: Replica): boolean {
@@ -114,15 +131,12 @@ scenario('replicas recognize the address of a load balancer', [], async (replica
   const all = (await replicas.create(3)) as Three;
   let connections = 0;
   let isSticky = true;
-  const balancer = createServer((client) => {
+  const address = await listen(t, (client) => {
     const { peerPort } = all[isSticky ? 0 : connections++ % 2] as Replica;
     const server = connect(peerPort, '127.0.0.1');
     for (const socket of [client, server]) socket.on('error', () => client.destroy());
     client.pipe(server).pipe(client);
-  }).listen(0, '127.0.0.1');
-  t.after(() => balancer.close());
-  await once(balancer, 'listening');
-  const address = `127.0.0.1:${(balancer.address() as AddressInfo).port}`;
+  });
   for (const replica of all) {
     replica.start([`--join=${address}`, `--listen-peer-urls=${replica.peerUrl}`]);
   }
