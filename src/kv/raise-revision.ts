@@ -7,7 +7,8 @@ import type { Logger } from '../lib/logger.js';
 
 /** The assumed limit of a cluster, on average since its revision was last raised. */
 const MAX_WRITES_PER_SECOND = 100_000;
-const EPOCH_MS = Date.UTC(2025, 0, 1);
+/** The start of 2025. */
+const EPOCH_MS = 1_735_689_600_000;
 /** Lua's JSON writes 14 digits. The clock reaches this in the year 2056. */
 const LONG_REVISION = 10 ** 14;
 /** What is added to a revision that is ahead of the clock. */
@@ -27,7 +28,7 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
   const revision = Math.floor(scaled);
   if (revision > known) return revision;
   logger.warn(
-    { revision: known, time: new Date(nowMs).toISOString() },
+    { revision: known, nowMs },
     'the clock is behind the revision, so fencing tokens may repeat',
   );
   return known + FALLBACK_RAISE;

@@ -1,16 +1,16 @@
+import { clusterOf } from '../bootstrap/rediscovery.js';
 import { type Discovery, isSameCluster, listOf, survey } from '../bootstrap/survey.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
-import { clusterOf } from '../bootstrap/rediscovery.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import { canBelieve } from '../raft/timeline.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import { describeMemberAt, type JoinHandler } from '../transport/join.js';
 import { PeerMeters } from '../transport/peer-meters.js';
 import { type PeerUrls, urlsById } from '../transport/peer-urls.js';

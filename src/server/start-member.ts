@@ -1,3 +1,4 @@
+import type { NewIdentity } from '../bootstrap/joining-member.js';
 import { StaticMember } from '../bootstrap/static-member.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
@@ -8,7 +9,6 @@ import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
-import type { NewIdentity } from '../bootstrap/joining-member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';

@@ -164,7 +164,12 @@ scenario(
     const formerRevision = await put(learner, 'old/1');
     assert.equal(await countAt(otherLearner, 'old/'), 1n);
     for (const voter of voters) voter.pause();
-    await learner.logs(/no majority of the voters answers/);
+    for (const survivor of [learner, otherLearner]) {
+      await survivor.until('has no leader', async () => {
+        const { leader = 0n } = await callOnce(survivor.clientPort, methods.status, {});
+        return leader === 0n;
+      });
+    }
 
     const { code, stdout, stderr } = await commandAt(learner, 'repair --yes');
     assert.equal(code, 0, stderr);

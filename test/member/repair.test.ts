@@ -80,9 +80,10 @@ async function withMember(
 /** What the next start would find. */
 async function stateOf(disk: Disk) {
   const { clusterId } = (await readMemberMarker(disk)) ?? assert.fail('no member');
-  const { loaded, raftStore, keySpace, close } = await openMemberDisk(options(clusterId), disk);
+  const member = await openMemberDisk(options(clusterId), disk);
+  const { loaded, raftStore, keySpace } = member;
   const { kv } = keySpace;
-  await close();
+  await member.close();
   return {
     clusterId,
     configuration: new RaftLog(loaded.snapshot, loaded.entries).configuration,

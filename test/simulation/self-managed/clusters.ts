@@ -1,6 +1,6 @@
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
-import { Member } from '../../../src/member/member.js';
 import type { NewIdentity } from '../../../src/bootstrap/joining-member.js';
+import { Member } from '../../../src/member/member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
 import { Invariants, isMajority } from '../invariants.js';
 import { Oracle } from '../oracle.js';

@@ -1,14 +1,6 @@
-import { raisedRevision } from '../../../src/kv/raise-revision.js';
-import type { Logger } from '../../../src/lib/logger.js';
-import type { PeerAddress } from '../../../src/raft/ports.js';
-import { Member } from '../../../src/member/member.js';
-import type { Policy } from '../../../src/bootstrap/decision.js';
-import { StaticMember } from '../../../src/bootstrap/static-member.js';
-import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
-import { identifyCluster } from '../../../src/config/initial-cluster.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
-import type { Disk } from '../../../src/storage/disk.js';
-import type { Clock } from '../../../src/lib/clock.js';
+import { awaitReplacement } from '../../../src/bootstrap/damaged-replica.js';
+import type { Policy } from '../../../src/bootstrap/decision.js';
 import {
   JoiningMember,
   type NewIdentity,
@@ -21,11 +13,19 @@ import {
   runRediscovery,
 } from '../../../src/bootstrap/rediscovery.js';
 import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
-import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
-import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
-import { awaitReplacement } from '../../../src/bootstrap/damaged-replica.js';
+import { StaticMember } from '../../../src/bootstrap/static-member.js';
+import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
+import { identifyCluster } from '../../../src/config/initial-cluster.js';
+import { raisedRevision } from '../../../src/kv/raise-revision.js';
+import type { Clock } from '../../../src/lib/clock.js';
+import type { Logger } from '../../../src/lib/logger.js';
+import { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
 import { repairIfDue, type RepairTrigger } from '../../../src/member/membership/repair.js';
+import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
+import type { PeerAddress } from '../../../src/raft/ports.js';
+import type { Disk } from '../../../src/storage/disk.js';
+import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
@@ -268,11 +268,11 @@ export class Replica extends Machine {
     const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
     if (trigger !== null) {
       const identity = { memberId: process.id, clusterId: process.cluster.id, initialMembers: [] };
-      const { keySpace, loaded, close } = await openMemberDisk(identity, disk);
-      const { revision, appliedIndex } = keySpace.kv;
-      const entries = loaded.entries.filter(({ index }) => index > appliedIndex);
+      const data = await openMemberDisk(identity, disk);
+      const { revision, appliedIndex } = data.keySpace.kv;
+      const entries = data.loaded.entries.filter(({ index }) => index > appliedIndex);
       process.beforeRepair = { revision, entries };
-      await close();
+      await data.close();
       world.count('repair: begun');
     }
     await repairIfDue(trigger, {
