@@ -281,3 +281,15 @@ for (const step of ['writeFile', 'remove'] as const) {
     assert.equal(databasesIn(disk).length, 1);
   });
 }
+
+test('a restart keeps both sets of voters of a joint change, and none after its end', async (t) => {
+  const disk = await temporaryDisk(t);
+  await RaftStoreOnDisk.create(disk, MARKER_0, []);
+  assert.ok(marker(2, 1).configuration.outgoingVoters);
+  for (const installed of [marker(2, 1), marker(3, 1)]) {
+    const store = await RaftStoreOnDisk.open(disk);
+    await store.load();
+    await store.install(installed, false).finally(() => store.close());
+    assert.deepEqual((await reloaded(disk)).snapshot, installed);
+  }
+});
