@@ -220,8 +220,9 @@ class Schedule {
     requestVoters(leader.raft, wanted);
     await cluster.drain();
     // Random events seldom strike while a change is under way.
-    if (random.chance(0.5)) await this.#splitAfterSomeMessages(leader, wanted);
-    else if (random.chance(0.5)) await this.#restartFromSnapshot();
+    const choice = random.below(4);
+    if (choice < 2) await this.#splitAfterSomeMessages(leader, wanted);
+    else if (choice === 2) await this.#restartFromSnapshot();
   }
 
   /**
