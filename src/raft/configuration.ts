@@ -1,6 +1,13 @@
 import { majorityOf } from '../lib/voters.js';
 import type { RaftLog } from './log.js';
-import type { Configuration, LogIndex, MemberId, Role, Term } from './messages.js';
+import {
+  type Configuration,
+  isWellFormed,
+  type LogIndex,
+  type MemberId,
+  type Role,
+  type Term,
+} from './messages.js';
 
 /** The sets of voters that must each have a majority: one, or two during a joint change (§6). */
 export function voterSets({ voters, outgoingVoters }: Configuration): (readonly MemberId[])[] {
@@ -50,31 +57,6 @@ function majorityReached(
   return highest;
 }
 
-/** Reads a configuration from a message or a record, where a list that is absent is empty. */
-export function configurationFrom({
-  voters,
-  learners,
-  outgoingVoters = [],
-}: Configuration): Configuration {
-  return outgoingVoters.length > 0 ? { voters, learners, outgoingVoters } : { voters, learners };
-}
-
-/** The configuration that ends a joint change. */
-export function withoutOutgoing({ voters, learners }: Configuration): Configuration {
-  return { voters, learners };
-}
-
-/** Whether a configuration with voters is as `Configuration` describes it. */
-export function isWellFormed({ voters, learners, outgoingVoters = [] }: Configuration): boolean {
-  const members = new Set([...voters, ...learners]);
-  return (
-    voters.length > 0 &&
-    [voters, learners, outgoingVoters].every(isAscending) &&
-    members.size === voters.length + learners.length &&
-    outgoingVoters.every((id) => members.has(id))
-  );
-}
-
 /**
  * Whether `to` may follow `from` in a log: it changes one voter, or begins or ends a joint change.
  * Each quorum of one then has a member in common with each quorum of the other (§6, thesis 4.1).
@@ -84,10 +66,6 @@ export function mayFollow(from: Configuration, to: Configuration): boolean {
   if (from.outgoingVoters) return !to.outgoingVoters && distance(from.voters, to.voters) === 0;
   if (to.outgoingVoters) return distance(from.voters, to.outgoingVoters) === 0;
   return distance(from.voters, to.voters) <= 1;
-}
-
-function isAscending(ids: readonly MemberId[]): boolean {
-  return ids.every((id, at) => id > (ids[at - 1] ?? 0n));
 }
 
 /** The number of members that are in only one of the lists. */

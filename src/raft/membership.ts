@@ -1,5 +1,5 @@
-import { mayFollow, withoutOutgoing } from './configuration.js';
-import type { Configuration, LogEntry } from './messages.js';
+import { mayFollow } from './configuration.js';
+import { type Configuration, type LogEntry, withoutOutgoing } from './messages.js';
 import type { Raft } from './raft.js';
 import { sendHeartbeatTo } from './rpc/append-entries.js';
 import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';

@@ -50,6 +50,35 @@ export interface Configuration {
   readonly outgoingVoters?: readonly MemberId[];
 }
 
+/** Reads a configuration from a message or a record, where a list that is absent is empty. */
+export function configurationFrom({
+  voters,
+  learners,
+  outgoingVoters = [],
+}: Configuration): Configuration {
+  return outgoingVoters.length > 0 ? { voters, learners, outgoingVoters } : { voters, learners };
+}
+
+/** The configuration that ends a joint change. */
+export function withoutOutgoing({ voters, learners }: Configuration): Configuration {
+  return { voters, learners };
+}
+
+/** Whether a configuration with voters is as `Configuration` describes it. */
+export function isWellFormed({ voters, learners, outgoingVoters = [] }: Configuration): boolean {
+  const members = new Set([...voters, ...learners]);
+  return (
+    voters.length > 0 &&
+    [voters, learners, outgoingVoters].every(isAscending) &&
+    members.size === voters.length + learners.length &&
+    outgoingVoters.every((id) => members.has(id))
+  );
+}
+
+function isAscending(ids: readonly MemberId[]): boolean {
+  return ids.every((id, at) => id > (ids[at - 1] ?? 0n));
+}
+
 /** Start of the log: the state machine has stored everything through `index` (§7). */
 export interface SnapshotMarker {
   readonly index: LogIndex;

@@ -2,9 +2,14 @@ import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { asError } from '../lib/errors.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
-import { configurationFrom } from '../raft/configuration.js';
 import { CorruptRecordError, StorageError } from '../raft/errors.js';
-import type { HardState, LogEntry, LogIndex, SnapshotMarker } from '../raft/messages.js';
+import {
+  configurationFrom,
+  type HardState,
+  type LogEntry,
+  type LogIndex,
+  type SnapshotMarker,
+} from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import type { Timeline } from '../raft/timeline.js';
 import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';

@@ -1,7 +1,7 @@
 import { asError } from '../lib/errors.js';
-import { configurationFrom, isWellFormed } from '../raft/configuration.js';
 import { decodeRecords, detachedRecords } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
+import { configurationFrom, isWellFormed } from '../raft/messages.js';
 import {
   AppendEntriesArgs,
   type InstallSnapshotArgs,

@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import { decodeCommand, isMemberChange } from '../../kv/commands.js';
 import { asKvError } from '../../kv/errors.js';
 import {
@@ -8,8 +7,7 @@ import {
   memberChangeOf,
   problemOf,
 } from '../../kv/members.js';
-import { withoutOutgoing } from '../../raft/configuration.js';
-import type { Configuration, LogEntry } from '../../raft/messages.js';
+import { type Configuration, type LogEntry, withoutOutgoing } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { type ChangeRequest, configurationAfter, membersOf } from './reconfiguration.js';
@@ -57,7 +55,7 @@ export function checkChangeEntry(
 ): void {
   const { index, payload, configuration } = entry;
   if (configuration && before.outgoingVoters) {
-    if (payload.length === 0 && isDeepStrictEqual(configuration, withoutOutgoing(before))) return;
+    if (payload.length === 0 && isSame(configuration, withoutOutgoing(before))) return;
     throw new MalformedMessageError(`entry ${index} does not end the joint change before it`);
   }
   if (isMemberChange(payload) !== (configuration !== null)) {
@@ -71,7 +69,7 @@ export function checkChangeEntry(
   );
   const members = membersOf(before);
   const isPossible = problemOf(change, { members, removed }, Infinity) === null;
-  if (isPossible && isDeepStrictEqual(configurationAfter(members, change), configuration)) return;
+  if (isPossible && isSame(configurationAfter(members, change), configuration)) return;
   throw new MalformedMessageError(
     `entry ${index}: the change "${changeText(change)}" does not lead to its configuration`,
   );
@@ -89,4 +87,9 @@ function readChange(source: string, decode: () => MemberChange): MemberChange {
     throw new MalformedMessageError(`${source}: no member has id 0`);
   }
   return change;
+}
+
+function isSame(a: Configuration, b: Configuration): boolean {
+  const lists = ['voters', 'learners', 'outgoingVoters'] as const;
+  return lists.every((list) => a[list]?.join() === b[list]?.join());
 }
