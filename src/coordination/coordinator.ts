@@ -411,7 +411,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * fires, and the next owner begins after `work` has ended. Work that throws runs again after a
    * pause. Work that returns keeps its item.
    *
-   * @param items at most 100,000 strings. {@link Assignment.update} replaces them
+   * @param items at most 20,000 strings. {@link Assignment.update} replaces them
    * @example
    * ```ts
    * coordinator.assign('tenants', tenantIds, ({ item, signal }) => syncTenant(item, { signal }));

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AssignedItem, AssignOptions } from '../../src/client.js';
+import { until } from '../until.js';
 import { codeOf, watched, world } from './support.js';
 
 const itemsUpTo = (count: number) => Array.from({ length: count }, (_, index) => `t${index}`);
@@ -129,6 +130,18 @@ test('work stops and begins again when its keys are deleted, and after lost resp
   await run(1_000);
   assert.equal(codeOf(before?.signal.reason), 'COORDINATION_LEASE_LOST');
   assert.equal(owners.get('x')?.signal.aborted, false);
+});
+
+test('the lease is renewed while the work of many items begins', async () => {
+  const { clock, join } = world();
+  const signals: AbortSignal[] = [];
+  join().coordinator.assign('a', itemsUpTo(12), ({ signal }) => {
+    signals.push(signal);
+    clock.tick(1_000); // blocks the event loop
+  });
+  await clock.run(100);
+  await until('all have begun', () => signals.length >= 12 || signals[0]?.aborted === true);
+  assert.deepEqual([signals.length, signals.some(({ aborted }) => aborted)], [12, false]);
 });
 
 test('work that throws runs again after a pause, and work that returns does not', async () => {

@@ -24,13 +24,15 @@ import { type Claim, createClaim, retry, warnOfFailure } from './work.js';
  * has the key, and deletes it only after the work has ended. shares.ts decides which ones it wants.
  */
 
-/** The list of a replica must fit into one request. */
-const MAX_ITEMS = 100_000;
+/** Each round reads all items, and the end of a lease deletes all keys of a replica at once. */
+const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
 /** Half of the operations that a transaction can have by default. Nested ones count too. */
 const ITEMS_PER_TXN = 64;
 /** Collects changes, because each round reads all items. */
 const ROUND_PAUSE_MS = 20;
+/** How long a round starts and stops work before the lease gets a turn to renew itself. */
+const SLICE_MS = 10;
 const MAX_RETRY_PAUSE_MS = 60_000;
 
 /** The options of {@link Coordinator.assign}. */
@@ -248,7 +250,7 @@ class Session {
       this.#lease.throwIfLost();
       signal.throwIfAborted();
       this.#hasChanged = false;
-      const writes = this.#round();
+      const writes = await this.#round();
       for (let first = 0; first < writes.length; first += ITEMS_PER_TXN) {
         const success = writes.slice(first, first + ITEMS_PER_TXN);
         revision = (await client.txn({ success }, operation.repeatable)).header.revision;
@@ -257,25 +259,24 @@ class Session {
   }
 
   /** Starts and stops work. Returns what to write. Each write does no harm if it arrives late. */
-  #round(): Operations {
+  async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.#lease;
-    const { closed, items } = this.#settings;
     // Shares follow from the published lists, so that all replicas compute the same ones.
     const published = this.#keys.get(this.#replicaPrefix + id);
-    const writes = published === encodeList(this.#listed) ? this.#moveItems() : [];
+    const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
     // A replica that leaves lists nothing, so the others take each item as soon as it is free.
-    this.#listed = closed.aborted ? [] : items;
+    this.#listed = this.#settings.closed.aborted ? [] : this.#settings.items;
     const list = encodeList(this.#listed);
     if (published === list) return writes;
     return [opPut(this.#replicaPrefix + id, list, { lease }), ...writes];
   }
 
-  #moveItems(): Operations {
+  async #moveItems(): Promise<Operations> {
     const { id, leaseId: lease } = this.#lease;
     const ownerOf = (item: string) => this.#keys.entry(this.#itemPrefix + item)?.lease;
     const { keep, take } = shareOf(id, this.#listed, this.#replicas(), ownerOf);
     this.#forgetDeleted();
-    this.#startAndStop(new Set(keep));
+    await this.#startAndStop(new Set(keep));
 
     const ifCreatedAt = (item: string, token: number, write: (key: string) => Operations[0]) => {
       const key = this.#itemPrefix + item;
@@ -320,18 +321,22 @@ class Session {
     }
   }
 
-  #startAndStop(keep: ReadonlySet<string>): void {
+  async #startAndStop(keep: ReadonlySet<string>): Promise<void> {
+    const { clock } = this.#context;
+    const message = `this item of ${this.#settings.name} is no longer for this replica`;
+    const reassigned = new CoordinationError('COORDINATION_REASSIGNED', message);
+    let sliceEnd = clock.now() + SLICE_MS;
     for (const { key, lease, createRevision: token } of this.#entries(this.#itemPrefix)) {
       if (lease !== this.#lease.id) continue;
       const item = key.slice(this.#itemPrefix.length);
       const known = this.#owned.get(item);
       const owned = known ?? { token, stop: new AbortController(), isStopped: false };
       this.#owned.set(item, owned);
-      if (!keep.has(item) && !owned.stop.signal.aborted) {
-        const message = `item ${item} of ${this.#settings.name} is no longer for this replica`;
-        owned.stop.abort(new CoordinationError('COORDINATION_REASSIGNED', message));
-      }
+      if (!keep.has(item)) owned.stop.abort(reassigned);
       if (known === undefined) void this.#work(key, item, owned);
+      if (clock.now() < sliceEnd) continue;
+      await new Promise<void>((resolve) => clock.defer(resolve));
+      sliceEnd = clock.now() + SLICE_MS;
     }
   }
 
@@ -340,7 +345,7 @@ class Session {
     const { work, onError, closed } = this.#settings;
     const { signal } = owned.stop;
     const assigned = Object.assign(createClaim(key, owned.token, this.#lease, signal), { item });
-    // The work of an earlier item of this round can have closed the assignment, or blocked.
+    // Either can have ended since the round began.
     for (const end of [closed, this.#lease.signal]) if (end.aborted) owned.stop.abort(end.reason);
     const retries = {
       signal,
