@@ -1,4 +1,5 @@
 import { CommandKind } from '../../../src/kv/commands.js';
+import { KvError } from '../../../src/kv/errors.js';
 import { promised } from '../../../src/member/api.js';
 import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
@@ -97,17 +98,8 @@ export const FAULTS = {
     for (const { url } of someReplicas(strike)) hiddenUrls.add(url);
     later(strike, () => hiddenUrls.clear());
   },
-  'member set-voters'({ world, random, target }) {
-    const voters = random.pick(VOTER_COUNTS);
-    const command = SetVoterCount.encode({ voters });
-    world.askedVoters.add(voters);
-    void request(world, target, (member) =>
-      promised((done) => member.propose(CommandKind.setVoterCount, command, {}, done)).catch(
-        // A new cluster may refuse it. Only the invariants count.
-        () => undefined,
-      ),
-    );
-  },
+  'member set-voters': ({ world, random, target }) =>
+    setVoters(world, target, random.pick(VOTER_COUNTS)),
   'restart with another --voters'(strike) {
     const { world, random, target } = strike;
     world.misconfigured ??= { replica: target, voters: random.pick(VOTER_COUNTS) };
@@ -161,6 +153,19 @@ export function startFaults(world: World): void {
       scheduler.after(random.logUniform(0.1, 100), 'ambush', () => strike(name, random));
     }
   };
+}
+
+/** As `raftkv member set-voters` at `asked`. A new cluster may refuse it. */
+export function setVoters(world: World, asked: Replica, voters: number): void {
+  const command = SetVoterCount.encode({ voters });
+  world.askedVoters.add(voters);
+  void request(world, asked, (member) =>
+    promised((done) => member.propose(CommandKind.setVoterCount, command, {}, done)).catch(
+      (error: unknown) => {
+        if (!(error instanceof KvError)) throw error;
+      },
+    ),
+  );
 }
 
 function mayDestroy({ profile, clusters }: World, replica: Replica): boolean {

@@ -5,9 +5,10 @@ import { Member } from '../../../src/member/member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
+import { setVoters } from './faults.js';
 import { calm, type Profile } from './profile.js';
 import { runSelfManagedSeed } from './run-seed.js';
-import type { WorldOptions } from './world.js';
+import { World, type WorldOptions } from './world.js';
 
 /** A mistake in the rules, built in from outside. */
 interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutateJoiningMember'> {
@@ -73,7 +74,7 @@ const mutations: readonly Mutation[] = [
   {
     name: 'a leader that takes silent members for alive',
     violates: 'live majority',
-    profile: { isTemporary: true, faults: { death: 2_000 }, deploys: ['rolling restart'] },
+    profile: { replicas: 6, faults: { death: 700 }, deploys: ['rolling restart'] },
     mutate(member) {
       const health = {
         isHealthy: true,
@@ -84,12 +85,6 @@ const mutations: readonly Mutation[] = [
       };
       member.consensus.healthOf = () => health;
     },
-  },
-  {
-    name: 'a leader that moves a vote to a learner whose disk hangs, because it is in another zone',
-    violates: 'tolerance',
-    profile: { zones: ['a', 'a', 'b'], deploys: ['scale'], faults: { 'hanging disk': 300 } },
-    mutate: trustHeartbeats,
   },
   {
     name: 'a leader that calls a cluster healthy because heartbeats are answered',
@@ -182,3 +177,20 @@ for (const { name, violates, profile, ...mutation } of mutations) {
     assert.fail(`no violation of "${violates}" in ${MAX_SEEDS} seeds`);
   });
 }
+
+// Few seeds have two learners that fail while all voters work.
+test('the simulator detects a leader that gives votes to learners whose disks hang', async () => {
+  const growTo5 = async (options: Partial<WorldOptions>): Promise<void> => {
+    const world = new World({ ...options, seed: 1, profile: calm });
+    const replicas = world.add(5);
+    await world.until('readiness', () => replicas.every(({ isReady }) => isReady));
+    await world.pass(1_000);
+    const learners = replicas.filter(({ serving }) => serving?.membership.isLearner);
+    for (const { diskHang } of learners) diskHang.set(true);
+    await world.pass(1_000);
+    setVoters(world, world.leader!, 5);
+    await world.pass(2_000);
+  };
+  await growTo5({});
+  await assert.rejects(growTo5({ mutate: trustHeartbeats }), { invariant: 'tolerance' });
+});

@@ -11,6 +11,9 @@ const EXPECTED = [
   'log: promoted a learner to voter',
   'log: demoted a voter to learner',
   'log: removed a learner',
+  'change: of the voters',
+  'outage: a majority went on',
+  'outage: asked for the health without commits',
   'end: all voters',
 ];
 
