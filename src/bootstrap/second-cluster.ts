@@ -1,6 +1,7 @@
 import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
+import { isReplacedBy } from '../raft/timeline.js';
 import { clusterOf, findDuplicate, type RediscoveryParts } from './rediscovery.js';
 import { hasCluster, isEstablished, isSameCluster, survey } from './survey.js';
 
@@ -23,6 +24,10 @@ export async function runSecondClusterCheck({ member, clock, logger, discovery }
       dueAt = -Infinity;
     } else if (clock.now() >= dueAt) {
       const found = await survey(discovery, member.memberId);
+      // The repaired member may have an address that this cluster does not know.
+      const { timeline } = member.incarnations;
+      const timelines = found.answers.flatMap(({ cluster }) => cluster?.timeline ?? []);
+      if (timelines.some((other) => isReplacedBy(timeline, other))) return member.onReplaced();
       const other = [...found.answers, ...found.withOwnId]
         .filter(hasCluster)
         .find(

@@ -13,6 +13,7 @@ import {
   runRediscovery,
 } from '../../../src/bootstrap/rediscovery.js';
 import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
+import { runSecondClusterCheck } from '../../../src/bootstrap/second-cluster.js';
 import { StaticMember } from '../../../src/bootstrap/static-member.js';
 import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
 import { identifyCluster } from '../../../src/config/initial-cluster.js';
@@ -249,6 +250,7 @@ export class Replica extends Machine {
         onFound: (peers: readonly PeerAddress[]) => (process.found = peers),
       };
       void this.world.spawn(runRediscovery(parts));
+      if (options.hasRepairs) void this.world.spawn(runSecondClusterCheck(parts));
     }
     const stop = async (): Promise<void> => {
       await member.handOver();

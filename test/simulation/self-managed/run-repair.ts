@@ -46,7 +46,11 @@ function drawRepair(random: SeededRandom): Profile {
  */
 export async function runRepairSeed(options: WorldOptions): Promise<void> {
   const drawn = drawRepair(new SeededRandom(BigInt(options.seed)));
-  const world = new World({ ...options, profile: { ...drawn, ...options.profile } });
+  const world = new World({
+    ...options,
+    hasRepairs: true,
+    profile: { ...drawn, ...options.profile },
+  });
   const { profile, random, clusters } = world;
   world.scheduler.note(JSON.stringify(profile));
   const replicas = world.add(profile.replicas, 10);

@@ -16,6 +16,8 @@ const MAX_REPLICAS = 14;
 export interface WorldOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
   readonly profile?: Partial<Profile>;
+  /** Leaders look for other clusters, which only changes something after a repair. */
+  readonly hasRepairs?: boolean;
   /** Builds a bug into each member before it starts. */
   readonly mutate?: (member: Member) => void;
   /** Builds a bug into each replica without data. */
