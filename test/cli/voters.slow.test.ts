@@ -27,6 +27,7 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
   };
   replicas.start(first, ['--voters=1', '--zone=a', `--audit-log=${auditLog}`]);
   for (const replica of [second, third]) replicas.start(replica, ['--voters=1', '--zone=b']);
+  for (const replica of replicas.all) await replica.ready();
   await shows('status', /^cluster healthy: 1 of 1 members, quorum 1, 2 learners/m);
   await shows('status -w json', /"wantedVoters":1/);
 
