@@ -56,8 +56,7 @@ const REMEDY =
   'Start the missing members, or repair the network. If their data are lost, run ' +
   '`raftkv repair`: see docs/how-to/runbooks.md, "When the majority is lost for good".';
 
-export const STALLED_ADVICE =
-  'see docs/how-to/runbooks.md, "A member does not store entries"';
+export const STALLED_ADVICE = 'see docs/how-to/runbooks.md, "A member does not store entries"';
 
 /**
  * Asks one of the endpoints what it knows of all members, because their client URLs may be

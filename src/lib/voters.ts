@@ -1,6 +1,6 @@
 /* Arithmetic on voters that the server, the command line and the web console share. */
 
-export const MAX_VOTERS = 9;
+const MAX_VOTERS = 9;
 
 /** Why a cluster cannot have this number of voters. Null: it can. */
 export function voterCountProblem(voters: number): string | null {

@@ -5,7 +5,7 @@ import type { Raft } from './raft.js';
 /** A member that stores nothing for this many election timeouts is not healthy. */
 export const STALLED_AFTER = 1;
 /** Nor is one that lacks what was committed this many election timeouts ago. */
-export const BEHIND_AFTER = 2;
+const BEHIND_AFTER = 2;
 /** Entries do not reach a member if they are still lost after it has stalled for so long. */
 const UNREACHED_AFTER = 5;
 

@@ -33,6 +33,7 @@ import { RaftStatus } from './status.js';
 import type { ProposalOutcome } from './waiting-requests.js';
 
 export { hasQuorum, hasVote, voterSets } from './configuration.js';
+export { STALLED_AFTER } from './health.js';
 export { REMOVED_PEER_TIMEOUTS } from './leader-state.js';
 export { HEARTBEATS_BEFORE_ELECTION } from './raft.js';
 export type { ProposalOutcome };

@@ -314,7 +314,7 @@ const REFUSALS_BY_PROBLEM: Readonly<Record<ChangeProblem, RefusalCode>> = {
 };
 
 /** Voters and learners among `members`. */
-export function configurationOf(members: readonly MemberRecord[]): Configuration {
+function configurationOf(members: readonly MemberRecord[]): Configuration {
   const idsOf = (isLearner: boolean) =>
     members
       .filter((member) => member.isLearner === isLearner)

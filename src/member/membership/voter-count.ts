@@ -13,7 +13,7 @@ export function voterSettingsOf(context: MemberContext): VoterSettings {
  * of this member then counts, unless the present voters show that the others have another one. They
  * differ by one from the right number while a vote moves, and are fewer after replicas have left.
  */
-export function voterCountOf({ kv, consensus, selfManagement }: MemberContext): number {
+function voterCountOf({ kv, consensus, selfManagement }: MemberContext): number {
   const { voters } = kv().settings;
   if (voters !== 0) return voters;
   const present = consensus.configuration.voters.length;
