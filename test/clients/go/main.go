@@ -107,6 +107,23 @@ func users(ctx context.Context, client *clientv3.Client, endpoints []string) {
 	defer root.Close()
 	_, err = root.AuthDisable(ctx)
 	check(err)
+	for _, endpoint := range endpoints {
+		waitUntilOpen(ctx, endpoint)
+	}
+}
+
+// waitUntilOpen is necessary because a member asks for a user until it has applied AuthDisable.
+func waitUntilOpen(ctx context.Context, endpoint string) {
+	client := connect([]string{endpoint}, "", "")
+	defer client.Close()
+	for {
+		_, err := client.Get(ctx, "open")
+		if !errors.Is(err, rpctypes.ErrUserEmpty) {
+			check(err)
+			return
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 // watchAndLease needs all events in order, and a lease that stays alive, although each member is killed once.
