@@ -203,7 +203,7 @@ test('a stream that waits for the budget learns when its node has stopped readin
   other.addUnread(5 * MIB, true);
   const streams: ServerStream[] = [];
   const open: StreamHandler = (stream, context) => (streams.push(stream), silent(stream, context));
-  const { frames, nodeSocket } = await connected(echo, open, budget);
+  const { frames, nodeSocket, memberSocket } = await connected(echo, open, budget);
   nodeSocket.pause();
   for (const id of [1, 2]) frames.send(id, call('stream'));
   await until('both streams are open', () => streams.length === 2);
@@ -211,6 +211,7 @@ test('a stream that waits for the budget learns when its node has stopped readin
   const answers = [waiting.hasRoom(MIB)];
   waiting.onDrain(() => answers.push(waiting.hasRoom(0)));
   sending.send(Buffer.alloc(4 * MIB));
+  await until('the message waits in the socket', () => memberSocket.writableLength > MIB);
   other.close();
   await until('the stream is notified', () => answers.length === 2);
   nodeSocket.resume();

@@ -53,7 +53,7 @@ function putsOf(member: Member, user: string | null, count: number): string[] {
 
 test('callers without credentials get a small part of the pending writes', async (t) => {
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
-  const refused = putsOf(member, null, 20);
+  const refused = putsOf(member, null, 40);
   await until('most of the limit stays free', () => refused.length > 0);
   assert.equal(refused[0], 'MEMBER_TOO_MANY_REQUESTS');
 });

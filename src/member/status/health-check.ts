@@ -1,6 +1,5 @@
 import { toleranceOf } from '../../lib/voters.js';
-import { STALLED_AFTER } from '../../raft/node.js';
-import { hasVote, type RaftNode, voterSets } from '../../raft/node.js';
+import { hasVote, type RaftNode, STALLED_AFTER, voterSets } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { ClusterHealth } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';

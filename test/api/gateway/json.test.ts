@@ -14,13 +14,13 @@ const encode = (method: string, json: string) =>
 const converted = (method: string, json: string): string =>
   [...jsonOf(methodAt(method).request, encode(method, json))].join('');
 
-test('every method has a path in the JSON gateway, except RangeStream and the services of gRPC', () => {
+test('every method has a path in the JSON gateway, except Repair, RangeStream and those of gRPC', () => {
   const withoutPath = [...METHODS.values()].filter(
     ({ http, service }) => http.length === 0 && !/^(grpc|raftkv\.(raft|join))\./.test(service),
   );
   assert.deepEqual(
     withoutPath.map(({ path }) => path),
-    ['/etcdserverpb.KV/RangeStream'],
+    ['/raftkv.status.Repair/Repair', '/etcdserverpb.KV/RangeStream'],
   );
 });
 
