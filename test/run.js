@@ -23,6 +23,7 @@ const EXCEPT = '--except=';
 /** These begin first, so that no long process runs alone at the end. Folders and files. */
 const LONGEST = [
   'simulation',
+  'cluster/automation.slow.test.ts',
   'cluster/self-managed.slow.test.ts',
   'compare',
   'console/console.slow.test.ts',
