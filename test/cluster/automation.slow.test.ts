@@ -1,5 +1,7 @@
 // Accidents that a cluster survives, unless its own automation makes them worse.
 import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { raftkv } from '../cli/raftkv.js';
 import { methods } from '../wire/etcd-messages.js';
@@ -23,6 +25,13 @@ async function put({ clientPort }: Replica): Promise<boolean> {
 
 function writes(replica: Replica): Promise<void> {
   return replica.until('commits a write', () => put(replica));
+}
+
+/** The entry of a change contains its reason. No log line tells of it before its commit. */
+function hasOnDisk({ dataDir }: Replica, text: string): boolean {
+  const files = readdirSync(dataDir, { recursive: true, encoding: 'utf8' });
+  const logs = files.filter((file) => file.endsWith('.log'));
+  return logs.some((file) => readFileSync(join(dataDir, file)).includes(text));
 }
 
 /** Of three voters and a learner. */
@@ -62,6 +71,47 @@ scenario(
 );
 
 scenario(
+  'three of four replicas go on when the leader dies while it replaces a voter',
+  [],
+  async (replicas) => {
+    await addWithSlowDisks(replicas, 4);
+    const { leader, followers, learner } = await rolesOf(replicas);
+    const [witness, replaced] = followers;
+
+    // So each step of the change lasts long enough to be interrupted.
+    delaySyncs(leader, 0.4 * electionTimeoutMs);
+    await replaced.kill();
+    await witness.until('stores the change', () => hasOnDisk(witness, 'a voter makes no progress'));
+    await leader.kill();
+    replicas.start(replaced);
+
+    await writes(learner);
+    replicas.all = [witness, replaced, learner];
+    await replicas.hasVoters(3);
+  },
+  whyNoSlowDisk(),
+);
+
+scenario(
+  'when twelve of fifteen replicas stop at once, the other three get the votes',
+  [],
+  async (replicas) => {
+    const voters = await addWithSlowDisks(replicas, 3);
+    const learners: Replica[] = [];
+    while (learners.length < 12) learners.push(...(await replicas.add(3)));
+    const remaining = learners.splice(-3) as Three;
+
+    // As on a busy machine, each change of the members takes its time.
+    for (const voter of voters) delaySyncs(voter, 0.4 * electionTimeoutMs);
+    await replicas.remove([...learners, ...voters]);
+
+    await writes(remaining[0]);
+    await replicas.hasVoters(3);
+  },
+  whyNoSlowDisk(),
+);
+
+scenario(
   'a lone replica goes on when a second one joins and crashes',
   ['--leave-on-stop'],
   async (replicas) => {
@@ -74,6 +124,41 @@ scenario(
     await writes(lone);
   },
 );
+
+scenario(
+  'six replicas on three hosts survive the loss of a host from the start',
+  [],
+  async (replicas) => {
+    const all = await replicas.create(6);
+    all.forEach((replica, place) => (replica.peerHost = `127.0.0.${1 + (place >> 1)}`));
+    await replicas.run(all);
+
+    await Promise.all(all.slice(0, 2).map((replica) => replica.kill()));
+    await writes(all[2] as Replica);
+  },
+  process.platform !== 'linux' && 'needs the loopback addresses of Linux',
+);
+
+scenario('a cluster that grows into three zones survives the loss of one', [], async (replicas) => {
+  const addIn = async (zone: string, count: number): Promise<Replica[]> => {
+    const added = await replicas.create(count);
+    for (const replica of added) replicas.start(replica, [`--zone=${zone}`]);
+    await Promise.all(added.map((replica) => replica.ready()));
+    return added;
+  };
+  const first = await addIn('a', 3);
+  const zones = [first, await addIn('b', 1), await addIn('c', 1)];
+  const survivor = replicas.all.at(-1) as Replica;
+  await survivor.until('knows a voter in each zone', async () => {
+    const voters = await replicas.voters(survivor);
+    return zones.every((zone) => voters.filter((voter) => zone.includes(voter)).length === 1);
+  });
+  // This write follows the end of the change in the log.
+  await writes(survivor);
+
+  await Promise.all(first.map((replica) => replica.kill()));
+  await writes(survivor);
+});
 
 scenario('a leader with another --voters keeps the number of voters', [], async (replicas) => {
   const [other, , odd] = (await replicas.add(3)) as Three;
