@@ -105,9 +105,9 @@ export class FakeCluster {
     return { header: undefined, succeeded, responses };
   }
 
-  grant(ttlSeconds: number): { readonly ID: bigint; readonly TTL: number } {
+  grant(ttlSeconds: number, wanted = 0n): { readonly ID: bigint; readonly TTL: number } {
     const TTL = Math.max(ttlSeconds, MIN_TTL_SECONDS);
-    const ID = ++this.#lastLease;
+    const ID = wanted || ++this.#lastLease;
     this.leases.set(ID, { ttlSeconds: TTL, until: this.clock.now() + TTL * 1_000 });
     return { ID, TTL };
   }
@@ -370,8 +370,8 @@ export class FakeChannel implements Channel {
         return KVService.DeleteRange.response.encode({ header: cluster.header });
       }
       case 'LeaseGrant': {
-        const { TTL } = LeaseService.LeaseGrant.request.decode(bytes);
-        return LeaseService.LeaseGrant.response.encode({ header, ...cluster.grant(TTL) });
+        const { TTL, ID } = LeaseService.LeaseGrant.request.decode(bytes);
+        return LeaseService.LeaseGrant.response.encode({ header, ...cluster.grant(TTL, ID) });
       }
       case 'LeaseKeepAlive': {
         const { ID } = LeaseService.LeaseKeepAlive.request.decode(bytes);

@@ -31,6 +31,22 @@ test('clients get a lock in the order of their requests, with increasing tokens'
   }
 });
 
+test('a leader keeps its election when it has proclaimed with another lease', async () => {
+  const { client, coordinator } = world().join();
+  const [first, second] = [0x694d77aa9e38260fn, 0x694d77aa9e382611n];
+  for (const id of [first, second]) await client.leaseGrant(60, id);
+  const key = `jobs/${first.toString(16)}`;
+  await client.put(key, 'campaign', { lease: first });
+  // As Go's ResumeElection does with a new session.
+  await client.put(key, 'proclaim', { lease: second });
+  assert.equal(await coordinator.tryLock('jobs'), null);
+
+  await client.del(key);
+  await coordinator.once(key, () => undefined);
+  await client.put(`jobs/${second.toString(16)}`, 'data', { lease: first });
+  assert.ok(await coordinator.tryLock('jobs'));
+});
+
 test('a release wakes only the next waiting client', async () => {
   const { cluster, join } = world();
   const first = await join().coordinator.lock('jobs');

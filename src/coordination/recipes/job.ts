@@ -9,7 +9,8 @@ import { type Context, type Operation, run, untilClosed } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import type { Call } from '../types.js';
 import { LiveMap } from './mirror.js';
-import { DEFAULT_KEEP_MS, DONE, KEEP, runOnce } from './once.js';
+import { DEFAULT_KEEP_MS, KEEP, runOnce } from './once.js';
+import { DONE } from './own-keys.js';
 import { callBack, type Claim, isAbort, retry, warnOfFailure } from './work.js';
 
 /*

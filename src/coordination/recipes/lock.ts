@@ -260,9 +260,9 @@ export class ReadWriteLock {
   /** Acquires the lock alone, like {@link Coordinator.lock}. */
   async write(options?: LockOptions): Promise<Lock> {
     checkOptions('write', options, LOCK);
-    const matches = (suffix: string, lease: bigint): boolean => {
+    const matches = (suffix: string, kv: KeyValue): boolean => {
       const [, id] = /^(?:read|write)\/(.+)$/s.exec(suffix) ?? [];
-      return id !== undefined && isReaderOrWriter(id, lease);
+      return id !== undefined && isReaderOrWriter(id, kv);
     };
     return this.#acquire('write', `${this.name}/`, matches, options);
   }
@@ -274,7 +274,7 @@ export class ReadWriteLock {
   }
 }
 
-function isReaderOrWriter(id: string, lease: bigint): boolean {
+function isReaderOrWriter(id: string, { lease }: KeyValue): boolean {
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
 

@@ -18,6 +18,7 @@ import {
   withLabel,
 } from './holder.js';
 import { Lock } from './lock.js';
+import { DONE } from './own-keys.js';
 import { type ReadResult, waitUntil } from './watch.js';
 import { type Claim, createClaim } from './work.js';
 
@@ -31,7 +32,6 @@ import { type Claim, createClaim } from './work.js';
  */
 
 const RUNNING = 'running';
-export const DONE = 'done';
 /** Outlasts a key that is named after a date, in all time zones. */
 export const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The longest TTL of etcd. */

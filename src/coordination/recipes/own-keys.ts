@@ -10,15 +10,20 @@ import { oldestIn, prefixRange } from '../values.js';
  * ignores the others.
  */
 
+/** The value of a key of `once` whose work is done. */
+export const DONE = 'done';
+/** The form of almost all lease IDs that a server chooses. */
+const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
+
 /** The keys of a recipe. */
 export interface OwnKeys {
   readonly prefix: Bytes;
   /** @param suffix the key without the prefix */
-  readonly matches: (suffix: string, lease: bigint) => boolean;
+  readonly matches: (suffix: string, kv: KeyValue) => boolean;
 }
 
-export function isOwn({ prefix, matches }: OwnKeys, { key, lease }: KeyValue): boolean {
-  return matches(key.toString('latin1', toBuffer(prefix).length), lease);
+export function isOwn({ prefix, matches }: OwnKeys, kv: KeyValue): boolean {
+  return matches(kv.key.toString('latin1', toBuffer(prefix).length), kv);
 }
 
 /** Whether the suffix is the key's own lease ID. npm's `etcd3` writes it in decimal digits. */
@@ -26,9 +31,20 @@ export function namesLease(suffix: string, lease: bigint): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
 }
 
+/**
+ * Whether the key may be that of a leader that has proclaimed with another lease than that of its
+ * campaign. Go's `ResumeElection` with a new session does this, and `Proclaim` without a lease.
+ */
+function hasChangedLease(suffix: string, { lease, version, value }: KeyValue): boolean {
+  return version > 1 && lease !== 0n && CHOSEN_LEASE_ID.test(suffix) && value.toString() !== DONE;
+}
+
 /** The keys of those who own or wait for a lock, or who take part in an election. */
 export function candidatesOf(name: string): OwnKeys {
-  return { prefix: `${name}/`, matches: namesLease };
+  return {
+    prefix: `${name}/`,
+    matches: (suffix, kv) => namesLease(suffix, kv.lease) || hasChangedLease(suffix, kv),
+  };
 }
 
 /**

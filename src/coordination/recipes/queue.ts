@@ -18,7 +18,7 @@ import { WAIT, type WaitOptions, waitUntil } from './watch.js';
 const READ_ITEMS = 16;
 
 /** The key of a lock can have the same form, but it has a lease. */
-function isItem(suffix: string, lease: bigint): boolean {
+function isItem(suffix: string, { lease }: KeyValue): boolean {
   return lease === 0n && /^[0-9a-f]{16}$/.test(suffix);
 }
 
