@@ -1,10 +1,18 @@
 import { once } from 'node:events';
-import { type IncomingMessage, request as plainRequest } from 'node:http';
-import { request as secureRequest, type RequestOptions } from 'node:https';
+import { type IncomingMessage, Agent as PlainAgent, request as plainRequest } from 'node:http';
+import { type RequestOptions, Agent as SecureAgent, request as secureRequest } from 'node:https';
 import { isIP } from 'node:net';
 import { type Duplex, Readable } from 'node:stream';
 import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
+
+/**
+ * The options of Node's global agents. Those are not used, because `NODE_USE_ENV_PROXY` sends all
+ * their requests through a proxy, also the ones for credentials.
+ */
+const AGENT_OPTIONS = { keepAlive: true, timeout: 5_000 };
+const PLAIN = { request: plainRequest, agent: new PlainAgent(AGENT_OPTIONS) };
+const SECURE = { request: secureRequest, agent: new SecureAgent(AGENT_OPTIONS) };
 
 export interface HttpRequest {
   /** Default: GET. */
@@ -42,8 +50,8 @@ export async function sendRequest(url: URL, request: HttpRequest): Promise<Incom
 }
 
 function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex }) {
-  const request = url.protocol === 'https:' ? secureRequest : plainRequest;
-  return request(url, { ...options, lookup: lookupUntil(options.signal) });
+  const { request, agent } = url.protocol === 'https:' ? SECURE : PLAIN;
+  return request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
 }
 
 /** A proxy forwards a request in clear, and opens a tunnel for TLS (RFC 9110, 9.3.6). */

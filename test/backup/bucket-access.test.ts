@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import type { IncomingMessage } from 'node:http';
+import http, { type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
@@ -86,6 +86,29 @@ test('an instance gets the keys of its role', async (t) => {
   assert.deepEqual(requests.map(signerOf), ['vm token-of-vm']);
   process.env['AWS_EC2_METADATA_DISABLED'] = 'true';
   await assert.rejects(list(), /needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role/);
+});
+
+test('the keys of a role do not pass a proxy that the process has set for all requests', async (t) => {
+  const [agent] = await serve(t, (_request, response) =>
+    response.end(JSON.stringify(keysFor('pod'))),
+  );
+  await fakeBucket(t, { AWS_CONTAINER_CREDENTIALS_FULL_URI: agent });
+  // NODE_USE_ENV_PROXY sends the requests of this agent to HTTP_PROXY.
+  const connect = t.mock.method(http.globalAgent, 'createConnection');
+  await list();
+  assert.equal(connect.mock.callCount(), 0);
+});
+
+test('no error shows the id of a key, or a token that is not valid in a header', async (t) => {
+  const [url] = await serve(t, (request, response) =>
+    request.url === '/keys'
+      ? response.end(JSON.stringify(keysFor('hid\nden')))
+      : response.writeHead(403).end('<Code>Denied</Code><Message>No such key: GK31</Message>'),
+  );
+  setVariables(t, { ...KEYS, AWS_ACCESS_KEY_ID: 'GK31', AWS_ENDPOINT_URL_S3: url });
+  await assert.rejects(list(), /403 Denied: No such key: \.+; check/);
+  process.env = { AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/keys`, AWS_ENDPOINT_URL_S3: url };
+  await assert.rejects(list(), /: the response has no valid AccessKeyId; check/);
 });
 
 test('a proxy forwards requests in clear', async (t) => {

@@ -9,6 +9,11 @@ import { isLoopback } from '../../config/urls.js';
 const MAX_TEXT_BYTES = 4 * 1024 * 1024;
 const MAX_EXPLANATION_LENGTH = 300;
 
+/** Printable ASCII without spaces. The error for an invalid header would show its value. */
+export function isWord(value: unknown): value is string {
+  return typeof value === 'string' && /^[!-~]+$/.test(value);
+}
+
 /** The standard variables of AWS and of proxies. No error shows their values. */
 export class Variables {
   constructor(private readonly environment: NodeJS.ProcessEnv) {}
@@ -21,7 +26,7 @@ export class Variables {
   /** For a value that becomes a header. @throws ConfigError */
   word(name: string): string | undefined {
     const value = this.text(name);
-    if (value === undefined || /^[!-~]+$/.test(value)) return value;
+    if (value === undefined || isWord(value)) return value;
     throw new ConfigError(`${name} contains a space or a character that is not ASCII`);
   }
 

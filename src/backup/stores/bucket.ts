@@ -8,6 +8,7 @@ import { asError, RaftkvError } from '../../lib/errors.js';
 import { sendRequest } from '../../lib/http.js';
 import { DISCARD_UPLOAD_MS } from '../../lib/limits.js';
 import { onAbort } from '../../lib/on-abort.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
 import { elementsOf, explanationOf, readText, textOf, Variables } from './aws.js';
 import { type AccessKeys, type Credentials, credentialsOf } from './credentials.js';
 import { PART_BYTES, Parts } from './parts.js';
@@ -15,6 +16,7 @@ import {
   type FileReader,
   type FileStore,
   type ListedFile,
+  parseBackupName,
   type StoredFile,
   UnverifiedBackupError,
 } from './store.js';
@@ -133,7 +135,9 @@ export class BackupBucket implements FileStore {
       await this.read({ name, sizeBytes }, verify);
       return sizeBytes;
     } catch (cause) {
-      await this.#discard(name, {});
+      // A name that a person has chosen may have had a backup, and this one may be good.
+      const isScheduled = parseBackupName(name) !== null;
+      if (isScheduled || cause instanceof SnapshotStreamError) await this.#discard(name, {});
       const { message } = asError(cause);
       throw new UnverifiedBackupError(`${this.locationOf(name)} cannot be read back: ${message}`);
     }
@@ -254,7 +258,7 @@ export class BackupBucket implements FileStore {
       });
       const { statusCode: status = 0 } = response;
       if (status < 300) return await read(response, onData);
-      const secrets = [keys.secretAccessKey, keys.sessionToken];
+      const secrets = [keys.secretAccessKey, keys.sessionToken, keys.accessKeyId];
       const explanation = explanationOf(await readText(response), secrets);
       throw this.#error(name, `${method} has failed with ${status} ${explanation}`.trim(), status);
     } catch (thrown) {

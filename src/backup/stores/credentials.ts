@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { ConfigError } from '../../config/errors.js';
 import { asError } from '../../lib/errors.js';
 import { type HttpRequest, sendRequest } from '../../lib/http.js';
-import { explanationOf, readText, textOf, type Variables } from './aws.js';
+import { explanationOf, isWord, readText, textOf, type Variables } from './aws.js';
 
 const CONTAINER_URL = 'http://169.254.170.2';
 const INSTANCE_URL = 'http://169.254.169.254';
@@ -63,8 +63,8 @@ async function keysOf(role: Role, signal: AbortSignal): Promise<AccessKeys> {
     const fields = await role.ask(AbortSignal.any([signal, timeout]));
     const read = (...names: string[]): string => {
       const value = names.map(fields).find(Boolean);
-      if (typeof value === 'string') return value;
-      throw new Error(`the response has no ${names[0]}`);
+      if (isWord(value)) return value;
+      throw new Error(`the response has no valid ${names[0]}`);
     };
     const keys = {
       accessKeyId: read('AccessKeyId'),

@@ -46,7 +46,8 @@ export interface BackupStore extends Files {
   /** What the names of new backups need after `.db`: `.age` if they are encrypted. */
   readonly suffix: string;
   /**
-   * Stores a backup, reads it back and verifies it. Leaves nothing if it fails.
+   * Stores a backup, reads it back and verifies it. Leaves nothing if it fails, except after
+   * UnverifiedBackupError.
    *
    * @param expectedBytes the approximate size
    * @returns the size in the store

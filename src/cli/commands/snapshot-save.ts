@@ -64,7 +64,8 @@ export const save = defineCommand({
         version === '' ? '' : `Server version ${version}\n`,
       ]);
     } catch (thrown) {
-      if (!signal.aborted) throw thrown;
+      const { UnverifiedBackupError } = await import('../../backup/stores/store.js');
+      if (!signal.aborted || thrown instanceof UnverifiedBackupError) throw thrown;
       throw new Failure(ExitCode.interrupted, `interrupted; nothing was saved at ${path}`);
     }
   },
