@@ -356,11 +356,10 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    const published = { ...known, name, clientURLs, commandVersion, incarnation };
-    this.set(published);
+    // The version before this entry counts: an older build still applies the one that raises it.
+    const options = this.#commandVersion >= SETTINGS_VERSION && { zone, votersOption };
+    this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#raiseCommandVersion();
-    if (this.#commandVersion < SETTINGS_VERSION) return;
-    this.set({ ...published, zone, votersOption });
     this.#settings = settingsAfter(this.#settings, this.list());
   }
 

@@ -41,6 +41,13 @@ test('records no zone and no setting while a member runs 0.2.0', () => {
   );
 });
 
+test('applies the entry that raises the version as 0.2.0 does, which stops only after it', () => {
+  const { table, start } = clusterOf(1);
+  assert.equal(start(1, { zone: 'a', votersOption: 1 }), 0);
+  assert.deepEqual([table.commandVersion, table.get(1n)?.zone], [5, '']);
+  assert.equal(start(1, { zone: 'a', votersOption: 1 }), 1);
+});
+
 test('adopts the option of all members, or else the present number of voters', () => {
   assert.equal(running(3, 3, 3, 3).table.settings.voters, 3);
   assert.equal(running(1, 3).table.settings.voters, 3);
