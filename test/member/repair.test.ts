@@ -149,6 +149,15 @@ test('the flag acts once, and again after a start without it', async () => {
   });
 });
 
+test('a repair by the command does not make a forgotten flag act again', async () => {
+  await withMember(async (disk) => {
+    await repair(disk, 'flag');
+    await repair(disk, 'command', 0xeen);
+    await repair(disk, 'flag', 0xffn);
+    assert.equal((await stateOf(disk)).clusterId, 0xeen);
+  });
+});
+
 test('a repair continues with data that the old cluster has refused', async () => {
   await withMember(async (disk) => {
     const refused = await openMemberDisk(options(OLD), disk);

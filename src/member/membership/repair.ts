@@ -101,12 +101,14 @@ async function repair(
     // change, because a member that is a majority by itself must never use the old cluster id.
     await record('begun');
     const revision = await beginTimeline(data, marker.memberId, clusterId, parts);
-    await record(trigger === 'flag' ? 'done' : 'over');
+    // The stage `done` keeps the flag from acting again at the next start.
+    const hasFlag = trigger === 'flag' || marker.forced?.stage === 'done';
+    await record(hasFlag ? 'done' : 'over');
     const ids = {
       clusterId: formatPaddedId(clusterId),
       formerClusterId: formatPaddedId(formerClusterId),
     };
-    const advice = trigger === 'flag' ? '; remove --force-new-cluster' : '';
+    const advice = hasFlag ? '; remove --force-new-cluster' : '';
     logger.warn({ ...ids, revision }, `created a new cluster with this member only${advice}`);
   } finally {
     await data.close();
