@@ -12,7 +12,7 @@ const REJOIN_CODES: readonly MemberErrorCode[] = [
   'MEMBER_DATA_COPIED',
 ];
 
-/** A member that has no entries gives up its cluster. Only then are its data deleted. */
+/** A member that has no entries gives up its cluster. Its data are deleted. */
 export class AbandonedClusterError extends MemberError {
   constructor(message: string) {
     super('MEMBER_CANNOT_JOIN', message);
@@ -20,7 +20,10 @@ export class AbandonedClusterError extends MemberError {
 }
 
 interface Stoppable {
-  readonly member: { peersAndSelf(): readonly { readonly peerURLs: readonly string[] }[] };
+  readonly member: {
+    readonly consensus: { readonly configuration: { readonly voters: readonly bigint[] } };
+    peersAndSelf(): readonly { readonly peerURLs: readonly string[] }[];
+  };
   /** Closes the data directory. Can be called several times. */
   stop(): Promise<void>;
 }
@@ -112,10 +115,13 @@ export class ReplicaLife<Running extends Stoppable> {
   async #restart(reason: MemberError): Promise<void> {
     const { signal } = this.#stopping;
     const isRepair = reason instanceof RestartForRepair;
-    this.#formerPeerUrls = this.current.member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
+    const { member } = this.current;
+    this.#formerPeerUrls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     try {
       await this.current.stop();
-      if (!isRepair) await this.#setAside(reason);
+      // A member that has joined knows no voters until its first snapshot.
+      const isEmpty = member.consensus.configuration.voters.length === 0;
+      if (!isRepair) await this.#setAside(reason, isEmpty);
       await this.#startMember(signal, isRepair ? 'command' : null);
       this.parts.onRejoined();
     } catch (thrown) {
@@ -123,11 +129,11 @@ export class ReplicaLife<Running extends Stoppable> {
     }
   }
 
-  async #setAside(reason: MemberError): Promise<void> {
+  async #setAside(reason: MemberError, isEmpty = false): Promise<void> {
     const { code } = reason;
     this.parts.logger.warn({ code }, 'this member has ended, joining again as a new one');
     // Empty databases must not replace those that are kept.
-    await this.parts.setAside?.(!(reason instanceof AbandonedClusterError));
+    await this.parts.setAside?.(!isEmpty && !(reason instanceof AbandonedClusterError));
   }
 
   #canRejoin(thrown: unknown): thrown is MemberError {
