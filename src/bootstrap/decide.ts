@@ -5,7 +5,7 @@ import { formatId } from '../lib/ids.js';
 import { majorityOf } from '../lib/voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
-import { wantedVoters } from '../member/membership/wanted-voters.js';
+import { assumeHealthy, wantedVoters } from '../member/membership/wanted-voters.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import {
   type Decision,
@@ -172,15 +172,9 @@ function bootstrap({ own, answers }: Knowledge, { voters }: SelfManagedPolicy): 
 /** Those that a leader would choose, so that no vote has to move after the bootstrap. */
 function firstVoters(own: Replica, others: readonly Answer[], voters: number): MemberRecord[] {
   const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
-  const healthy = { isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
-  const candidates = [own, ...sorted].map((replica) => {
-    return {
-      ...initialMemberOf(replica),
-      ...healthy,
-      zone: replica.zone,
-      isLeader: replica === own,
-    };
-  });
+  const candidates = [own, ...sorted].map((replica) =>
+    assumeHealthy({ ...initialMemberOf(replica), zone: replica.zone }, replica === own),
+  );
   return wantedVoters(candidates, { voters, knowsZones: true }).map(initialMemberOf);
 }
 

@@ -122,7 +122,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     const listed = member.peersAndSelf().flatMap((record) => record.peerURLs);
     const result = await survey(discovery, memberId, listed);
     if (consensus.isStopped) return;
-    // Of two processes with one id, that with a leader stays, and else that at the listed URL.
+    // Of two processes with one id, the one with a leader stays, or else the listed one.
     const original = findDuplicate(member, result);
     const isListed = hasMoved && original?.peerURLs.join() === own.peerURLs.join();
     if (original && (consensus.leaderId === null || isListed)) {
@@ -131,9 +131,8 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
         'one of the two data directories is a copy';
       return member.leave(new MemberError('MEMBER_DATA_COPIED', text));
     }
+    if (isReplaced(member, result)) return member.onReplaced();
     for (const { id, peerURLs, cluster } of result.answers) {
-      const { timeline } = member.incarnations;
-      if (cluster?.timeline && isReplacedBy(timeline, cluster.timeline)) return member.onReplaced();
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved =
         cluster.timeline && canBelieve(member.incarnations.timeline, cluster.timeline);
@@ -144,6 +143,12 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (consensus.leaderId === null) checkCluster(parts, result, log);
     else if (hasMoved) await recordAddress(parts, log);
   }
+}
+
+/** Whether a repair has replaced the cluster of this member by one that answers. */
+export function isReplaced({ incarnations }: ReplicaMember, { answers }: Survey): boolean {
+  const timelines = answers.flatMap(({ cluster }) => cluster?.timeline ?? []);
+  return timelines.some((other) => isReplacedBy(incarnations.timeline, other));
 }
 
 /** Another process that runs as this member, and has a leader. */
@@ -181,7 +186,7 @@ function checkCluster(
   log: LimitedLog,
 ): void {
   const voters = member.peersAndSelf().filter(({ isLearner }) => !isLearner);
-  // A member keeps its id when it becomes a new cluster by force, or is restored.
+  // A member keeps its id when it repairs its cluster, or is restored.
   const isForeign = ({ cluster }: Answer) => cluster && !isSameCluster(cluster, clusterOf(member));
   const present = answers.filter((answer) => !isForeign(answer));
   const presentIds = new Set([member.memberId, ...present.map(({ id }) => id)]);

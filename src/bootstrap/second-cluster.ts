@@ -1,8 +1,7 @@
 import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import { isReplacedBy } from '../raft/timeline.js';
-import { clusterOf, findDuplicate, type RediscoveryParts } from './rediscovery.js';
+import { clusterOf, findDuplicate, isReplaced, type RediscoveryParts } from './rediscovery.js';
 import { hasCluster, isEstablished, isSameCluster, survey } from './survey.js';
 
 /** How often a leader asks the discovered addresses, in election timeouts. */
@@ -25,9 +24,7 @@ export async function runSecondClusterCheck({ member, clock, logger, discovery }
     } else if (clock.now() >= dueAt) {
       const found = await survey(discovery, member.memberId);
       // The repaired member may have an address that this cluster does not know.
-      const { timeline } = member.incarnations;
-      const timelines = found.answers.flatMap(({ cluster }) => cluster?.timeline ?? []);
-      if (timelines.some((other) => isReplacedBy(timeline, other))) return member.onReplaced();
+      if (isReplaced(member, found)) return member.onReplaced();
       const other = [...found.answers, ...found.withOwnId]
         .filter(hasCluster)
         .find(

@@ -57,7 +57,7 @@ export class StaticMember {
     const isExtended = members.length > 0 && members.length + added.length <= listed.members.length;
     if (listed.clusterId === clusterId || !isExtended) return;
     const answers = await this.#ask(added);
-    // After --force-new-cluster, the former cluster knows the name of this member.
+    // After a repair, the former cluster knows the name of this member.
     const second = answers.find(({ cluster }) =>
       cluster.members.some(({ id, name }) => id === listed.memberId && name === ''),
     );

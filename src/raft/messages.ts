@@ -59,6 +59,11 @@ export function configurationFrom({
   return outgoingVoters.length > 0 ? { voters, learners, outgoingVoters } : { voters, learners };
 }
 
+/** The ids of all members, the voters first. */
+export function memberIdsOf({ voters, learners }: Configuration): MemberId[] {
+  return [...voters, ...learners];
+}
+
 /** The configuration that ends a joint change. */
 export function withoutOutgoing({ voters, learners }: Configuration): Configuration {
   return { voters, learners };

@@ -1,5 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { toleranceOf, votersAmong } from '../../lib/voters.js';
+import { memberIdsOf } from '../../raft/messages.js';
 import { hasQuorum, hasVote } from '../../raft/node.js';
 import type {
   DescribedMember,
@@ -112,7 +113,7 @@ function judgeRepair(
 ): { refusal: string; betterEndpoints?: readonly string[] } {
   const { memberId, name, consensus, kv } = context;
   const { configuration, log } = consensus;
-  const isMember = [...configuration.voters, ...configuration.learners].includes(memberId);
+  const isMember = memberIdsOf(configuration).includes(memberId);
   if (!isMember || kv().members().length === 0) {
     return { refusal: `${name} was removed, or has no usable data; use another member` };
   }

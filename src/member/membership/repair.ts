@@ -11,6 +11,7 @@ import { replay } from '../../kv/replay.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { RaftLog } from '../../raft/log.js';
+import { memberIdsOf } from '../../raft/messages.js';
 import { hasQuorum } from '../../raft/node.js';
 import type { ClusterDescription } from '../../rpc/generated/raftkv.raft.js';
 import type { Disk } from '../../storage/disk.js';
@@ -88,7 +89,7 @@ async function repair(
   const data = await openMemberDisk(identity, disk, { logger, isAlone: true });
   try {
     const { configuration } = new RaftLog(data.loaded.snapshot, data.loaded.entries);
-    if (![...configuration.voters, ...configuration.learners].includes(marker.memberId)) {
+    if (!memberIdsOf(configuration).includes(marker.memberId)) {
       throw cannotRepair('the member was removed, or has not received its data; use another one');
     }
     if (!begun && trigger === 'flag') {

@@ -9,7 +9,7 @@ import type { MembershipApi } from '../api.js';
 import type { MemberContext } from '../context.js';
 import type { SelfManagementOptions } from '../options.js';
 import { voterSettingsOf } from './voter-count.js';
-import { isStopping, movedVotes, wantedVoters } from './wanted-voters.js';
+import { assumeHealthy, isStopping, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
  * A member with a persistent directory stops without a hand-over when a leader has changed nothing
@@ -131,13 +131,13 @@ export class SelfManagement {
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
-    const patienceMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
+    const timeoutMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
     let [change, unchangedSince] = [0, clock.now()];
     while (!consensus.isStopped && !this.#hasHandedOver()) {
       const [now, current] = [clock.now(), consensus.log.configurationIndex];
       const hasLeader = consensus.hasActiveLeader();
       if (!hasLeader || current !== change) [change, unchangedSince] = [current, now];
-      const isLate = now >= Math.min(deadline, unchangedSince + patienceMs);
+      const isLate = now >= Math.min(deadline, unchangedSince + timeoutMs);
       if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
         const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
         logger.warn({ reason }, 'stopping without a complete hand-over');
@@ -168,8 +168,7 @@ export class SelfManagement {
     // Its vote counts until the end of the joint change is committed.
     if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
     if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
-    const well = { isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
-    const all = members().map((one) => ({ ...one, ...well, isLeader: one.id === leaderId }));
+    const all = members().map((member) => assumeHealthy(member, member.id === leaderId));
     // A leader that is managed by hand has no autopilot.
     if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
     const wanted = wantedVoters(all, voterSettingsOf(this.context));

@@ -26,6 +26,11 @@ export interface MemberHealth extends MemberRecord {
   readonly silentFor: number;
 }
 
+/** For callers that do not lead, and so do not know who is healthy. */
+export function assumeHealthy(member: MemberRecord, isLeader: boolean): MemberHealth {
+  return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
+}
+
 export interface VoterSettings {
   /** How many members should vote. */
   readonly voters: number;

@@ -1,5 +1,6 @@
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
+import { memberIdsOf } from '../../raft/messages.js';
 import type {
   ClusterHealth,
   DescribedMember,
@@ -59,13 +60,13 @@ export class StatusReporter {
   /** See `MemberApi.describeMembers`. */
   async describeMembers(): Promise<readonly DescribedMember[]> {
     const { kv, consensus, heartbeatIntervalMs } = this.context;
-    const { voters, learners } = consensus.configuration;
-    const known = withUnknown(kv().members(), [...voters, ...learners]);
+    const { configuration } = consensus;
+    const known = withUnknown(kv().members(), memberIdsOf(configuration));
     const statuses = await Promise.all(known.map(({ id }) => this.ask(id, heartbeatIntervalMs)));
     // Of all that answer, only the member with the latest log is sure to get their votes.
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
     const latest = answers.find((status) => status.voters.length > 0);
-    const incoming = latest?.voters ?? voters;
+    const incoming = latest?.voters ?? configuration.voters;
     const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;
     const unhealthyIds = answers.find(({ health }) => health)?.health?.unhealthyIds ?? [];
     return withUnknown(known, [...incoming, ...outgoing]).map((member, place) => {

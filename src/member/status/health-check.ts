@@ -1,4 +1,5 @@
 import { toleranceOf } from '../../lib/voters.js';
+import { memberIdsOf } from '../../raft/messages.js';
 import { hasVote, type RaftNode, STALLED_AFTER, voterSets } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { ClusterHealth } from '../../rpc/generated/raftkv.status.js';
@@ -41,7 +42,8 @@ export class HealthCheck {
     for (; ; await clock.sleep(POLL_MS)) {
       const health = clusterHealthOf(consensus);
       if (health === undefined || clock.now() >= at + limitMs) return health;
-      const isComplete = clock.now() >= entry.at + limitMs || !membersIn(consensus).some(isAwaited);
+      const isWaiting = memberIdsOf(consensus.configuration).some(isAwaited);
+      const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
       // A pause of this process looks like a failure of all others, until it reads their replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
@@ -53,11 +55,7 @@ export function clusterHealthOf(consensus: RaftStatus): ClusterHealth | undefine
   if (!consensus.isLeader || consensus.isStopped) return undefined;
   const isHealthy = (id: bigint) => consensus.healthOf(id).isHealthy;
   return {
-    unhealthyIds: membersIn(consensus).filter((id) => !isHealthy(id)),
+    unhealthyIds: memberIdsOf(consensus.configuration).filter((id) => !isHealthy(id)),
     tolerance: toleranceOf(voterSets(consensus.configuration), isHealthy),
   };
-}
-
-function membersIn({ configuration }: RaftStatus): bigint[] {
-  return [...configuration.voters, ...configuration.learners];
 }
