@@ -56,14 +56,14 @@ test('an upload has a checksum, and is removed if it is read back with damage', 
   assert.deepEqual([...objects], [[OLD, BACKUP]]);
 });
 
-test('a backup that has replaced another one stays if only its download fails', async (t) => {
+test('a backup stays if only its download fails', async (t) => {
   const { objects, faults } = await fakeBucket(t);
   await write(BUCKET, null, 'latest.db');
   for (const name of ['latest.db', NEW]) {
     faults.push((response) => response.writeHead(403).end());
     await assert.rejects(write(BUCKET, null, name), /cannot be read back: .*403/);
   }
-  assert.deepEqual([...objects.keys()], ['latest.db']);
+  assert.deepEqual([...objects.keys()], ['latest.db', NEW]);
 });
 
 test('a download with a wrong length is repeated, and never leads to an older backup', async (t) => {

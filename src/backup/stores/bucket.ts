@@ -16,7 +16,6 @@ import {
   type FileReader,
   type FileStore,
   type ListedFile,
-  parseBackupName,
   type StoredFile,
   UnverifiedBackupError,
 } from './store.js';
@@ -135,9 +134,8 @@ export class BackupBucket implements FileStore {
       await this.read({ name, sizeBytes }, verify);
       return sizeBytes;
     } catch (cause) {
-      // A name that a person has chosen may have had a backup, and this one may be good.
-      const isScheduled = parseBackupName(name) !== null;
-      if (isScheduled || cause instanceof SnapshotStreamError) await this.#discard(name, {});
+      // After a failed download it may be good, and the only backup there is.
+      if (cause instanceof SnapshotStreamError) await this.#discard(name, {});
       const { message } = asError(cause);
       throw new UnverifiedBackupError(`${this.locationOf(name)} cannot be read back: ${message}`);
     }
