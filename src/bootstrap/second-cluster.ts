@@ -1,8 +1,9 @@
 import { formatId } from '../lib/ids.js';
 import { LimitedLog } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
+import { isReplacedBy } from '../raft/timeline.js';
 import { clusterOf, findDuplicate, isReplaced, type RediscoveryParts } from './rediscovery.js';
-import { hasCluster, isEstablished, isSameCluster, survey } from './survey.js';
+import { hasCluster, isEstablished, isSameCluster, type MemberAnswer, survey } from './survey.js';
 
 /** How often a leader asks the discovered addresses, in election timeouts. */
 const SECOND_CLUSTER_TIMEOUTS = 10;
@@ -25,8 +26,13 @@ export async function runSecondClusterCheck({ member, clock, logger, discovery }
       const found = await survey(discovery, member.memberId);
       // The repaired member may have an address that this cluster does not know.
       if (isReplaced(member, found)) return member.onReplaced();
+      // After a repair, the other remaining members need a moment to notice it.
+      const { timeline } = member.incarnations;
+      const isEnding = ({ leaderId, cluster }: MemberAnswer) =>
+        leaderId === 0n && !!cluster.timeline && isReplacedBy(cluster.timeline, timeline);
       const other = [...found.answers, ...found.withOwnId]
         .filter(hasCluster)
+        .filter((answer) => !isEnding(answer))
         .find(
           ({ cluster }) => isEstablished(cluster) && !isSameCluster(cluster, clusterOf(member)),
         );

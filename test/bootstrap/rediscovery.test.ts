@@ -3,6 +3,8 @@ import { test } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type ReplicaMember, runRediscovery } from '../../src/bootstrap/rediscovery.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
+import { runSecondClusterCheck } from '../../src/bootstrap/second-cluster.js';
+import type { Member } from '../../src/member/member.js';
 import { NO_ANSWER } from '../../src/bootstrap/survey.js';
 import { ManualClock } from '../manual-clock.js';
 
@@ -128,4 +130,40 @@ test('a copy that leads gives way only to the member at the listed URL', async (
   const listedAt = (url: string) => ({ consensus, members: () => [{ id: 1n, peerURLs: [url] }] });
   assert.equal(await endOf(1, [leader(1n, 'b', 7n)], listedAt('b')), 'MEMBER_DATA_COPIED');
   assert.equal(await endOf(1, [leader(1n, 'b', 7n)], listedAt('c')), null);
+});
+
+/** What the leader of a cluster that a repair has made of cluster 7 reports of `other`. */
+async function secondClusterAfterRepair(other: Replica): Promise<string[]> {
+  const clock = new ManualClock();
+  const reports: string[] = [];
+  const member = {
+    memberId: 1n,
+    clusterId: 8n,
+    isLeader: true,
+    isStopped: false,
+    electionTimeoutMs: 1_000,
+    incarnations: { timeline: { ...TIMELINE, id: 8n, ancestors: [TIMELINE.id] }, own: OWN },
+    removedIds: new Set(),
+    peersAndSelf: () => [],
+    reportSecondCluster: (url: string) => reports.push(url),
+  };
+  const running = runSecondClusterCheck({
+    member: member as unknown as Member,
+    clock,
+    logger: silentLogger,
+    discovery: { discover: async () => ['b'], describe: async () => other },
+  });
+  await clock.run(1_000);
+  member.isStopped = true;
+  await clock.run(1_000);
+  await running;
+  return reports;
+}
+
+test('members that a repair has replaced are a second cluster only with a leader', async () => {
+  const replaced = leader(2n, 'b', 7n);
+  const stranger = leader(2n, 'b', 9n, { ...TIMELINE, id: 9n });
+  assert.deepEqual(await secondClusterAfterRepair({ ...replaced, leaderId: 0n }), ['']);
+  assert.deepEqual(await secondClusterAfterRepair(replaced), ['b']);
+  assert.deepEqual(await secondClusterAfterRepair({ ...stranger, leaderId: 0n }), ['b']);
 });
