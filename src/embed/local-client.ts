@@ -13,21 +13,34 @@ import { temporaryDirectories } from './temporary-directory.js';
  * Runs `work` with a client that has all permissions. Unlike a node, it never starts a member.
  *
  * @param dataDir null: that of the only member without `dataDir` that this user runs
+ * @param timeoutMs how long to wait until the member accepts calls
  * @throws ConfigError
  */
 export async function withEmbeddedMember<T>(
   dataDir: string | null,
+  timeoutMs: number,
   work: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
   const endpoint = dataDir ?? (await onlyTemporaryMember());
   const socket = await connectPrivately(memberSocket(endpoint));
   const clock = new SystemClock();
-  const connection = await new Promise<MemberConnection | null>((resolve) => {
+  const connection = await new Promise<MemberConnection | null>((resolve, reject) => {
     if (socket === null) return resolve(null);
+    const timer = setTimeout(() => {
+      const text =
+        `the replica in ${endpoint} is no member after ${timeoutMs} ms. ` +
+        'If its log says "waiting to join a cluster", use another replica that has data';
+      reject(new ConfigError(text));
+      socket.destroy();
+    }, timeoutMs);
     const opened: MemberConnection = new MemberConnection(socket, clock, ({ kind }) => {
-      if (kind === 'state') resolve(opened);
+      if (kind === 'state') settle(opened);
     });
-    void opened.closed.then(() => resolve(null));
+    const settle = (outcome: MemberConnection | null): void => {
+      clearTimeout(timer);
+      resolve(outcome);
+    };
+    void opened.closed.then(() => settle(null));
   });
   if (connection === null) {
     throw new ConfigError(`no application of this user runs a member in ${endpoint}`);

@@ -380,6 +380,7 @@ test('endpoints that do not answer', async () => {
       1,
       /^Error: no endpoint answers \(127\.0\.0\.1:1: connection refused\); .*`raftkv dev`$/m,
     ],
+    'repair --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers .*has data.*--embedded/],
     'watch k --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers/],
     'lock k --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers/],
     'get k --endpoints 127.0.0.1:99999': [2, /ports end at 65535/],

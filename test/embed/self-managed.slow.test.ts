@@ -170,7 +170,24 @@ test('a replica without dataDir repairs a lost majority, by a method and by a co
   assert.ok((await coordinator.lock('free')).token > lostToken + 1_000);
 
   await loseMajority(await startOthers());
-  const { code, stderr } = await raftkv(['repair', '--embedded', '--yes'], { environment });
+  const line = ['repair', '--embedded', '--yes', '--command-timeout=60s'];
+  const { code, stderr } = await raftkv(line, { environment });
   assert.equal(code, 0, stderr);
   assert.equal((await coordinator.get('key'))?.value, 'kept');
+});
+
+test('raftkv repair gives up at a replica that waits to join', async () => {
+  const [dataDir, discover] = [folder(), await freeUrl()];
+  const stop = new AbortController();
+  const options = { dataDir, cluster: { discover }, logger: silentLogger, signal: stop.signal };
+  const ended = assert.rejects(startNode(options));
+  atEnd(() => {
+    stop.abort();
+    return ended;
+  });
+  await until('the replica listens', () => existsSync(memberSocket(dataDir)));
+  const line = ['repair', `--data-dir=${dataDir}`, '--yes', '--command-timeout=200ms'];
+  const { code, stderr } = await raftkv(line);
+  assert.equal(code, 1);
+  assert.match(stderr, /is no member after 200 ms.*use another replica/);
 });

@@ -1,4 +1,5 @@
 import type { Client } from '../../client/client.js';
+import { ClientError } from '../../client/errors.js';
 import { executeRepair, planRepair, type RepairLogin } from '../../client/repair.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import type { RepairResponse } from '../../rpc/generated/raftkv.status.js';
@@ -23,7 +24,7 @@ export const repair = defineCommand({
   async run({ flags, globals }) {
     if (flags.embedded || flags['data-dir'] !== '') {
       const { withEmbeddedMember } = await import('../../embed/local-client.js');
-      return withEmbeddedMember(flags['data-dir'] || null, (client) =>
+      return withEmbeddedMember(flags['data-dir'] || null, globals.commandTimeoutMs, (client) =>
         repairWith(client, {}, flags.yes),
       );
     }
@@ -45,9 +46,19 @@ async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<strin
   const outcomes = await Promise.allSettled(globals.endpoints.map(ask));
   const answers = outcomes.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
   const first = answers.find(({ plan }) => plan.refusal === '') ?? answers[0];
-  if (first === undefined) throw (outcomes[0] as PromiseRejectedResult).reason;
+  if (first === undefined) throw explained((outcomes[0] as PromiseRejectedResult).reason);
   const better = await Promise.any(first.plan.betterEndpoints.map(ask)).catch(() => null);
   return (better?.plan.refusal === '' ? better : first).endpoint;
+}
+
+/** The usual advice, to start a member or a new cluster, would mislead here. */
+function explained(thrown: unknown): unknown {
+  if (!(thrown instanceof ClientError) || thrown.code !== 'CLIENT_UNREACHABLE') return thrown;
+  if (/certificate|TLS/.test(thrown.message)) return thrown;
+  return commandError(
+    `${thrown.message}; set --endpoints to a member that has data. ` +
+      'For the member of an application, use --embedded or --data-dir',
+  );
 }
 
 async function repairWith(client: Client, login: RepairLogin, isConfirmed: boolean): Promise<void> {
@@ -72,7 +83,9 @@ function consequencesOf(plan: RepairResponse): string {
     `These voters do not answer: ${missing.join(', ')}.`,
     `${name} becomes a new cluster, with its data up to revision ${revision}` +
       (unappliedEntries > 0 ? ` and ${unappliedEntries} later entries of its log.` : '.'),
-    ...(survivors.length > 0 ? [`No more data are at: ${survivors.join(', ')}.`] : []),
+    ...(survivors.length > 0
+      ? [`These members answer, and have no later data: ${survivors.join(', ')}.`]
+      : []),
     '',
     '- Writes that only the missing voters have stored are lost, also acknowledged ones.',
     '- A lock among these writes can be granted again while its owner still uses it.',
