@@ -101,10 +101,12 @@ function obstacleToBootstrap(known: Knowledge, policy: SelfManagedPolicy): strin
     return (
       `this replica has seen cluster ${seenCluster.id}, and none of its members answers now; ` +
       `start them. If that cluster is lost for good, delete ${seenCluster.path} ` +
-      'to allow a new one'
+      'to allow a new one, which has no keys or users unless it restores a backup'
     );
   }
-  if (gaps.length > 0) return gaps.join('; ');
+  if (gaps.length > 0) {
+    return `${gaps.join('; ')}; a new cluster needs an answer from every address in discovery`;
+  }
   if (!policy.allowsBootstrap) {
     return 'no discovered replica has a cluster, and bootstrap is not allowed';
   }

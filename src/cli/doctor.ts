@@ -430,10 +430,13 @@ export function judgeCluster(report: ClusterReport): Finding[] {
 }
 
 /** A cluster that survives no failure at all has other findings. */
-function judgeZone(zone: Zone, { tolerance }: Verdict): Finding {
+function judgeZone(zone: Zone, { tolerance, zones }: Verdict): Finding {
   if (zone.survivesLoss) return ok('zones', zoneLine(zone));
-  const advice = tolerance > 0 ? 'run members in at least three zones' : '';
-  return warning('zones', zoneLine(zone), advice);
+  const advice =
+    zones.length < 3
+      ? 'run members in at least three zones'
+      : 'it needs healthy voters in at least three zones';
+  return warning('zones', zoneLine(zone), tolerance > 0 ? advice : '');
 }
 
 const uncapitalized = (text: string): string => text.replace(/^./, (first) => first.toLowerCase());

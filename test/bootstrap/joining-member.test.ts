@@ -100,7 +100,10 @@ test('replicas wait for a discovered address, however long it is silent', async 
   replicas.start('abc', 'abcd');
   await replicas.clock.run(60_000);
   assert.equal(replicas.started, '');
-  assert.equal(replicas.reasonOf('a'), 'no answer from d: silence');
+  assert.equal(
+    replicas.reasonOf('a'),
+    'no answer from d: silence; a new cluster needs an answer from every address in discovery',
+  );
   replicas.start('d', 'abcd');
   await replicas.clock.run(2_000);
   assert.equal(replicas.started, 'abc');

@@ -189,6 +189,18 @@ test('doctor warns of a zone or a host whose loss stops the cluster', () => {
   assert.deepEqual(problems({}, { peerUrl: 'http://h1:2480' }, {}), [fatal('host h1: 2 voters')]);
 });
 
+test('doctor asks for more zones only if the members have fewer than three', () => {
+  const advice = (...sketches: readonly Sketch[]) =>
+    judgeCluster({ views: cluster(...sketches), remedy: '', wantedVoters: 3 })
+      .filter(({ found }) => found.includes('does not survive'))
+      .map(({ advice }) => advice);
+  const [a, b, c] = [{ zone: 'a' }, { zone: 'b' }, { zone: 'c' }];
+  assert.deepEqual(advice(a, a, b), ['run members in at least three zones']);
+  assert.deepEqual(advice(a, a, b, { ...c, ...learner, ...dead }), [
+    'it needs healthy voters in at least three zones',
+  ]);
+});
+
 test('doctor leaves the members of a self-managed cluster to the cluster', () => {
   const advice = (...sketches: readonly Sketch[]): string[] => {
     const views = cluster(...sketches.map((sketch) => ({ phase: 'running', ...sketch })));
