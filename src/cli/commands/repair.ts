@@ -69,7 +69,8 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
   const { clusterId, revision } = await executeRepair(client, login, plan);
   const next = plan.isSelfManaged
     ? 'The other replicas join it by themselves.'
-    : 'Add members with `raftkv member add`, and start them with empty data directories.';
+    : 'Add each further member with `raftkv member add --learner`, start it with an empty data ' +
+      'directory, and run `raftkv member promote`.';
   await writeOut([
     `Repaired: ${plan.name} is cluster ${formatPaddedId(clusterId)}, at revision ${revision}.\n`,
     `${next}\n`,
