@@ -123,9 +123,14 @@ const APPLICATION = `
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import type { EmbeddedNode } from 'raftkv';
-import type { Coordinator, Lock } from 'raftkv/client';
+import type { Coordinator, Job, Lock } from 'raftkv/client';
 declare const node: EmbeddedNode;
-declare function sendInvoices(options: { signal: AbortSignal; day?: string; fence?: number }): Promise<void>;
+declare function sendInvoices(options: { signal: AbortSignal; day?: string; tick?: Date; fence?: number }): Promise<void>;
+declare function migrate(options: { signal: AbortSignal; fence: number }): Promise<void>;
+declare function syncTenant(id: string, options: { signal: AbortSignal; fence?: number }): Promise<void>;
+declare function askOperator(question: string): Promise<boolean>;
+declare const tenantIds: string[], newTenantIds: string[];
+declare const invoices: Job;
 declare const day: string;
 declare const c: Coordinator;
 declare const lock: Lock;
