@@ -116,8 +116,13 @@ export class Gateway {
       call.request.socket.setTimeout(0);
       handler(message, call, (failure, reply = EMPTY) => {
         call.onCancel(null);
-        if (failure) call.fail(failure);
-        else sendReply(method, call, reply);
+        if (failure) return call.fail(failure);
+        // The caller may be the state machine, which must not see an exception.
+        try {
+          sendReply(method, call, reply);
+        } catch (thrown) {
+          call.fail(statusOf(asError(thrown), this.options.logger));
+        }
       });
     });
   }
@@ -206,15 +211,17 @@ export class Gateway {
   }
 }
 
+/** @throws if a small reply cannot be converted. The call is not over then */
 function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
   const { request, response, writer } = call;
+  const json = jsonOf(method.response, reply);
+  const text = reply.length <= PIECE_BYTES ? [...json].join('') : null;
   if (!call.setOver(Status.OK)) return;
   call.meter.onSent(reply.length);
   request.socket.setTimeout(UNREAD_MS);
   for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value);
-  const json = jsonOf(method.response, reply);
-  if (reply.length <= PIECE_BYTES) {
-    response.end([...json].join(''));
+  if (text !== null) {
+    response.end(text);
     return;
   }
   writer.write(reply.length, json, call.budget.hadRoom);

@@ -163,6 +163,13 @@ test('errors have the HTTP status and the fields of etcd', async () => {
   assert.equal((await fetch(`http://127.0.0.1:${gateway.port}/v3/kv/range`)).status, 501);
 });
 
+test('a reply that cannot be converted to JSON fails its call, not the process', async () => {
+  const truncated = Buffer.from([0x0a, 0x7f]);
+  const handler: UnaryHandler = (_request, _call, reply) => setImmediate(reply, null, truncated);
+  const gateway = await open({ unary: { [RANGE]: handler } });
+  assert.equal((await post(gateway, '/v3/kv/range', '{}')).status, 500);
+});
+
 test('rejects a body that is too large before it is complete', async () => {
   const gateway = await open({
     unary: { [RANGE]: () => assert.fail('the handler must not be called') },
