@@ -17,6 +17,7 @@ import {
   type Answer,
   type Discovery,
   isSameCluster,
+  listOf,
   NO_ANSWER,
   type Survey,
   survey,
@@ -126,10 +127,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     const original = findDuplicate(member, result);
     const isListed = hasMoved && original?.peerURLs.join() === own.peerURLs.join();
     if (original && (consensus.leaderId === null || isListed)) {
-      const text =
-        `member ${formatId(memberId)} already runs at ${original.url}: ` +
-        'one of the two data directories is a copy';
-      return member.leave(new MemberError('MEMBER_DATA_COPIED', text));
+      return member.leave(copyOf(original));
     }
     if (isReplaced(member, result)) return member.onReplaced();
     for (const { id, peerURLs, cluster } of result.answers) {
@@ -149,6 +147,33 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
 export function isReplaced({ incarnations }: ReplicaMember, { answers }: Survey): boolean {
   const timelines = answers.flatMap(({ cluster }) => cluster?.timeline ?? []);
   return timelines.some((other) => isReplacedBy(incarnations.timeline, other));
+}
+
+/**
+ * Call it before a member starts. The only voter needs no peer to lead, so a copy of its data would
+ * accept writes until discovery has found the original.
+ *
+ * @throws MemberError MEMBER_DATA_COPIED
+ */
+export async function requireNoOriginal(
+  member: ReplicaMember,
+  peerURLs: readonly string[],
+  describe: Discovery['describe'],
+): Promise<void> {
+  const { memberId, consensus } = member;
+  if (!consensus.isVoter || consensus.otherVoters.length > 0) return;
+  const listed = member.peersAndSelf().find(({ id }) => id === memberId)?.peerURLs ?? [];
+  const former = listed.filter((url) => !peerURLs.includes(url));
+  const original = findDuplicate(member, await survey(listOf(former, describe), memberId));
+  if (original) throw copyOf(original);
+}
+
+function copyOf({ id, url }: Answer): MemberError {
+  const text = `member ${formatId(id)} already runs at ${url}`;
+  return new MemberError(
+    'MEMBER_DATA_COPIED',
+    `${text}: one of the two data directories is a copy`,
+  );
 }
 
 /** Another process that runs as this member, and has a leader. */

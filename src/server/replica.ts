@@ -1,4 +1,9 @@
-import { admitReplica, describeMember, runRediscovery } from '../bootstrap/rediscovery.js';
+import {
+  admitReplica,
+  describeMember,
+  requireNoOriginal,
+  runRediscovery,
+} from '../bootstrap/rediscovery.js';
 import { runSecondClusterCheck } from '../bootstrap/second-cluster.js';
 import type { Discovery } from '../bootstrap/survey.js';
 import type { SelfManagementConfig } from '../config/self-management.js';
@@ -68,6 +73,12 @@ export class Replica {
         );
       },
     };
+  }
+
+  /** @throws MemberError MEMBER_DATA_COPIED */
+  requireNoOriginal(member: Member): Promise<void> {
+    const discovery = this.discovery(this.#closing.signal);
+    return requireNoOriginal(member, this.#peerURLs, (url) => discovery.describe(url));
   }
 
   /** Runs until the member stops. */

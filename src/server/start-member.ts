@@ -69,6 +69,7 @@ export async function startMember(
     },
     beforeBootstrap: async () => checks?.awaitInitialMembers(),
     beforeStart: async (loaded) => {
+      await replica?.requireNoOriginal(loaded);
       await peers.connect(loaded);
       if (!replica) checks = new StaticMember(loaded, peers.describe, clock);
       const { bootstrap } = config;

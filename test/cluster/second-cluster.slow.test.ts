@@ -123,6 +123,21 @@ scenario('copies of all machines displace no running member', [], async (replica
   for (const copy of copies) assert.deepEqual(await keysOf(copy), ['key']);
 });
 
+scenario('a copy of the only voter accepts no write', ['--voters=1'], async (replicas, t) => {
+  const [original] = (await replicas.add(1)) as [Replica];
+  const [copy] = (await replicas.create(1)) as [Replica];
+  original.pause();
+  cpSync(original.dataDir, copy.dataDir, { recursive: true });
+  original.resume();
+
+  // The copy is a majority by itself, and a silent address delays discovery.
+  const silent = await listen(t, (socket) => socket.on('error', () => undefined).resume());
+  copy.start([`--join=${silent},${original.address}`, `--listen-peer-urls=${copy.peerUrl}`]);
+  await copy.ready();
+  await put(copy, 'key');
+  assert.deepEqual(await keysOf(original), ['key']);
+});
+
 function isSetAside({ dataDir }: Replica): boolean {
   return existsSync(join(dataDir, 'set-aside'));
 }
