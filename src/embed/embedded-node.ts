@@ -229,7 +229,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    *
    * @returns whether `confirm` has agreed. The node is then ready
    * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
-   *   member has later data; the errors of {@link ready}; ClientError
+   *   member has later data or repairs; the errors of {@link ready}; ClientError
    */
   async repair(options: RepairOptions): Promise<boolean> {
     checkOptions('repair', options, { confirm: is.anything });

@@ -73,6 +73,11 @@ export interface MemberApi {
   recentHealth(): Promise<ClusterHealth | undefined>;
   /** What a repair of the cluster with the data of this member would do, or why it must not. */
   planRepair(): Promise<RepairResponse>;
+  /**
+   * Like `planRepair`, but the other members then refuse to repair. Unless the result is a refusal,
+   * call `stopForRepair`.
+   */
+  announceRepair(): Promise<RepairResponse>;
   /** Stops the member. Its server starts it again, as the only member of a new cluster. */
   stopForRepair(): void;
   /** Where the time of a call went that has just ended. The times are clock readings (ms). */

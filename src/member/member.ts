@@ -40,7 +40,12 @@ import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
 import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
-import { planRepair, REPLACED_TEXT, RestartForRepair } from './membership/lost-majority.js';
+import {
+  announceRepair,
+  planRepair,
+  REPLACED_TEXT,
+  RestartForRepair,
+} from './membership/lost-majority.js';
 import { REMOVED_TEXT } from './membership/membership.js';
 import type { MemberOptions } from './options.js';
 import { stagesOf } from './requests/stages.js';
@@ -358,6 +363,10 @@ export class Member implements MemberApi {
 
   planRepair(): Promise<RepairResponse> {
     return planRepair(this.#parts.context, this.#parts.reporter);
+  }
+
+  announceRepair(): Promise<RepairResponse> {
+    return announceRepair(this.#parts.context, this.#parts.reporter);
   }
 
   stopForRepair(): void {

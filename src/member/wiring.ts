@@ -232,9 +232,10 @@ export function wire(
   }
 
   /** Answers a question of a peer about this member. */
-  async function callPeer({ request }: PeerRequest): Promise<PeerResponse | null> {
+  async function callPeer({ originId, request }: PeerRequest): Promise<PeerResponse | null> {
     switch (request?.case) {
       case 'status': {
+        if (request.value.isRepairing) reporter.announcedRepairs.set(originId, context.clock.now());
         const value = await reporter.answer(request.value.healthMaxAgeMs);
         return { memberId, response: { case: 'status', value } };
       }

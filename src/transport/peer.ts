@@ -167,7 +167,7 @@ export class Peer {
     if (this.#incarnationIds.get(stream) !== published.id) return undefined;
     const reply = stream.call('callPeer', {
       originId,
-      request: { case: 'status', value: { healthMaxAgeMs: 0 } },
+      request: { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } },
     });
     const isAlive = await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })]);
     return isAlive ? published : undefined;

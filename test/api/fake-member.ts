@@ -227,6 +227,10 @@ export class FakeMember implements MemberApi {
     return Promise.reject(new Error('a fake member has no data'));
   }
 
+  announceRepair(): Promise<never> {
+    return this.planRepair();
+  }
+
   stopForRepair(): void {}
 
   async describeMembers(): Promise<readonly DescribedMember[]> {

@@ -156,7 +156,7 @@ test(
 );
 
 scenario(
-  'after a repair at a learner, the voters that were only cut off join it by themselves',
+  'repairs at two learners at once give one cluster, which the voters that were cut off join',
   [`--election-timeout=${electionTimeoutMs}`, `--heartbeat-interval=${electionTimeoutMs / 10}`],
   async (replicas) => {
     const voters = await replicas.add(3);
@@ -171,9 +171,13 @@ scenario(
       });
     }
 
-    const { code, stdout, stderr } = await commandAt(learner, 'repair --yes');
-    assert.equal(code, 0, stderr);
-    const repaired = /Repaired: r4/.test(stdout) ? learner : otherLearner;
+    const repairAt = (replica: Replica) => commandAt(replica, 'repair --yes');
+    const outcomes = await Promise.all([learner, otherLearner].map(repairAt));
+    // Both refuse if their announcements cross.
+    if (outcomes.every(({ code }) => code !== 0)) outcomes.push(await repairAt(learner));
+    const names = outcomes.flatMap(({ stdout }) => /Repaired: (\w+)/.exec(stdout)?.[1] ?? []);
+    assert.equal(new Set(names).size, 1, JSON.stringify(outcomes));
+    const repaired = names[0] === learner.name ? learner : otherLearner;
     const { clusterId } = await repaired.status();
     assert.ok((await put(repaired, 'new/1')) > formerRevision + 1_000_000n);
 

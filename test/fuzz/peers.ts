@@ -67,7 +67,7 @@ export class PeersTarget {
 
     const status = await honest.ask('callPeer', {
       originId: HONEST,
-      request: { case: 'status', value: { healthMaxAgeMs: 1 } },
+      request: { case: 'status', value: { healthMaxAgeMs: 1, isRepairing: false } },
     });
     assert.equal(status?.case, 'callPeerReply', 'another member got no reply');
     await until(

@@ -19,9 +19,10 @@ export function repairService(
       call.caller = await passwords.verifyLocally(user, password, call);
     }
     member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
-    const plan = await member.planRepair();
+    const isMeant = memberId === member.memberId;
+    const plan = await (isMeant ? member.announceRepair() : member.planRepair());
     if (memberId === 0n) return RepairResponse.encode(plan);
-    const refusal = memberId === plan.memberId ? plan.refusal : `the call has reached ${plan.name}`;
+    const refusal = isMeant ? plan.refusal : `the call has reached ${plan.name}`;
     if (refusal !== '') {
       const message = `raftkv: nothing was repaired: ${refusal}`;
       throw new StatusError({ code: Status.FAILED_PRECONDITION, message });

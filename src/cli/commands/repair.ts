@@ -78,7 +78,7 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
 }
 
 function consequencesOf(plan: RepairResponse): string {
-  const { name, revision, unappliedEntries, missing, survivors, isSelfManaged } = plan;
+  const { name, revision, unappliedEntries, missing, survivors, outdated, isSelfManaged } = plan;
   const fate = isSelfManaged ? 'set their data aside and join again' : 'stop, and keep their data';
   const lines = [
     `These voters do not answer: ${missing.join(', ')}.`,
@@ -95,6 +95,12 @@ function consequencesOf(plan: RepairResponse): string {
     `  Stop them first: all that they accept is lost when they reach ${name}.`,
     `- All other members ${fate}.`,
   ];
+  if (outdated.length > 0) {
+    lines.push(
+      `  But release 0.2.0 does not, and can go on as a second cluster: ${outdated.join(', ')}.`,
+      '  Stop these members, and upgrade them before you start them again.',
+    );
+  }
   return `${lines.join('\n')}\n\n`;
 }
 

@@ -1,3 +1,4 @@
+import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
 import { formatId } from '../../lib/ids.js';
 import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { memberIdsOf } from '../../raft/messages.js';
@@ -13,6 +14,8 @@ import { MemberError } from '../errors.js';
 /** Election timeouts without a leader until the first report, and between two reports. */
 const FIRST_REPORT_TIMEOUTS = 5;
 const NEXT_REPORT_TIMEOUTS = 60;
+/** Election timeouts for which a member may be silent after it has announced a repair. */
+const REPAIR_TIMEOUTS = 60;
 
 const RUNBOOK = 'docs/how-to/runbooks.md, "When the majority is lost for good"';
 
@@ -79,12 +82,35 @@ interface Survivor {
   readonly status: MemberStatus;
 }
 
+/** See StatusReporter. */
+interface RepairReporter {
+  ownRepairs: number;
+  readonly announcedRepairs: ReadonlyMap<bigint, number>;
+  ask(peer: bigint): Promise<MemberStatus | undefined>;
+}
+
+/**
+ * See `MemberApi.announceRepair`. A member announces before it asks. So of two members that reach
+ * each other, at least one learns of the other's repair, and refuses.
+ *
+ * @throws MemberError MEMBER_STOPPED
+ */
+export async function announceRepair(
+  context: MemberContext,
+  reporter: RepairReporter,
+): Promise<RepairResponse> {
+  reporter.ownRepairs++;
+  const plan = await planRepair(context, reporter);
+  if (plan.refusal !== '') reporter.ownRepairs--;
+  return plan;
+}
+
 /** See `MemberApi.planRepair`. @throws MemberError MEMBER_STOPPED */
 export async function planRepair(
   context: MemberContext,
-  reporter: { ask(peer: bigint): Promise<MemberStatus | undefined> },
+  reporter: RepairReporter,
 ): Promise<RepairResponse> {
-  const { clusterId, memberId, name, consensus, kv } = context;
+  const { clusterId, memberId, name, consensus, kv, clock, electionTimeoutMs } = context;
   const { configuration } = consensus;
   const { voters, learners } = configuration;
   const isAsking = kv().members().length > 0 && !consensus.hasActiveLeader();
@@ -93,6 +119,10 @@ export async function planRepair(
   if (consensus.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
   const survivors = peers.flatMap((id, at) => (answers[at] ? { id, status: answers[at] } : []));
   const missing = peers.filter((id, at) => !answers[at] && hasVote(configuration, id));
+  const outdated = peers.filter((id) => kv().member(id)?.commandVersion === FIRST_COMMAND_VERSION);
+  const since = clock.now() - REPAIR_TIMEOUTS * electionTimeoutMs;
+  const isRestarting = (id: bigint) => (reporter.announcedRepairs.get(id) ?? -Infinity) > since;
+  const rival = peers.find((id, at) => answers[at]?.isRepairing ?? isRestarting(id));
   return {
     clusterId,
     memberId,
@@ -102,14 +132,17 @@ export async function planRepair(
     unappliedEntries: consensus.log.lastIndex - consensus.lastApplied,
     missing: missing.map((id) => nameOf(context, id)).sort(),
     survivors: survivors.map(({ id }) => nameOf(context, id)).sort(),
+    outdated: outdated.map((id) => nameOf(context, id)).sort(),
     betterEndpoints: [],
-    ...judgeRepair(context, survivors),
+    ...judgeRepair(context, survivors, rival),
   };
 }
 
+/** @param rival another member that repairs the cluster */
 function judgeRepair(
   context: MemberContext,
   survivors: readonly Survivor[],
+  rival: bigint | undefined,
 ): { refusal: string; betterEndpoints?: readonly string[] } {
   const { memberId, name, consensus, kv } = context;
   const { configuration, log } = consensus;
@@ -119,6 +152,10 @@ function judgeRepair(
   }
   if (consensus.hasActiveLeader() || survivors.some(({ status }) => status.leaderId !== 0n)) {
     return { refusal: 'the cluster has a leader; see `raftkv status`' };
+  }
+  if (rival !== undefined) {
+    const advice = 'if that fails, try again at one member only';
+    return { refusal: `a repair has also begun at ${nameOf(context, rival)}; ${advice}` };
   }
   const isAnswering = (voter: bigint) =>
     voter === memberId || survivors.some(({ id }) => id === voter);

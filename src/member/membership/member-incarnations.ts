@@ -72,7 +72,7 @@ export class MemberIncarnations implements IncarnationCheck {
   ): Promise<void> {
     const { memberId, members, heartbeatIntervalMs } = this.context;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
-    const request = { case: 'status', value: { healthMaxAgeMs: 0 } } as const;
+    const request = { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } } as const;
     const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;
     return this.node.abstainDuring(async () => {

@@ -23,6 +23,10 @@ const RECENT_CHECK_TIMEOUTS = 5;
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
+  /** The repairs that this member is about to begin. */
+  ownRepairs = 0;
+  /** When (clock, ms) each peer has last announced a repair. */
+  readonly announcedRepairs = new Map<bigint, number>();
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
 
@@ -110,7 +114,8 @@ export class StatusReporter {
   async ask(id: bigint, healthMaxAgeMs = 0): Promise<MemberStatus | undefined> {
     const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
     if (id === memberId) return this.answer(healthMaxAgeMs);
-    const request = { case: 'status', value: { healthMaxAgeMs } } as const;
+    const isRepairing = this.ownRepairs > 0;
+    const request = { case: 'status', value: { healthMaxAgeMs, isRepairing } } as const;
     const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
     const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
@@ -146,6 +151,7 @@ export class StatusReporter {
       health: undefined,
       lastLogIndex: consensus.log.lastIndex,
       lastLogTerm: consensus.log.lastTerm,
+      isRepairing: this.ownRepairs > 0,
       keys: kv().liveKeys,
       compactRevision: kv().compactRevision,
       leaderChanges: consensus.counts.recentLeaders.map(({ leaderId, term, at }) => ({
