@@ -2,10 +2,11 @@ import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId } from '../lib/ids.js';
-import { majorityOf } from '../lib/voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 import { assumeHealthy, wantedVoters } from '../member/membership/wanted-voters.js';
+import { type Configuration, configurationFrom } from '../raft/messages.js';
+import { hasQuorum, voterSets } from '../raft/node.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import {
   type Decision,
@@ -82,16 +83,30 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): Decision {
 }
 
 function whyLeaderless(members: readonly MemberAnswer[]): string {
-  const [{ cluster }] = members as [MemberAnswer];
-  const voters = cluster.members.filter(({ isLearner }) => !isLearner);
-  const missing = voters.filter(({ id }) => !members.some((member) => member.id === id));
+  const [first] = members as [MemberAnswer];
+  const { cluster } = first;
+  const configuration = configurationOf(first);
+  const answers = (voter: bigint) => members.some(({ id }) => id === voter);
   const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;
-  if (voters.length - missing.length >= majorityOf(voters.length)) return leaderless;
-  const names = missing.map((voter) => voter.name || urlOf(voter)).sort();
+  if (hasQuorum(configuration, answers)) return leaderless;
+  const voters = [...new Set(voterSets(configuration).flat())];
+  const missing = voters.filter((id) => !answers(id));
+  const nameOf = (voter: bigint) => {
+    const record = cluster.members.find(({ id }) => id === voter);
+    return record ? record.name || urlOf(record) : formatId(voter);
+  };
+  const names = missing.map(nameOf).sort();
   return (
     `${leaderless}: ${missing.length} of its ${voters.length} voters are missing ` +
     `(${names.join(', ')}). ${LOST_MAJORITY_REMEDY}`
   );
+}
+
+/** A member of 0.2.0, and one that has no log yet, tell only their list of members. */
+function configurationOf({ configuration, cluster }: MemberAnswer): Configuration {
+  if (configuration?.voters.length) return configurationFrom(configuration);
+  const voters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+  return { voters, learners: [] };
 }
 
 /** Why the replicas must not create a cluster, although none of them has one. */

@@ -16,6 +16,7 @@ import { AbandonedClusterError } from './replica-life.js';
 import {
   type Answer,
   type Discovery,
+  hasCluster,
   isSameCluster,
   listOf,
   NO_ANSWER,
@@ -54,6 +55,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     leaderId: member.consensus.leaderId ?? 0n,
     firstRevision: isNew ? member.revision : 0,
     incarnationId: member.incarnations.own.id,
+    configuration: { outgoingVoters: [], ...member.consensus.configuration },
   };
 }
 
@@ -122,6 +124,7 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
 
     const listed = member.peersAndSelf().flatMap((record) => record.peerURLs);
     const result = await survey(discovery, memberId, listed);
+    if (await isReplaced(member, result.answers, discovery)) return member.onReplaced();
     if (consensus.isStopped) return;
     // Of two processes with one id, the one with a leader stays, or else the listed one.
     const original = findDuplicate(member, result);
@@ -129,7 +132,6 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (original && (consensus.leaderId === null || isListed)) {
       return member.leave(copyOf(original));
     }
-    if (isReplaced(member, result)) return member.onReplaced();
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved =
@@ -143,10 +145,33 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
   }
 }
 
-/** Whether a repair has replaced the cluster of this member by one that answers. */
-export function isReplaced({ incarnations }: ReplicaMember, { answers }: Survey): boolean {
-  const timelines = answers.flatMap(({ cluster }) => cluster?.timeline ?? []);
-  return timelines.some((other) => isReplacedBy(incarnations.timeline, other));
+/**
+ * Whether a repair has replaced the cluster of this member by one that has answered. A member
+ * leaves its cluster when it is repaired. So if one runs in both clusters, the repair was made with
+ * a copy of its data, and replaces nothing.
+ */
+export async function isReplaced(
+  member: ReplicaMember,
+  answers: readonly Answer[],
+  discovery: Pick<Discovery, 'describe'>,
+): Promise<boolean> {
+  const { memberId, incarnations } = member;
+  for (const { cluster } of answers.filter(hasCluster)) {
+    if (!cluster.timeline || !isReplacedBy(incarnations.timeline, cluster.timeline)) continue;
+    const ids = cluster.members.map(({ id }) => id);
+    if (ids.includes(memberId)) continue;
+    const shared = member.peersAndSelf().filter(({ id }) => ids.includes(id));
+    const urls = shared.flatMap(({ peerURLs }) => peerURLs);
+    const listed = await survey(
+      listOf(urls, (url) => discovery.describe(url)),
+      memberId,
+    );
+    const hasOriginal = [...answers, ...listed.answers]
+      .filter(hasCluster)
+      .some((one) => ids.includes(one.id) && isSameCluster(one.cluster, clusterOf(member)));
+    if (!hasOriginal) return true;
+  }
+  return false;
 }
 
 /**

@@ -25,7 +25,7 @@ export async function runSecondClusterCheck({ member, clock, logger, discovery }
     } else if (clock.now() >= dueAt) {
       const found = await survey(discovery, member.memberId);
       // The repaired member may have an address that this cluster does not know.
-      if (isReplaced(member, found)) return member.onReplaced();
+      if (await isReplaced(member, found.answers, discovery)) return member.onReplaced();
       // After a repair, the other remaining members need a moment to notice it.
       const { timeline } = member.incarnations;
       const isEnding = ({ leaderId, cluster }: MemberAnswer) =>

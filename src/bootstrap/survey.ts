@@ -29,7 +29,7 @@ export type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
 
 /** The result of asking all addresses once. */
 export interface Survey {
-  /** One for each other id, also if it answers at several addresses. Sorted by `url`. */
+  /** One for each other process, also if it answers at several addresses. Sorted by `url`. */
   readonly answers: readonly Answer[];
   /** The answers with the id of this process: its own, and those from copies of its data. */
   readonly withOwnId: readonly Answer[];
@@ -68,10 +68,16 @@ export async function survey(
   // Anybody can forward a call, and a copy of a member answers at another address than the known.
   const preferred = [...all.filter(isDirect), ...all];
   const answers = preferred
-    .filter((answer, place) => place === preferred.findIndex(({ id }) => id === answer.id))
+    .filter((answer, place) => place === preferred.findIndex((one) => isSameMember(one, answer)))
     .filter(({ id }) => id !== ownId)
     .sort((a, b) => (a.url < b.url ? -1 : 1));
   return { answers, withOwnId: all.filter(({ id }) => id === ownId), gaps: gaps.sort() };
+}
+
+/** A copy of a member keeps its id when a repair makes it a cluster of its own. */
+function isSameMember(one: Answer, other: Answer): boolean {
+  if (one.id !== other.id) return false;
+  return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;
 }
 
 /** Whether the process has answered at a URL that it advertises. */

@@ -22,13 +22,15 @@ export function settingsAfter(
 ): ClusterSettings {
   const voters = members.filter(({ isLearner }) => !isLearner);
   if (voters.some(({ votersOption }) => !votersOption)) return settings;
-  // A learner that has stopped may never return.
+  // A member that has stopped may never return, as after a deployment was scaled down.
   const options = members
-    .filter(({ isLearner, management }) => !isLearner || !management?.isStopping)
+    .filter(({ management }) => !management?.isStopping)
     .flatMap(({ votersOption }) => votersOption || []);
   const [option = 0] = options;
-  // The last replica of a cluster that has shrunk does not speak for all.
-  const isAgreed = options.every((one) => one === option) && options.length > settings.voters / 2;
+  // The last replica that remains, or that runs, does not speak for all.
+  const isAlone = options.length === 1 && members.length > 1;
+  const areEnough = options.length > settings.voters / 2 && !isAlone;
+  const isAgreed = areEnough && options.every((one) => one === option);
   if (isAgreed && option !== settings.agreedVotersOption) {
     return { voters: option, agreedVotersOption: option };
   }

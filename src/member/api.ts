@@ -1,3 +1,4 @@
+import type { Configuration } from '../raft/messages.js';
 import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
@@ -55,6 +56,8 @@ export interface MemberApi {
   /** Runs all work for clients that can take long. */
   readonly scheduler: TurnScheduler;
   status(): MemberStatus;
+  /** The latest configuration in the log says who votes. The list of members may differ. */
+  readonly consensus: { readonly configuration: Configuration };
   /**
    * Whether this member is the leader, and has applied everything that was committed until an
    * election timeout ago. If a lease exists here, it has not expired: a new leader extends all

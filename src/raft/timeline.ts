@@ -17,7 +17,7 @@ export interface Timeline {
   readonly ancestors: readonly bigint[];
 }
 
-/** Whether `other` has taken the place of `own`. The members of `own` must stop then. */
+/** Whether a repair has made `other` from the data of `own`, or from a copy of them. */
 export function isReplacedBy(own: Timeline, other: Timeline): boolean {
   return other.ancestors.includes(own.id);
 }

@@ -1,4 +1,4 @@
-import { clusterOf } from '../bootstrap/rediscovery.js';
+import { clusterOf, isReplaced } from '../bootstrap/rediscovery.js';
 import { type Discovery, isSameCluster, listOf, survey } from '../bootstrap/survey.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
@@ -6,7 +6,7 @@ import type { Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
-import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
+import type { PeerAddress } from '../raft/ports.js';
 import { canBelieve } from '../raft/timeline.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
@@ -37,8 +37,7 @@ export class PeerNetwork {
   #found: readonly PeerAddress[] = [];
 
   /** Set before the first connection. */
-  #incarnations!: IncarnationCheck;
-  #members = (): readonly MemberRecord[] => [];
+  #member!: Member;
 
   constructor(
     private readonly config: ServerConfig,
@@ -51,7 +50,7 @@ export class PeerNetwork {
     this.#tls = tls;
     this.#urls = otherPeerUrls(config);
     const currentTls = () => this.#tls?.client ?? null;
-    const incarnations = () => this.#incarnations;
+    const incarnations = () => this.#member.incarnations;
     this.transport = new GrpcTransport({
       clusterId: identity.clusterId,
       memberId: identity.memberId,
@@ -65,7 +64,7 @@ export class PeerNetwork {
         return incarnations();
       },
       onRemoved: () => onRejected('removed'),
-      onReplaced: () => onRejected('replaced'),
+      onReplaced: (url) => void this.#checkRepair(url),
       mayBeAbsent: (id) => this.#mayBeAbsent(id),
     });
   }
@@ -79,8 +78,7 @@ export class PeerNetwork {
    */
   async connect(member: Member): Promise<void> {
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
-    this.#incarnations = member.incarnations;
-    this.#members = () => member.members();
+    this.#member = member;
     this.secret?.upgrade.follow(() => member.commandVersion);
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);
     this.setPeers(peersOf(member));
@@ -104,7 +102,7 @@ export class PeerNetwork {
    * matters.
    */
   #mayBeAbsent(id: bigint): boolean {
-    const members = this.#members();
+    const members = this.#member.members();
     const record = members.find((member) => member.id === id);
     // Its addition is not applied yet.
     if (!record) return members.some(({ management }) => management);
@@ -112,10 +110,17 @@ export class PeerNetwork {
     return isLearner && !!management && (management.isStopping || !incarnation);
   }
 
+  /** If `url` does not answer now, the next attempt to connect repeats the check. */
+  async #checkRepair(url: string): Promise<void> {
+    const discovery = listOf([url], this.describe);
+    const { answers } = await survey(discovery, this.identity.memberId);
+    if (await isReplaced(this.#member, answers, discovery)) this.onRejected('replaced');
+  }
+
   /** Asks the peers for the current members. Null when no peer answers. */
   async currentMembers(): Promise<readonly MemberRecord[] | null> {
     const { clusterId, memberId } = this.identity;
-    const { timeline } = this.#incarnations;
+    const { timeline } = this.#member.incarnations;
     const { answers } = await survey(listOf(this.#urls, this.describe), memberId);
     // Each membership change adds a member or a removed id.
     const changes = ({ members, removedIds }: ClusterDescription) =>

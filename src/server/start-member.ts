@@ -9,6 +9,7 @@ import { MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
+import { markFlagAsUsed } from '../member/membership/repair.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
@@ -69,6 +70,7 @@ export async function startMember(
     },
     beforeBootstrap: async () => checks?.awaitInitialMembers(),
     beforeStart: async (loaded) => {
+      if (config.forceNewCluster) await markFlagAsUsed(directory.disk);
       await replica?.requireNoOriginal(loaded);
       await peers.connect(loaded);
       if (!replica) checks = new StaticMember(loaded, peers.describe, clock);

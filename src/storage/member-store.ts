@@ -26,7 +26,7 @@ export interface MemberMarker {
   readonly forced?: ForcedMark;
 }
 
-/** The cluster was repaired with the data of this member. */
+/** The cluster was repaired with the data of this member, or of an earlier one of its replica. */
 interface ForcedMark {
   readonly formerClusterId: bigint;
   /**

@@ -34,7 +34,7 @@ export function introductionTo(
   };
 }
 
-/** A member that gets this from a peer stops. */
+/** A member that gets this from a peer stops, unless the repair was made with a copy. */
 export const REPLACED = 'the cluster was repaired without the member that calls';
 
 const OTHER_TIMELINE =

@@ -43,8 +43,8 @@ export interface PeerOptions extends IntroducedMember, PeerSecurity {
   readonly logger: Logger;
   /** Called when a peer responds that this member was removed from the cluster. */
   readonly onRemoved?: () => void;
-  /** Called when a peer responds that its timeline has replaced that of this member. */
-  readonly onReplaced?: () => void;
+  /** Called when the member at `url` responds that its timeline descends from that of this one. */
+  readonly onReplaced?: (url: string) => void;
   /** Whether the cluster knows that this peer may not run. Its absence is then no warning. */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
@@ -301,7 +301,7 @@ export class Peer {
     line.own?.onEnd(status.message);
     client.close();
     if (status.message === REMOVED) options.onRemoved?.();
-    if (status.message === REPLACED) options.onReplaced?.();
+    if (status.message === REPLACED) options.onReplaced?.(url);
     if (!wasOpen) throw new RejectedError(status.message);
   }
 

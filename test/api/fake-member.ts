@@ -32,6 +32,7 @@ type Outcome<T> = T | Error | 'silence';
 
 /** A fake member. It records its calls and returns results that the test has set. */
 export class FakeMember implements MemberApi {
+  readonly consensus = { configuration: { voters: [], learners: [] } };
   /** Its clock stands still, so only tasks with several steps wait for a turn. */
   readonly scheduler = new TurnScheduler(new ManualClock());
   readonly memberId = MEMBER_ID;

@@ -102,3 +102,12 @@ test('a bootstrapper with another --voters creates the cluster that the others w
     assert.equal(decision.kind === 'bootstrap' && decision.members.length, 3);
   }
 });
+
+test('a replica names the voters that are missing in a joint change', () => {
+  const members = [...'bcde'].map((url) => ({ ...recordOf(url), name: url, isLearner: url > 'd' }));
+  const configuration = { voters: [2n, 3n, 5n], learners: [4n], outgoingVoters: [2n, 3n, 4n] };
+  const answers = [...'bd'].map((url) => ({ ...member(url, { members }), configuration }));
+  assert.match(reasonOf(SELF_MANAGED, answers), /2 of its 4 voters are missing \(c, e\)/);
+  const of020 = member('b', { members });
+  assert.match(reasonOf(SELF_MANAGED, [of020]), /2 of its 3 voters are missing \(c, d\)/);
+});

@@ -2,16 +2,17 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type ReplicaMember, runRediscovery } from '../../src/bootstrap/rediscovery.js';
+import type { Timeline } from '../../src/raft/timeline.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { runSecondClusterCheck } from '../../src/bootstrap/second-cluster.js';
 import type { Member } from '../../src/member/member.js';
-import { NO_ANSWER } from '../../src/bootstrap/survey.js';
+import { listOf, NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
 import { ManualClock } from '../manual-clock.js';
 
 const empty = (id: bigint, url: string): Replica => ({ ...NO_ANSWER, id, peerURLs: [url] });
 
 const OWN = { number: 1, id: 4n };
-const TIMELINE = { id: 5n, origin: 0n, isOpen: false, ancestors: [] };
+const TIMELINE: Timeline = { id: 5n, origin: 0n, isOpen: false, ancestors: [] };
 
 function leader(id: bigint, url: string, clusterId: bigint, timeline = TIMELINE): Replica {
   const cluster = { clusterId, memberId: id, members: [], removedIds: [], commandVersion: 0 };
@@ -42,6 +43,7 @@ async function endOf(
     members: () => members,
     peersAndSelf: () => members,
     onRemoved: () => (end = 'removed'),
+    onReplaced: () => (end = 'replaced'),
     leave: ({ code }: { code: string }) => (end = code),
     ...differences,
   };
@@ -166,4 +168,29 @@ test('members that a repair has replaced are a second cluster only with a leader
   assert.deepEqual(await secondClusterAfterRepair({ ...replaced, leaderId: 0n }), ['']);
   assert.deepEqual(await secondClusterAfterRepair(replaced), ['b']);
   assert.deepEqual(await secondClusterAfterRepair({ ...stranger, leaderId: 0n }), ['b']);
+});
+
+/** The only member of a cluster that was repaired with the data of member `id`. */
+function repaired(id: bigint, url: string): Replica {
+  const replica = leader(id, url, 8n, { ...TIMELINE, id: 8n, ancestors: [TIMELINE.id] });
+  const members = [{ id, name: '', peerURLs: [url], clientURLs: [], isLearner: false }];
+  return { ...replica, cluster: { ...(replica.cluster ?? assert.fail()), members } };
+}
+
+test('a member gives way to a repaired cluster, unless that comes from a copy', async () => {
+  assert.equal(await endOf(1, [repaired(2n, 'b'), leader(3n, 'c', 7n)]), 'replaced');
+  assert.equal(await endOf(1, [repaired(2n, 'c')]), 'replaced');
+  assert.equal(await endOf(1, [leader(2n, 'b', 7n), repaired(2n, 'c')]), null);
+  assert.equal(await endOf(1, [repaired(1n, 'c')]), null);
+  // The copy has the address of member 2, and its original is member 3.
+  assert.equal(await endOf(1, [repaired(3n, 'b'), leader(3n, 'c', 7n)]), null);
+});
+
+test('a survey shows both a member and its repaired copy, so that a leader reports it', async () => {
+  const describe = async (url: string) => (url === 'b' ? leader(2n, url, 7n) : repaired(2n, url));
+  const { answers } = await survey(listOf(['b', 'c', 'd'], describe), 1n);
+  assert.deepEqual(
+    answers.map(({ url }) => url),
+    ['b', 'c'],
+  );
 });

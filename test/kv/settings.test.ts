@@ -79,3 +79,23 @@ test('keeps the number when only the member with another option remains', () => 
   for (const id of [2n, 3n]) table.change({ kind: 'remove', id });
   assert.deepEqual(restart(1), [3]);
 });
+
+function stop(table: MemberTable, ...ids: bigint[]): void {
+  const management = { isTemporary: false, isStopping: true };
+  for (const id of ids) table.change({ kind: 'announce', id, management });
+}
+
+test('lowers the number when two of five voters stop, and the others get the new option', () => {
+  const { table, restart } = running(5, 5, 5, 5, 5, 5);
+  stop(table, 4n, 5n);
+  assert.deepEqual(restart(3, 3, 3), [5, 5, 3]);
+});
+
+test('keeps the number when only the member with another option runs', () => {
+  for (const voters of [1, 3]) {
+    const { table, restart } = running(voters, voters, voters, voters);
+    stop(table, 2n, 3n);
+    assert.deepEqual(restart(5), [voters]);
+  }
+  assert.deepEqual(running(1, 1).restart(3), [3], 'it is the only member');
+});

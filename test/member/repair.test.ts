@@ -6,7 +6,11 @@ import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
-import { repairIfDue, type RepairTrigger } from '../../src/member/membership/repair.js';
+import {
+  markFlagAsUsed,
+  repairIfDue,
+  type RepairTrigger,
+} from '../../src/member/membership/repair.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
@@ -155,6 +159,17 @@ test('a repair by the command does not make a forgotten flag act again', async (
     await repair(disk, 'command', 0xeen);
     await repair(disk, 'flag', 0xffn);
     assert.equal((await stateOf(disk)).clusterId, 0xeen);
+  });
+});
+
+test('a forgotten flag does not act on the member with which a replica has joined again', async () => {
+  await withMember(async (disk) => {
+    await markFlagAsUsed(disk);
+    await repair(disk, 'flag');
+    assert.equal((await stateOf(disk)).clusterId, OLD);
+    await repair(disk, null);
+    await repair(disk, 'flag');
+    assert.deepEqual(await stateOf(disk), REPAIRED);
   });
 });
 

@@ -8,6 +8,7 @@ import {
   LOST_MAJORITY_REMEDY,
   missingVoters,
 } from '../../member/membership/lost-majority.js';
+import { hasVote } from '../../raft/node.js';
 import { SetVoterCount } from '../../rpc/generated/raftkv.commands.js';
 import {
   ClusterStatusService,
@@ -64,13 +65,12 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
 }
 
 /** The names of the voters that are not healthy, if the cluster cannot commit without them. */
-async function stalledVoters(member: MemberApi): Promise<string[]> {
+export async function stalledVoters(member: MemberApi): Promise<string[]> {
   const health = await member.recentHealth();
   if (health === undefined || health.tolerance >= 0) return [];
-  return member
-    .members()
-    .filter(({ id, isLearner }) => !isLearner && health.unhealthyIds.includes(id))
-    .map(({ id, name }) => name || formatId(id));
+  return health.unhealthyIds
+    .filter((id) => hasVote(member.consensus.configuration, id))
+    .map((id) => member.members().find((record) => record.id === id)?.name || formatId(id));
 }
 
 /** @throws StatusError unless the cluster has the setting */

@@ -73,6 +73,17 @@ export async function repairIfDue(
   }
 }
 
+/**
+ * Call it for each member that starts while the flag is set, before it receives data. A replica
+ * that has joined again has a new marker, and the flag must not act on that member either.
+ */
+export async function markFlagAsUsed(disk: Disk): Promise<void> {
+  const marker = await readMemberMarker(disk);
+  if (marker === null || marker.forced) return;
+  const forced = { formerClusterId: marker.clusterId, stage: 'done' } as const;
+  await writeMemberMarker(disk, { ...marker, forced });
+}
+
 async function repair(
   marker: MemberMarker,
   trigger: RepairTrigger | null,
