@@ -1,6 +1,6 @@
 import { once } from 'node:events';
-import { type IncomingMessage, Agent as PlainAgent, request as plainRequest } from 'node:http';
-import { type RequestOptions, Agent as SecureAgent, request as secureRequest } from 'node:https';
+import { Agent as PlainAgent, type IncomingMessage, request as plainRequest } from 'node:http';
+import { Agent as SecureAgent, request as secureRequest, type RequestOptions } from 'node:https';
 import { isIP } from 'node:net';
 import { type Duplex, Readable } from 'node:stream';
 import type { SecureContext } from 'node:tls';

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Restorer } from '../../src/backup/restore/offers.js';
-import { silentLogger } from '../../src/lib/logger.js';
-import { NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
 import { JoiningMember, type NewIdentity } from '../../src/bootstrap/joining-member.js';
+import { NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';

@@ -3,8 +3,8 @@ import { test, type TestContext } from 'node:test';
 import { StaticMember } from '../../src/bootstrap/static-member.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import type { Member } from '../../src/member/member.js';
-import { describeMemberAt } from '../../src/transport/join.js';
 import { OtherMemberError } from '../../src/storage/errors.js';
+import { describeMemberAt } from '../../src/transport/join.js';
 import { TestMember } from '../transport/member.js';
 
 /**

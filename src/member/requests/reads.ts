@@ -143,9 +143,11 @@ export class Queries {
     };
     const begin = (): void => this.#run(call, () => this.applier.read(read));
     const { clock } = this.context;
-    if (request.serializable) clock.defer(begin);
-    else
+    if (request.serializable) {
+      clock.defer(begin);
+    } else {
       this.#confirm(call, clock.now(), (error) => (error === null ? begin() : fail(done, error)));
+    }
   }
 
   /** Executes a transaction that only reads. All its ranges begin at once. */

@@ -4,8 +4,8 @@ import { type ClusterMember, restoreMember } from '../../../src/backup/restore/n
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';
 import type { RestoreOffer } from '../../../src/rpc/generated/raftkv.join.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Disk } from '../../../src/storage/disk.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 
 /** A backup without keys. */
 export interface Backup {

@@ -1,7 +1,8 @@
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { assertInvariant } from '../violation.js';
 import { runClient } from './clients.js';
-import { FAULTS, startFaults } from './faults.js';
+import type { FAULTS } from './faults.js';
+import { startFaults } from './faults.js';
 import { drawProfile, type Profile } from './profile.js';
 import { heal, recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';

@@ -1,6 +1,6 @@
+import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
 import { asError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
 import { Network } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';
 import { type RunOptions, Timeline } from '../timeline.js';
