@@ -128,7 +128,8 @@ function obstacleToBootstrap(known: Knowledge, policy: SelfManagedPolicy): strin
   const indirect = [...answers, ...withOwnId].filter((answer) => !isDirect(answer));
   const balancer = indirect.find(({ url }) => isLoadBalancer(url, known.recent));
   if (balancer) {
-    return `${balancer.url} is a load balancer, at which different replicas answer; ${EACH_ADDRESS}`;
+    const { url } = balancer;
+    return `${url} is a load balancer, at which different replicas answer; ${EACH_ADDRESS}`;
   }
   const urls = [own, ...answers].map(urlOf).sort();
   const shared = urls.find((url, place) => url === urls[place + 1]);

@@ -115,12 +115,12 @@ function Client({ kind, participant: { entry, lease, label } }: ClientProps) {
   const client = label ? `Process ${label.pid} on ${label.host}` : `Client ${hexId(lease.id)}`;
   const leasePage = linkTo('leases', { lease: hexId(lease.id) });
   const hasValue = kind !== 'once' && entry.value !== '';
+  const remaining = duration(lease.remainingSeconds);
   return (
     <span>
       {hasValue ? `${summary(entry.value)} · ${client}` : client}{' '}
       <span class="muted">
-        since {since}, <Link to={leasePage}>lease</Link> ends in {duration(lease.remainingSeconds)}{' '}
-        unless renewed
+        since {since}, <Link to={leasePage}>lease</Link> ends in {remaining} unless renewed
       </span>
     </span>
   );

@@ -79,7 +79,10 @@ function* possibleCases(
   leader: MemberProcess,
   [id, ...others]: readonly MemberId[],
 ): Generator<MemberId[]> {
-  if (id === undefined) return yield [];
+  if (id === undefined) {
+    yield [];
+    return;
+  }
   const truth = truthOf(world, leader, leader.cluster.processes.get(id));
   for (const working of possibleCases(world, leader, others)) {
     if (truth !== 'works') yield working;

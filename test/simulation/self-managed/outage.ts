@@ -26,7 +26,8 @@ export const AFFLICTIONS = {
 
 /**
  * Afflicts a zone or some replicas, in a world without other faults. If the others are a majority,
- * they must go on. Otherwise no member may call the cluster healthy. The caller heals the world afterwards.
+ * they must go on. Otherwise no member may call the cluster healthy. The caller heals the world
+ * afterwards.
  */
 export async function runOutage(world: World): Promise<void> {
   const { scheduler, clusters, profile } = world;

@@ -44,8 +44,8 @@ import type { World } from './world.js';
 const EPOCH_MS = 1.8e12;
 
 /**
- * A process with `--join` and its disk. It connects the rules in src/bootstrap to the simulation, as
- * src/server connects them to the machine. In a static cluster it has `--initial-cluster` instead.
+ * A process with `--join` and its disk. It connects the rules in src/bootstrap to the simulation,
+ * as src/server connects them to the machine. In a static cluster it has `--initial-cluster`.
  */
 export class Replica extends Machine {
   /** Empty before its first start. */
@@ -369,7 +369,7 @@ export class Replica extends Machine {
     const { profile, replicas, addresses } = this.world;
     const discovery = addresses.discovery(this, this);
     const others = replicas.filter((replica) => replica !== this).map(({ url }) => url);
-    return profile.isStatic ? listOf(others, discovery.describe) : discovery;
+    return profile.isStatic ? listOf(others, (url) => discovery.describe(url)) : discovery;
   }
 
   #restorer(disk: Disk, clock: Clock): Restorer {
