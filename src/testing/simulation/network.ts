@@ -80,8 +80,8 @@ export class Network {
   attach(id: MemberId, machine: Machine, handler: Handler | null): void {
     const endpoint = this.#endpoints.get(id);
     // Messages in transit refer to the endpoint, so that they reach the handler that is current
-    // when they arrive.
-    if (endpoint) endpoint.handler = handler;
+    // when they arrive. A member whose first start has failed returns on a new machine.
+    if (endpoint?.machine === machine) endpoint.handler = handler;
     else this.#endpoints.set(id, { machine, handler });
   }
 
