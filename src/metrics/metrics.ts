@@ -75,11 +75,10 @@ function withoutLagTimer(text: string): string {
 /** The metrics without those of the process. */
 async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
-  const out = new MetricsText();
-  // First, because after an `await` the memory for clients would include this request.
-  addClients(out, sources);
-  if (member.status().role === 'leader') await member.recentHealth();
   const [status, meters] = [member.status(), member.meters()];
+  // The next request shows the result. Requests that waited for it would all resume in one turn.
+  if (status.role === 'leader') void member.recentHealth();
+  const out = new MetricsText();
   addVersions(out, status);
   addConsensus(out, status, meters);
   addKeySpace(out, status, meters);
@@ -87,7 +86,9 @@ async function memberMetrics(sources: MetricsSources): Promise<string> {
   addLimits(out, meters);
   addPeers(out, peers, status.memberId, meters.members);
   addCalls(out, calls);
+  addClients(out, sources);
   if (backups) addBackups(out, backups, status.clusterId);
+  // Last, because after an `await` the memory for clients would include this request.
   addCertificates(out, await sources.certificates());
   return out.text;
 }
