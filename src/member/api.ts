@@ -26,6 +26,7 @@ import type {
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
+export { hasVote } from '../raft/node.js';
 
 /**
  * One member of a cluster, as the gRPC services, the HTTP pages, the metrics and an embedding

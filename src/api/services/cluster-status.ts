@@ -2,13 +2,12 @@ import { CommandKind } from '../../kv/commands.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { voterCountProblem } from '../../lib/voters.js';
-import { type MemberApi, promised } from '../../member/api.js';
+import { hasVote, type MemberApi, promised } from '../../member/api.js';
 import {
   hasLostMajority,
   LOST_MAJORITY_REMEDY,
   missingVoters,
 } from '../../member/membership/lost-majority.js';
-import { hasVote } from '../../raft/node.js';
 import { SetVoterCount } from '../../rpc/generated/raftkv.commands.js';
 import {
   ClusterStatusService,
