@@ -1,4 +1,3 @@
-import type { Configuration } from '../raft/messages.js';
 import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
@@ -12,6 +11,7 @@ import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import type { Owner } from '../lib/fair-queue.js';
 import type { TurnScheduler } from '../lib/turn-scheduler.js';
+import type { Configuration } from '../raft/messages.js';
 import type {
   DeleteRangeRequest,
   PutRequest,

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { silentLogger } from '../../src/lib/logger.js';
 import { type ReplicaMember, runRediscovery } from '../../src/bootstrap/rediscovery.js';
+import { runSecondClusterCheck } from '../../src/bootstrap/second-cluster.js';
+import { listOf, NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
+import { silentLogger } from '../../src/lib/logger.js';
+import type { Member } from '../../src/member/member.js';
 import type { Timeline } from '../../src/raft/timeline.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
-import { runSecondClusterCheck } from '../../src/bootstrap/second-cluster.js';
-import type { Member } from '../../src/member/member.js';
-import { listOf, NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
 import { ManualClock } from '../manual-clock.js';
 
 const empty = (id: bigint, url: string): Replica => ({ ...NO_ANSWER, id, peerURLs: [url] });

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { cp, rm } from 'node:fs/promises';
 import { test, type TestContext } from 'node:test';
-import { loadConfig } from '../config/load.js';
 import { type Server, startServer } from '../../src/server/server.js';
 import { REPLACED } from '../../src/transport/introduction.js';
+import { loadConfig } from '../config/load.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
