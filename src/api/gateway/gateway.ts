@@ -46,6 +46,8 @@ const HEADERS = {
  */
 const JSON_FACTOR = 2;
 const JSON_OVERHEAD_BYTES = 64 * 1024;
+/** The credentials of a larger request are checked before its body is read. */
+const MAX_ANONYMOUS_BYTES = 64 * 1024;
 /**
  * The limit for one object in the body of a stream. It is parsed again with each part of the body
  * that arrives.
@@ -137,6 +139,14 @@ export class Gateway {
     if (!call.budget.isCancelled) listener.onEnd();
   }
 
+  /** So that a large body is charged to its user. Callers without credentials are evicted first. */
+  #authenticateEarly(call: GatewayCall): void {
+    if (call.memory.isAuthenticated) return;
+    const table = this.options.tables.find(({ authenticate }) => authenticate);
+    const cancel = table?.authenticate?.(call);
+    if (cancel) call.response.once('close', cancel);
+  }
+
   /** Reads a body with one message. An empty body is a message without fields. */
   async #receiveMessage(
     method: Method,
@@ -145,6 +155,7 @@ export class Gateway {
   ): Promise<void> {
     const maxBytes = JSON_FACTOR * this.#limit.bytes + JSON_OVERHEAD_BYTES;
     const announcedBytes = Number(call.request.headers['content-length'] ?? maxBytes);
+    if (announcedBytes > MAX_ANONYMOUS_BYTES) this.#authenticateEarly(call);
     const body = new GrowingBuffer();
     const encode = (json: unknown): Buffer => this.#encode(method, json, call);
     function* append(part: Buffer): Generator<void, void> {
